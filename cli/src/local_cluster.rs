@@ -4,6 +4,7 @@
 
 mod pipes;
 mod state;
+mod unfinished;
 
 pub use state::StateDirectory;
 pub(crate) use state::state_home;
@@ -11,7 +12,7 @@ pub(crate) use state::state_home;
 use holdfast_client::{ControlApi, v1};
 use holdfast_collection::StoreOptions;
 use holdfast_env::{Env, Net};
-use holdfast_types::{ErrorCode, Fault, JobKind, JobState, Locality};
+use holdfast_types::{ErrorCode, Fault, Locality};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +61,8 @@ pub struct LocalOptions {
     pub pg_tools: Option<String>,
     /// The network that reaches `mvcc` members which need a cluster key.
     pub member_net: Option<Arc<dyn Net>>,
+    /// Whether an unfinished job waits until the command has decided to resume it.
+    pub pauses_unfinished: bool,
 }
 
 /// The coordinator and the worker of a local cluster.
@@ -101,6 +104,9 @@ impl Nodes {
         .await?;
         // Wait for the leader first, because a worker that finds none backs off before it retries.
         until(env, async || Ok(coordinator.is_leading())).await?;
+        if options.pauses_unfinished {
+            unfinished::pause(coordinator.api.as_ref()).await?;
+        }
         let worker = roles::start_worker(
             env,
             WorkerRole {
@@ -136,6 +142,7 @@ impl LocalCluster {
             slots: SLOTS,
             pg_tools: None,
             member_net: None,
+            pauses_unfinished: false,
         };
         Self::start_in(env, StateDirectory::temporary()?, options).await
     }
@@ -152,7 +159,10 @@ impl LocalCluster {
             api: Arc::clone(&nodes.coordinator.api),
             nodes: Some(nodes),
             directory,
-            options,
+            options: LocalOptions {
+                pauses_unfinished: false,
+                ..options
+            },
         };
         cluster.ready(env).await?;
         Ok(cluster)
@@ -199,38 +209,6 @@ impl LocalCluster {
         }
     }
 
-    /// Returns the job that an earlier process with this state left unfinished. A job that was
-    /// being undone is undone completely here, and is not returned.
-    pub async fn unfinished(&self, context: &Context) -> Result<Option<u64>, Fault> {
-        let request = v1::ListJobsRequest {
-            all: true,
-            ..v1::ListJobsRequest::default()
-        };
-        let jobs = self.api().list_jobs(request).await?.jobs;
-        let mut unfinished = None;
-        // A follow job is never finished, and runs beside the command's own job.
-        let follow_kind = JobKind::Follow.to_string();
-        for job in jobs.into_iter().filter(|job| job.kind != follow_kind) {
-            match job.state() {
-                Some(state) if state.is_terminal() => {}
-                Some(JobState::Pending | JobState::Running) => unfinished = Some(job.id),
-                Some(JobState::Paused | JobState::PauseRequested) => {
-                    let resume = v1::ControlJobRequest {
-                        job: job.id,
-                        verb: "resume".to_owned(),
-                        reason: String::new(),
-                    };
-                    self.api().control_job(resume).await?;
-                    unfinished = Some(job.id);
-                }
-                _ => {
-                    follow(context, self.api(), job.id, WaitCondition::Ended).await?;
-                }
-            }
-        }
-        Ok(unfinished)
-    }
-
     /// Follows a job to its end and reports it.
     pub async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
         let ended = self.follow_to_end(context, job).await?;
@@ -265,14 +243,25 @@ impl LocalCluster {
         context
             .output
             .note("interrupted: rolling back; press Ctrl-C again to skip that");
+        self.roll_back(context, job, "interrupted").await?;
+        Ok(None)
+    }
+
+    /// Cancels a job, and waits until it is undone.
+    pub async fn roll_back(&self, context: &Context, job: u64, reason: &str) -> Result<(), Fault> {
         let cancel = v1::ControlJobRequest {
             job,
             verb: "cancel".to_owned(),
-            reason: "interrupted".to_owned(),
+            reason: reason.to_owned(),
         };
         self.api().control_job(cancel).await?;
         follow(context, self.api(), job, WaitCondition::Ended).await?;
-        Ok(None)
+        Ok(())
+    }
+
+    /// Returns the path of a file in the state directory.
+    pub fn path(&self, name: &str) -> String {
+        self.directory.path(name)
     }
 
     /// Waits until the coordinator stops serving, and returns the reason.

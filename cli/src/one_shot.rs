@@ -1,6 +1,8 @@
 //! Runs a job on a PostgreSQL server without a cluster, with one coordinator and one worker in this
 //! process. The state outlives the process, so the same command resumes where a killed one stopped.
 
+mod typed_request;
+
 use holdfast_client::v1;
 use holdfast_postgres_local::server_address::{ProcessEnvironment, ServerAddress, resolve};
 use holdfast_postgres_local::{OpenServer, PasswordPrompt};
@@ -11,6 +13,8 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
 use crate::{password, roles};
+
+pub use typed_request::TypedRequest;
 
 /// The source name of a local job, if no server provides one.
 pub(crate) const LOCAL_SOURCE: &str = "local";
@@ -35,18 +39,36 @@ impl OneShot {
         job: &[&str],
         meanwhile: impl Future<Output = T>,
     ) -> Result<(Self, T), Fault> {
-        let given = arguments.state_dir.clone();
-        let directory = StateDirectory::of_job(&context.env, given, job).await?;
-        roles::warn_of_public_key(context.output, &directory.path(KEY_FILE));
-        let starting = Box::pin(Self::start_in(context, arguments, directory));
+        let directory = open_state(context, arguments, job).await?;
+        let starting = Box::pin(Self::start_in(
+            context,
+            directory,
+            arguments,
+            local_options(arguments),
+        ));
         let (one_shot, done) = tokio::join!(starting, meanwhile);
         Ok((one_shot?, done))
+    }
+
+    /// Like [`Self::start`], but an unfinished job waits until [`Self::perform`] has compared it with the
+    /// request. It could otherwise finish with a result that nobody wants any more.
+    pub async fn start_paused(
+        context: &Context,
+        arguments: &OneShotArgs,
+        job: &[&str],
+    ) -> Result<Self, Fault> {
+        let directory = open_state(context, arguments, job).await?;
+        let options = LocalOptions {
+            pauses_unfinished: true,
+            ..local_options(arguments)
+        };
+        Box::pin(Self::start_in(context, directory, arguments, options)).await
     }
 
     /// Starts a local cluster that resumes no job and keeps no state.
     pub async fn start_anew(context: &Context, arguments: &OneShotArgs) -> Result<Self, Fault> {
         let directory = StateDirectory::temporary()?;
-        Self::start_in(context, arguments, directory).await
+        Self::start_in(context, directory, arguments, local_options(arguments)).await
     }
 
     /// Like [`Self::start_anew`], with one server as the source [`LOCAL_SOURCE`].
@@ -88,17 +110,14 @@ impl OneShot {
 
     async fn start_in(
         context: &Context,
-        arguments: &OneShotArgs,
         directory: StateDirectory,
+        arguments: &OneShotArgs,
+        options: LocalOptions,
     ) -> Result<Self, Fault> {
-        let streams = arguments.streams;
-        let options = LocalOptions {
-            slots: streams.saturating_add(EXTRA_TASK_SLOTS),
-            pg_tools: arguments.pg_tools.clone(),
-            member_net: None,
-        };
-        let cluster = LocalCluster::start_in(&context.env, directory, options).await?;
-        Ok(Self { cluster, streams })
+        Ok(Self {
+            cluster: LocalCluster::start_in(&context.env, directory, options).await?,
+            streams: arguments.streams,
+        })
     }
 
     /// Returns the cluster that runs the job.
@@ -107,22 +126,39 @@ impl OneShot {
     }
 
     /// Runs the job that `submit` creates on the server, registered as member `name`, or resumes an
-    /// earlier job. `submit` receives the source's name. Returns `None` if the job was interrupted
-    /// and undone.
+    /// earlier job of the same `request`. Without a `request`, the state directory stands for it.
+    /// `submit` receives the source's name. Returns `None` if the job was interrupted and undone.
     pub async fn perform(
         &mut self,
         context: &Context,
         name: MemberName,
         opened: OpenServer,
+        request: Option<&TypedRequest>,
         submit: impl AsyncFnOnce(&LocalCluster, String) -> Result<u64, Fault>,
     ) -> Result<Option<v1::Job>, Fault> {
         let source = self.resume(context, name, opened).await?;
-        let job = match self.cluster.unfinished(context).await? {
+        let mut unfinished = self.cluster.find_unfinished(context).await?;
+        if let Some(request) = request {
+            let path = self.cluster.path(typed_request::FILE);
+            if let Some(job) = &unfinished
+                && let Some(why) = request.find_difference(context, path.clone(), job).await
+            {
+                let note = format!("rolling back the unfinished job {}, because {why}", job.id);
+                context.output.note(note);
+                self.cluster
+                    .roll_back(context, job.id, "another request has replaced it")
+                    .await?;
+                unfinished = None;
+            }
+            request.store(context, path).await;
+        }
+        let job = match unfinished {
             Some(job) => {
                 context
                     .output
-                    .note(format!("resuming the unfinished job {job}"));
-                job
+                    .note(format!("resuming the unfinished job {}", job.id));
+                self.cluster.resume(&job).await?;
+                job.id
             }
             None => Box::pin(submit(&self.cluster, source)).await?,
         };
@@ -183,6 +219,25 @@ impl OneShot {
             directory.remove(&context.env).await;
         }
         is_needed
+    }
+}
+
+async fn open_state(
+    context: &Context,
+    arguments: &OneShotArgs,
+    job: &[&str],
+) -> Result<StateDirectory, Fault> {
+    let directory = StateDirectory::of_job(&context.env, arguments.state_dir.clone(), job).await?;
+    roles::warn_of_public_key(context.output, &directory.path(KEY_FILE));
+    Ok(directory)
+}
+
+fn local_options(arguments: &OneShotArgs) -> LocalOptions {
+    LocalOptions {
+        slots: arguments.streams.saturating_add(EXTRA_TASK_SLOTS),
+        pg_tools: arguments.pg_tools.clone(),
+        member_net: None,
+        pauses_unfinished: false,
     }
 }
 

@@ -17,6 +17,7 @@ mod job;
 mod json_tests;
 mod keys;
 mod notify;
+mod problems;
 mod restored_objects;
 mod schedule;
 mod source;

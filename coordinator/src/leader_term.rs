@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::actors::committer::Committer;
 use crate::copy_statuses::CopyStatuses;
 use crate::hold_statuses::HoldStatuses;
+use crate::losses::watch::LossAlarms;
 use crate::notes::Notes;
 use crate::open_exports::Exports;
 use crate::plan::{Score, may_run};
@@ -62,6 +63,7 @@ pub(crate) struct LeaderTerm {
     pub(crate) hold_statuses: HoldStatuses,
     /// How current the schedules' second collections are.
     pub(crate) copies: CopyStatuses,
+    pub(crate) losses: LossAlarms,
     pub(crate) exports: Exports,
     /// The workers in backoff, whose tasks should go to others.
     pub(crate) worker_backoffs: WorkerBackoffs,
@@ -83,6 +85,7 @@ impl LeaderTerm {
             store_checks: Questions::default(),
             hold_statuses: HoldStatuses::default(),
             copies: CopyStatuses::default(),
+            losses: LossAlarms::default(),
             exports: Exports::default(),
             worker_backoffs: WorkerBackoffs::default(),
             cluster_keys: Mutex::default(),

@@ -40,6 +40,7 @@ mod jobs;
 mod leader_term;
 mod link;
 mod location;
+mod losses;
 mod missing_worker;
 mod notes;
 mod notify;

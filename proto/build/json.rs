@@ -82,7 +82,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("LayerTable", &[(SKIP, "relation")]),
     ("ListAllowedStoresResponse", &[]),
-    ("ListBackupsResponse", &[]),
+    ("ListBackupsResponse", &[(IF_SET, "remains")]),
     ("ListChannelsResponse", &[]),
     ("ListGrantsResponse", &[]),
     ("LogGap", &[]),
@@ -113,7 +113,8 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("RunningTask", &[(NULL, "relation doing")]),
     ("ScheduleCopy", &[(ID_OR_NULL, "running"), (NULL, "keep keep_fulls current_as_of error")]),
     ("Schedule", &[
-        (IF_SET, "keep_calendar time_zone copy"),
+        (IF_SET, "keep_calendar time_zone copy losses"),
+        (SKIP, "losses_unknown"),
         (ID, "id"),
         (ID_OR_NULL, "partner last_job last_expiry"),
         (IDS, "running"),

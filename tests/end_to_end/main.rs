@@ -9,6 +9,7 @@
 mod administration;
 mod applications;
 mod bench_postgres;
+mod coming_back;
 mod command_line;
 mod console;
 mod copies;

@@ -17,6 +17,12 @@ pub struct DatabaseSummary {
     /// The kinds of objects, other than tables, of which it could not read all.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lacks: BTreeSet<String>,
+    /// The approximate number of its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
+    /// Its server's major version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_major: Option<u32>,
     /// How the chain compares with the server.
     #[serde(flatten)]
     pub comparison: Comparison,

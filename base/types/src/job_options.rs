@@ -86,6 +86,8 @@ pub struct JobOptions {
     pub standby: Option<Box<Standby>>,
     /// Makes a restore finish such a database.
     pub promotion: Option<Promotion>,
+    /// For a restore, whether a complete database takes the name of an existing one, which is dropped.
+    pub replace: bool,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -128,6 +130,9 @@ pub struct Exclusions {
     pub schemas: Vec<String>,
     /// Tables, views and sequences: `table`, `schema.table` or `database.schema.table`.
     pub tables: Vec<String>,
+    /// Tables that keep their definitions, and lose only their rows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub table_data: Vec<String>,
 }
 
 /// Whether a job covers the server's global objects, which belong to no database.
@@ -175,6 +180,8 @@ pub(crate) enum StoredOption {
     NoChain,
     Standby(Box<Standby>),
     Promotion(Promotion),
+    ExcludeTableData(Vec<String>),
+    Replace,
 }
 
 impl StoredOption {
@@ -211,6 +218,7 @@ impl StoredOption {
             | Self::NoChain
             | Self::Standby(_)
             | Self::Promotion(_) => 3,
+            Self::ExcludeTableData(_) | Self::Replace => 4,
         }
     }
 }
@@ -259,6 +267,8 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.no_chain.then_some(StoredOption::NoChain),
             options.standby.map(StoredOption::Standby),
             options.promotion.map(StoredOption::Promotion),
+            patterns(exclude.table_data, StoredOption::ExcludeTableData),
+            options.replace.then_some(StoredOption::Replace),
         ];
         all.into_iter().flatten().collect()
     }
@@ -273,6 +283,8 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::ExcludeDatabases(list) => options.exclude.databases = list,
                 StoredOption::ExcludeSchemas(list) => options.exclude.schemas = list,
                 StoredOption::ExcludeTables(list) => options.exclude.tables = list,
+                StoredOption::ExcludeTableData(list) => options.exclude.table_data = list,
+                StoredOption::Replace => options.replace = true,
                 StoredOption::GlobalsOnly => options.globals = Globals::Only,
                 StoredOption::NoGlobals => options.globals = Globals::Without,
                 StoredOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
@@ -366,7 +378,13 @@ impl Exclusions {
     /// Returns whether nothing is excluded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.databases.is_empty() && self.schemas.is_empty() && self.tables.is_empty()
+        self.databases.is_empty() && !self.affects_tables()
+    }
+
+    /// Returns whether a pattern may match tables of a database that is not excluded.
+    #[must_use]
+    pub fn affects_tables(&self) -> bool {
+        !self.schemas.is_empty() || !self.tables.is_empty() || !self.table_data.is_empty()
     }
 
     /// Parses the patterns.
@@ -379,6 +397,7 @@ impl Exclusions {
             databases: read_patterns(&self.databases, 1, "databases")?,
             schemas: read_patterns(&self.schemas, 2, "schemas")?,
             tables: read_patterns(&self.tables, 3, "tables")?,
+            table_data: read_patterns(&self.table_data, 3, "tables")?,
         })
     }
 }
@@ -410,6 +429,7 @@ impl fmt::Display for Exclusions {
             ("databases", &self.databases),
             ("schemas", &self.schemas),
             ("tables", &self.tables),
+            ("the rows of", &self.table_data),
         ];
         let kinds = kinds.into_iter().filter(|(_, list)| !list.is_empty());
         let kinds: Vec<String> = kinds
@@ -432,6 +452,8 @@ pub struct ExclusionPatterns {
     pub schemas: Vec<NamePattern>,
     /// The table patterns.
     pub tables: Vec<NamePattern>,
+    /// The patterns of the tables whose rows are excluded.
+    pub table_data: Vec<NamePattern>,
 }
 
 impl ExclusionPatterns {
@@ -462,6 +484,19 @@ impl ExclusionPatterns {
     pub fn has_table(&self, database: &str, schema: &str, table: &str) -> bool {
         let name = [database, schema, table];
         self.tables.iter().any(|table| table.matches(&name)) || self.has_schema(database, schema)
+    }
+
+    /// Returns whether a table is kept without its rows.
+    #[must_use]
+    pub fn has_table_data(&self, database: &str, schema: &str, table: &str) -> bool {
+        let name = [database, schema, table];
+        self.table_data.iter().any(|table| table.matches(&name))
+    }
+
+    /// Returns whether a table's rows are excluded, with or without its definition.
+    #[must_use]
+    pub fn omits_rows(&self, database: &str, schema: &str, table: &str) -> bool {
+        self.has_table(database, schema, table) || self.has_table_data(database, schema, table)
     }
 }
 

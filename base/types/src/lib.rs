@@ -36,6 +36,7 @@ mod keep;
 mod layer_path;
 mod locality;
 mod log;
+mod loss;
 mod lsn;
 mod name_ending;
 mod name_pattern;
@@ -96,6 +97,7 @@ pub use locality::{Locality, LocalityError, Tier};
 pub use log::{
     ALL_DATABASES, LogGap, LogPoint, LogReport, MAX_FOLLOWED_MEMBERS, MIN_RECOVERY_POINT, SegmentId,
 };
+pub use loss::{LossAlarm, has_lost_most_rows};
 pub use lsn::Lsn;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
@@ -106,7 +108,7 @@ pub use party::Party;
 pub use position::{AsOf, Hlc, Position, PositionKind, Window};
 pub use printable::printable;
 pub use restore_options::{
-    MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, RestoreOptions, read_time_note, write_time_note,
+    ACCESS, MAX_NOTE_BYTES, NEXT_STEP, OPEN_EARLY, RestoreOptions, read_time_note, write_time_note,
 };
 pub use role::{Role, RoleGrant};
 pub use row_sum::RowSum;

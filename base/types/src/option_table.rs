@@ -83,6 +83,16 @@ impl JobOption {
             field: Field::Patterns(|options| &mut options.exclude.tables),
         },
         Self {
+            name: "exclude_table_data",
+            flag: "exclude-table-data",
+            short: None,
+            jobs: &[Backup, Restore],
+            sources: |kind| kind.has_schemas,
+            is_recorded: false,
+            help: "PostgreSQL: keep the definitions of the tables that match, and skip their rows",
+            field: Field::Patterns(|options| &mut options.exclude.table_data),
+        },
+        Self {
             name: "globals",
             flag: "no-globals",
             short: None,
@@ -211,6 +221,16 @@ impl JobOption {
             is_recorded: false,
             help: "PostgreSQL: open a database with the tables that match, before the others",
             field: Field::Patterns(|options| &mut options.first_tables),
+        },
+        Self {
+            name: "replace",
+            flag: "replace",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: build beside an existing database, then take its name and drop it",
+            field: Field::Switch(|options| &mut options.replace),
         },
     ];
 }

@@ -10,6 +10,9 @@ pub const NEXT_STEP: &str = "next: ";
 /// The prefix of a note that a database can be used although its restore has not ended.
 pub const OPEN_EARLY: &str = "open: ";
 
+/// The prefix of a problem that keeps a role from what it could do at the source. Lists show these first.
+pub const ACCESS: &str = "access: ";
+
 /// The maximum length of a job's note, in bytes. Longer notes are truncated.
 pub const MAX_NOTE_BYTES: usize = 600;
 

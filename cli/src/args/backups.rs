@@ -173,6 +173,16 @@ pub enum BackupsCommand {
     },
     /// Leave a pinned chain to the rules again
     Unpin(NamedChainArgs),
+    /// Confirm that the source was emptied or replaced on purpose, which ends the alarm
+    Confirm {
+        /// The collection: a directory or a URI. Default: the one that the cluster's schedules
+        /// write to
+        #[arg(value_hint = ValueHint::AnyPath)]
+        collection: Option<CollectionArg>,
+        /// Write to the collection in this process, without a cluster
+        #[arg(long)]
+        local: bool,
+    },
     /// Show which bytes of a chain are in which store; fails if any are in the wrong store
     Residency {
         /// All stores of the collection, the default store first

@@ -10,6 +10,7 @@ use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::following::FollowEnd;
 use self::restore_line::RestoreLine;
+use super::backups::losses;
 use super::{place_of, print_resolved_time, table_in, typed_collection, wire_target, wire_text};
 use crate::args::{
     AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, StoreUris, TargetArgs,
@@ -19,7 +20,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{follow_to_end, report_stored};
 use crate::local_cluster::LocalCluster;
-use crate::one_shot::{OneShot, open_server, read_server};
+use crate::one_shot::{OneShot, TypedRequest, open_server, read_server};
 use crate::views::StoredView;
 use crate::{keys, typed_line};
 
@@ -262,6 +263,13 @@ async fn back_up(
     report_databases(context, &opened, &arguments).await;
     let restore = RestoreLine::new(&arguments, &opened.server, &into);
     let location = typed_collection(&into.0);
+    let collection = into.0.clone();
+    let typed = TypedRequest::of(&(
+        &arguments.target,
+        &arguments.append,
+        arguments.options.parsed.given(),
+        encryption.is_some(),
+    ));
     let submit = async |cluster: &LocalCluster, source: String| {
         let start_chain = arguments.start_chain;
         let appends = arguments.append.is_some();
@@ -280,7 +288,7 @@ async fn back_up(
         Ok(job)
     };
     let name = ONLY_MEMBER.parse()?;
-    let performing = one_shot.perform(context, name, opened, submit);
+    let performing = one_shot.perform(context, name, opened, Some(&typed), submit);
     let job = Box::pin(performing).await?;
     let Some(job) = job else {
         return Ok(Exit::Interrupted);
@@ -292,7 +300,11 @@ async fn back_up(
         }
         _ => None,
     };
-    Ok(report_stored(context, job, stored))
+    let exit = report_stored(context, job, stored);
+    if exit == Exit::Ok && losses::report(context, one_shot.cluster().api(), &collection).await {
+        return Ok(Exit::Problems);
+    }
+    Ok(exit)
 }
 
 /// Explains why no incremental can follow, and adds the command that starts a chain. Only this

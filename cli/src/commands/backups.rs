@@ -1,5 +1,6 @@
 //! `holdfast backups`.
 
+pub(super) mod losses;
 mod retention;
 
 use holdfast_client::v1;
@@ -63,6 +64,7 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
             };
             (arguments.local, access)
         }
+        BackupsCommand::Confirm { local, .. } => (*local, AccessMode::Write),
         BackupsCommand::Compact(_) => (false, AccessMode::OfCluster),
         BackupsCommand::Remove(arguments) => (arguments.chain.local, AccessMode::Write),
         BackupsCommand::Pin { chain, .. } | BackupsCommand::Unpin(chain) => {
@@ -99,6 +101,7 @@ fn collection_of(command: &BackupsCommand) -> Vec<CollectionArg> {
         BackupsCommand::Pin { chain, .. } | BackupsCommand::Unpin(chain) => {
             vec![chain.collection.clone()]
         }
+        BackupsCommand::Confirm { collection, .. } => collection.iter().cloned().collect(),
         BackupsCommand::Residency { collections, .. } => collections.clone(),
         BackupsCommand::Show {
             collection, also, ..
@@ -127,6 +130,11 @@ async fn run_on_collection(
                 // chain.
                 list.chains.iter_mut().for_each(|chain| chain.kept.clear());
             }
+            for full in &list.remains {
+                context.output.warning(&format!(
+                    "the chain {full} cannot be restored, because its full backup is missing; `holdfast backups expire` removes the rest"
+                ));
+            }
             let view = ChainsView(list);
             context
                 .output
@@ -144,6 +152,9 @@ async fn run_on_collection(
         }
         BackupsCommand::Pin { chain, reason } => {
             pin(context, api, first_and_others(uris), chain, Some(reason)).await
+        }
+        BackupsCommand::Confirm { .. } => {
+            losses::confirm(context, api.api(), first_and_others(uris).0).await
         }
         BackupsCommand::Unpin(chain) => {
             pin(context, api, first_and_others(uris), chain, None).await

@@ -3,6 +3,7 @@
 mod choice;
 mod destination;
 mod later_log;
+mod resumption;
 pub(super) mod standby;
 
 use holdfast_client::{ControlApi, Zone, v1};
@@ -235,8 +236,13 @@ async fn run_here(
         return outcome;
     }
     let place = place_of(&request.from.0);
-    let what = ["restore", server.job_key.as_str(), place.as_str()];
-    let (mut one_shot, ()) = OneShot::start(context, one_shot, &what, async {}).await?;
+    let mut what = vec!["restore", server.job_key.as_str(), place.as_str()];
+    // Restores of different objects run side by side. Earlier releases kept one state for them all.
+    let objects = request.name_objects();
+    if !objects.is_empty() && !StateDirectory::is_left(&context.env, &what).await {
+        what.push(&objects);
+    }
+    let mut one_shot = OneShot::start_paused(context, one_shot, &what).await?;
     let done = Box::pin(restore(context, &mut one_shot, request, server)).await;
     one_shot.end(context).await;
     done
@@ -249,9 +255,12 @@ async fn restore(
     server: ServerAddress,
 ) -> Result<Exit, Fault> {
     let member = request.member(one_shot.cluster().api()).await?.parse()?;
-    let opening = TargetServer::open(context, server, &request);
-    let TargetServer { server, database } = Box::pin(opening).await?;
+    let TargetServer { server, database } = Box::pin(TargetServer::open(context, server)).await?;
+    let typed = Box::pin(request.describe(one_shot.cluster().api(), context.env.clock.now())).await;
+    let address = server.server.clone();
     let submit = async |cluster: &LocalCluster, source: String| {
+        // An unfinished job that was rolled back just now may have occupied the database.
+        let database = Box::pin(database.look_again(context, address)).await?;
         let mut request = request
             .resolve_choices(context, cluster.api(), &database)
             .await?;
@@ -261,7 +270,7 @@ async fn restore(
         announce(context, submitted, false);
         Ok(job)
     };
-    let performing = one_shot.perform(context, member, server, submit);
+    let performing = one_shot.perform(context, member, server, Some(&typed), submit);
     let job = Box::pin(performing).await?;
     Ok(job.map_or(Exit::Interrupted, |job| report(context, job)))
 }
@@ -274,8 +283,7 @@ async fn dry_run_here(
 ) -> Result<Exit, Fault> {
     let api = one_shot.cluster().api();
     let member = request.member(api).await?.parse()?;
-    let opening = TargetServer::open(context, server, &request);
-    let TargetServer { server, database } = Box::pin(opening).await?;
+    let TargetServer { server, database } = Box::pin(TargetServer::open(context, server)).await?;
     let source = LOCAL_SOURCE.to_owned();
     one_shot.register(&source, member, server.server).await?;
     let request = request.resolve_choices(context, api, &database).await?;
@@ -293,6 +301,7 @@ async fn run_local(context: &Context, request: RestoreInvocation) -> Result<Exit
         slots: arguments.one_shot.streams,
         pg_tools: arguments.one_shot.pg_tools.clone(),
         member_net: Some(super::mvcc::member_net(context).await?),
+        pauses_unfinished: false,
     };
     let directory = StateDirectory::temporary()?;
     let mut cluster = LocalCluster::start_in(&context.env, directory, options).await?;

@@ -36,11 +36,7 @@ impl StateDirectory {
     /// Opens the directory of a job, which the same command finds again. `given` is the path that
     /// the user specified, if any.
     pub async fn of_job(env: &Env, given: Option<String>, what: &[&str]) -> Result<Self, Fault> {
-        let directory = given.unwrap_or_else(|| {
-            let mut name = Digest::of(what.join("\n").as_bytes()).to_string();
-            name.truncate(NAME_DIGITS);
-            format!("{}/holdfast/{name}", state_home())
-        });
+        let directory = given.unwrap_or_else(|| name_directory(what));
         let made = roles::make_directory(env, &directory).await;
         made.map_err(|fault| fault.hint("name a directory that can be written with --state-dir"))?;
         let disk = Arc::clone(&env.disk);
@@ -50,6 +46,14 @@ impl StateDirectory {
             directory,
             _process: process,
         })
+    }
+
+    /// Returns whether a process that has ended left the state of a job.
+    pub async fn is_left(env: &Env, what: &[&str]) -> bool {
+        let disk = Arc::clone(&env.disk);
+        let path = format!("{}/{PROCESS}", name_directory(what));
+        env.blocking(move || disk.exists(&path).unwrap_or(false) && disk.open(&path).is_ok())
+            .await
     }
 
     /// Fails if a temporary directory has too little space. A kept one waits for space instead.
@@ -106,6 +110,12 @@ impl StateDirectory {
         let _ = env.blocking(move || disk.rename(&directory, &to)).await;
         let _ = trash_dir.close();
     }
+}
+
+fn name_directory(what: &[&str]) -> String {
+    let mut name = Digest::of(what.join("\n").as_bytes()).to_string();
+    name.truncate(NAME_DIGITS);
+    format!("{}/holdfast/{name}", state_home())
 }
 
 /// Locks a state directory for this process.

@@ -14,7 +14,10 @@ pub(super) fn in_flags(hint: &str) -> String {
         }
         _ => part.written().to_owned(),
     };
-    split_hint(hint).map(word).collect()
+    let worded: String = split_hint(hint).map(word).collect();
+    worded
+        .replace("owners = false", "--no-owner")
+        .replace("grants = false", "--no-grants")
 }
 
 fn has_flag(command: &Command, flag: &str) -> bool {
@@ -39,6 +42,7 @@ mod tests {
             ),
             ("raise max_wal_senders", "raise max_wal_senders"),
             ("into_db, into_db2", "--into-db, into_db2"),
+            ("with owners = false", "with --no-owner"),
             ("", ""),
         ] {
             assert_eq!(in_flags(hint), expected);

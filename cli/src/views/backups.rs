@@ -312,6 +312,7 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
         let view = |chains: &[v1::Chain]| {
             ChainsView(v1::ListBackupsResponse {
                 chains: chains.to_vec(),
+                remains: Vec::new(),
             })
         };
         assert!(view(&chains).text().contains("KEPT\n"));

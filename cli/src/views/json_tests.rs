@@ -112,7 +112,7 @@ fn documents(id: u64) -> Value {
         ..Default::default()
     };
     json!({
-        "chains": ChainsView(v1::ListBackupsResponse { chains }),
+        "chains": ChainsView(v1::ListBackupsResponse { chains, remains: Vec::new() }),
         "connections": ConnectionsView::from(one::<v1::Connection>()),
         "expiry": ExpiryView::new(expiry, true),
         "job": JobView::from(job),

@@ -147,6 +147,7 @@ impl LeaderTasks {
                 expiry::clock::start(core, &term),
                 copy::clock::start(core, &term),
                 trend_clock::start(core, &term),
+                crate::losses::watch::start(core, &term),
                 restore_test::clock::start(core, &term),
                 standby::clock::start(core, &term),
                 compactor::start(core, &term),

@@ -35,7 +35,14 @@ pub(super) async fn list(
             Err(fault) if fault.code == ErrorCode::NotFound => None,
             Err(fault) => return Err(fault),
         };
-        let chains = store.summaries().await?;
+        let mut chains = store.summaries().await?;
+        let remains: Vec<String> = store
+            .list_remains()
+            .await?
+            .into_iter()
+            .map(|(full, _)| full)
+            .collect();
+        chains.retain(|chain| !remains.contains(&chain.full));
         let pins = store.pins().await?;
         let mut lineages = store.recorded_lineages().await?;
         lineages.extend(find_taken_up(core, &store).await?);
@@ -90,10 +97,10 @@ pub(super) async fn list(
             }
         });
         let is_open = |chain: &ChainSummary| Some(&chain.full) == latest.as_ref();
-        Ok((views, chains.into_iter().find(is_open)))
+        Ok((views, chains.into_iter().find(is_open), remains))
     };
     let what = format!("listing {}", store.uri());
-    let (mut chains, latest) = core.bounded(&what, listing).await?;
+    let (mut chains, latest, remains) = core.bounded(&what, listing).await?;
     if let Some(latest) = latest.filter(|chain| request.options && !chain.is_sealed) {
         // As with options, an unreadable log must not hide the chains.
         let end = core.bounded(&what, Box::pin(end_of_log(&store, &latest)));
@@ -102,7 +109,7 @@ pub(super) async fn list(
             view.log_end = end.to_string();
         }
     }
-    Ok(v1::ListBackupsResponse { chains })
+    Ok(v1::ListBackupsResponse { chains, remains })
 }
 
 async fn end_of_log(

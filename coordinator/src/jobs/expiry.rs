@@ -19,12 +19,12 @@ mod succession;
 
 use futures::{StreamExt, TryStreamExt};
 use holdfast_client::Zone;
-use holdfast_collection::{CollectionStore, UnfinishedLayer, is_damage};
+use holdfast_collection::{ChainSummary, CollectionStore, UnfinishedLayer, is_damage};
 use holdfast_keys::KeyRing;
 use holdfast_ledger::{ChainUse, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ClusterId, Digest, ErrorCode, ExpireSpec, Fault, JobSpec, LayerPath, Locality, Millis,
+    ClusterId, Digest, ErrorCode, ExpireSpec, Fault, Hlc, JobSpec, LayerPath, Locality, Millis,
     RequestKey, SourceName, Target, Timestamp,
 };
 use std::collections::BTreeMap;
@@ -40,7 +40,9 @@ pub(crate) use self::pins::pin;
 use self::proof::{Prover, keep_unreplaced};
 use self::rule::ExpiryRule;
 pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy};
-pub(crate) use self::succession::{find_taken_up, read_retention, record_retention, take_up};
+pub(crate) use self::succession::{
+    find_taken_up, open_collection, read_retention, record_retention, take_up,
+};
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};
 use crate::location::Collection;
@@ -144,7 +146,9 @@ async fn carry_out(
         let looking = inspect_chains(core, &store, order, now);
         let mut found = bounded_by(MANY_CALLS_TIMEOUT, &what, looking).await?;
         if order.lineage.is_some() {
-            found.retain(|it| it.facts.is_marked || it.facts.lineage == order.lineage);
+            let is_nobodys =
+                |facts: &ChainFacts| facts.is_marked || facts.is_remains && facts.lineage.is_none();
+            found.retain(|chain| is_nobodys(&chain.facts) || chain.facts.lineage == order.lineage);
         }
         let deciding = Box::pin(decide_on(core, order, &mut found, now));
         let mut decisions = bounded_by(MANY_CALLS_TIMEOUT, &what, deciding).await?;
@@ -196,6 +200,8 @@ async fn decide_on(
     let named = chains.swap_remove(find_named(&facts, full, now)?);
     let decision = if named.facts.is_marked {
         Decision::IsFinished
+    } else if named.facts.is_remains {
+        Decision::IsRemains
     } else if named.facts.lineage.is_none() {
         Decision::IsLast(KeepReason::Unknown)
     } else {
@@ -278,7 +284,21 @@ async fn inspect_chains(
         .replica
         .read(|ledger| read_ledger_chains(ledger, &address))?;
     let marked = store.expired().await?;
-    let summaries = store.summaries().await?;
+    let mut summaries = store.summaries().await?;
+    let remains: BTreeMap<String, Hlc> = store.list_remains().await?.into_iter().collect();
+    for (full, end) in &remains {
+        if summaries.iter().all(|chain| chain.full != *full) {
+            summaries.push(ChainSummary {
+                full: full.clone(),
+                start: *end,
+                end: *end,
+                layers: Vec::new(),
+                is_sealed: false,
+            });
+        }
+    }
+    summaries.sort_by(|one, other| one.full.cmp(&other.full));
+    let remains = &remains;
     let pins = &store.pins().await?;
     let recorded = &store.recorded_lineages().await?;
     let taken_up = &find_taken_up(core, store).await?;
@@ -317,6 +337,7 @@ async fn inspect_chains(
                 _ => &order.ring,
             };
             let head = lineage(core, store, known, full, ring).await?;
+            let is_remains = remains.contains_key(full);
             let locked_until = match lock_days {
                 0 => None,
                 days => (store.completed_at(full).await?)
@@ -335,7 +356,8 @@ async fn inspect_chains(
                     pin: pins.get(full).cloned(),
                     can_shed: order.rule.calendar.sheds && store.can_shed(full).await?,
                     lineage: (new_lineage.or(head.lineage)).or(recorded.get(full).copied()),
-                    is_restorable: head.is_restorable,
+                    is_restorable: head.is_restorable && !is_remains,
+                    is_remains,
                     is_marked: false,
                     used,
                     locked_until,

@@ -28,7 +28,7 @@ use self::members::{check_missing, choose, map_members};
 use self::read_chain::find_chain;
 use self::request::{RestoreRequest, check_kind, non_empty, read};
 pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
-use self::shortfalls::{describe_former_server, find_shortfalls};
+use self::shortfalls::{describe_losses, find_shortfalls};
 use super::undo::resolve_side;
 use crate::access::call;
 use crate::core::Core;
@@ -134,7 +134,7 @@ async fn resolve(
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
     let mut shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
-    shortfalls.extend(describe_former_server(core, parsed, &found)?);
+    shortfalls.extend(Box::pin(describe_losses(core, parsed, &found)).await?);
     if log_point.is_none() {
         shortfalls.extend(find_departed_tables(
             core,

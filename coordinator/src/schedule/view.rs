@@ -82,7 +82,10 @@ impl<'a> Viewer<'a> {
         let keep = ledger.keep(record.id);
         let last_expiry = keep.and_then(|it| it.last.as_ref()).map(|(_, last)| last);
         let (state, event, waiting) = self.state(record, &running, last_expiry);
+        let losses = self.find_losses(record);
         v1::Schedule {
+            losses_unknown: losses.is_none(),
+            losses: losses.unwrap_or_default(),
             id: record.id.0,
             label: record.label.clone(),
             owner: record.owner.to_string(),
@@ -140,6 +143,17 @@ impl<'a> Viewer<'a> {
                 .unwrap_or_default(),
             copy: CopiedSchedule::of(record).map(|it| it.view(self.core)),
         }
+    }
+
+    /// Describes the unconfirmed losses in a full schedule's collection. Only the leader knows them.
+    fn find_losses(&self, record: &ScheduleRecord) -> Option<Vec<String>> {
+        if record.layer != ScheduledLayer::Full {
+            return Some(Vec::new());
+        }
+        let leader = self.core.current_term.handle()?;
+        let mut alarms = leader.term.losses.of(&record.template.collection)?;
+        alarms.retain(|alarm| crate::losses::concerns(alarm, &record.template.target));
+        Some(alarms.into_iter().map(|alarm| alarm.text).collect())
     }
 
     /// Describes what a schedule waits for, how its last run failed, or why it removes nothing.

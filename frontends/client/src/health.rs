@@ -278,6 +278,7 @@ impl Health {
 
     fn check_schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
+            report_losses(schedule, found);
             restore_test::report(schedule, found);
             copy::report(schedule, found);
             let id = schedule.id;
@@ -501,6 +502,25 @@ fn for_whom(wait: &v1::JobWait) -> String {
 /// Parses a protocol time, which is RFC 3339 or empty.
 fn time(text: &str) -> Option<Timestamp> {
     text.parse().ok()
+}
+
+/// Reports that a schedule's source was emptied or replaced.
+fn report_losses(schedule: &v1::Schedule, found: &mut Problems) {
+    if schedule.losses.is_empty() {
+        return;
+    }
+    found.critical(
+        format!(
+            "source {} was emptied or replaced: {}",
+            schedule.source,
+            schedule.losses.join("; ")
+        ),
+        format!(
+            "restore that state; or if the change was intended: holdfast backups confirm {}",
+            schedule.into
+        ),
+    );
+    found.alert_schedule(Event::Loss, schedule);
 }
 
 #[cfg(test)]

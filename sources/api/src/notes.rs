@@ -4,6 +4,7 @@ use holdfast_types::{Fault, MAX_NOTE_BYTES};
 use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::{self, AtomicBool};
 
 /// The maximum number of pending notes. Further notes are dropped, and one last note reports that.
 const MAX_PENDING_NOTES: usize = 200;
@@ -21,6 +22,7 @@ const MAX_PENDING_PROBLEMS: usize = 1000;
 #[derive(Debug, Clone, Default)]
 pub struct Notes {
     waiting: Arc<Mutex<Vec<Note>>>,
+    has_problems: Arc<AtomicBool>,
     /// Whether a problem is an error.
     is_strict: bool,
 }
@@ -105,6 +107,8 @@ impl Notes {
 
     /// Adds a note or a problem. Problems have a separate limit, so notes cannot crowd them out.
     fn push(&self, text: String, is_problem: bool) {
+        self.has_problems
+            .fetch_or(is_problem, atomic::Ordering::Relaxed);
         let mut notes = self.lock();
         let limit = if is_problem {
             MAX_PENDING_PROBLEMS
@@ -118,6 +122,12 @@ impl Notes {
             Ordering::Greater => return,
         };
         notes.push(Note { text, is_problem });
+    }
+
+    /// Whether a problem was recorded, even if it has been taken since.
+    #[must_use]
+    pub fn has_problems(&self) -> bool {
+        self.has_problems.load(atomic::Ordering::Relaxed)
     }
 
     /// Whether no notes are pending.

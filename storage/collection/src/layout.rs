@@ -159,6 +159,11 @@ pub(crate) fn scope(path: &LayerPath) -> Path {
     contents_of(&path.full).join(format!("{}.scope", name_in_chain(path)))
 }
 
+/// Returns the key of a layer's census.
+pub(crate) fn census(path: &LayerPath) -> Path {
+    contents_of(&path.full).join(format!("{}.census", name_in_chain(path)))
+}
+
 /// Returns the key of an encrypted layer's inventory.
 pub(crate) fn inventory(path: &LayerPath) -> Path {
     contents_of(&path.full).join(format!("{}.inventory", name_in_chain(path)))

@@ -16,6 +16,7 @@
 #![warn(missing_debug_implementations)]
 
 mod backup_id;
+mod census;
 mod claim;
 mod cloud;
 mod confined_store;
@@ -56,6 +57,7 @@ mod uri;
 mod verify;
 
 pub use backup_id::BackupId;
+pub use census::{Census, DatabaseCensus, MemberCensus};
 pub use claim::Claim;
 pub use copy::{ChainCopier, LogScan, LogToCopy, ObjectToCopy};
 pub use error::is_damage;

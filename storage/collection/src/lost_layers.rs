@@ -2,6 +2,7 @@
 //! leaves such traces: index entries, and the incrementals or log of a missing full. A copy job
 //! records each layer and segment that it could not get.
 
+use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_format::Chain;
 use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath, SegmentId};
 use object_store::path::Path;
@@ -14,6 +15,9 @@ use crate::{layout, log};
 
 /// The content of the record of a layer or segment that a copy lacks.
 const LACK_RECORD: &str = "holdfast-lacking 1\n";
+
+/// The number of fulls whose manifests are looked for at once.
+const CHECKS_AT_ONCE: usize = 16;
 
 /// A layer, or a part of the log after it, that cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -192,17 +196,30 @@ impl CollectionStore {
                 *end = line.end.max(*end);
             }
         }
-        let mut lost = Vec::new();
-        for (other, end) in ends.iter().filter(|(other, _)| other.as_str() > full) {
+        ends.retain(|other, _| other.as_str() > full);
+        let checks = ends.into_iter().map(|(other, end)| async move {
+            let other = other.as_str();
             let path = LayerPath::full(other);
             // In this order, because an expiry writes its record before it removes its mark.
             let is_lost = !self.has_manifest(&path).await?
                 && !self.is_expired(other).await?
                 && (self.default_store().head(&layout::removed(other)).await?).is_none();
-            if is_lost {
-                lost.push(LostLayer::missing(&path, *end));
-            }
-        }
-        Ok(lost)
+            Ok::<_, Fault>(is_lost.then(|| LostLayer::missing(&path, end)))
+        });
+        let lost: Vec<_> = stream::iter(checks)
+            .buffered(CHECKS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(lost.into_iter().flatten().collect())
+    }
+
+    /// Returns the chains whose fulls are missing, as after a bucket's lifecycle rule, each with its end. Nothing
+    /// can be restored from their incrementals and logs.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn list_remains(&self) -> Result<Vec<(String, Hlc)>, Fault> {
+        let lost = self.lost_chains_after("").await?.into_iter();
+        Ok(lost.map(|lost| (lost.path.full, lost.end)).collect())
     }
 }

@@ -4,7 +4,7 @@
 //! removals. The highest number counts.
 
 use bytes::Bytes;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, LossAlarm, Timestamp};
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
@@ -69,6 +69,17 @@ impl CollectionStore {
             pins.insert(full, reason.unwrap_or("its record is damaged").to_owned());
         }
         Ok(pins)
+    }
+
+    /// Returns the losses that nobody has confirmed, each with the chain that has the last state before it.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn loss_alarms(&self) -> Result<Vec<(String, LossAlarm)>, Fault> {
+        let pins = self.pins().await?.into_iter();
+        Ok(pins
+            .filter_map(|(full, reason)| Some((full, LossAlarm::of_pin(&reason)?)))
+            .collect())
     }
 
     /// Pins a chain for a reason of one line, or unpins it.

@@ -114,6 +114,7 @@ pub(super) async fn pin(
         chain: chain.subdir,
         reason: reason.unwrap_or_default(),
         unpin,
+        confirm_loss: false,
     };
     let answer = api.api().pin_backup(request).await;
     let answer = answer.map_err(|fault| api.add_cluster_hint(context, fault))?;

@@ -7,7 +7,7 @@ use holdfast_types::{AsOf, Fault, Globals, Timestamp};
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write, stderr, stdin};
 
-use super::destination::NamedDatabase;
+use super::destination::{NamedDatabase, TO_CONNECT};
 use super::{LATEST, RestoreInvocation};
 use crate::args::RestoreTime;
 use crate::commands::typed_collection;
@@ -107,32 +107,32 @@ impl RestoreInvocation {
         named: &NamedDatabase,
     ) -> Result<Self, Fault> {
         let target = &self.arguments.target;
-        let only = match (target.database.len(), target.table.len()) {
-            (0, 0) if self.arguments.options.parsed.globals == Globals::Only => None,
+        let databases = match (target.database.len(), target.table.len()) {
+            (0, 0) if self.arguments.options.parsed.globals == Globals::Only => Vec::new(),
             (0, 0) => self.choose(context, api).await?,
             (0, _) => {
                 self.complete_tables(context, api).await?;
-                None
+                Vec::new()
             }
-            _ => only_one(&self.arguments.target.database),
+            _ => self.arguments.target.database.clone(),
         };
-        if let Some(note) = self.rename(only, named) {
+        if let Some(note) = self.rename(databases, named)? {
             context.output.note(note);
         }
         Ok(self)
     }
 
-    /// Chooses what to restore if no object is named. Returns the database if there is exactly one.
+    /// Chooses what to restore if no object is named. Returns the whole databases among that.
     async fn choose(
         &mut self,
         context: &Context,
         api: &dyn ControlApi,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Vec<String>, Fault> {
         let shown = self.show_chain(api).await?;
         let newest = self.widen(api, ScopedChain::read(shown)).await?;
         if let ChainScope::Tables(tables) = newest.what {
             self.arguments.target.table = tables;
-            return Ok(None);
+            return Ok(Vec::new());
         }
         // A restore that names no database includes the servers' roles.
         let is_whole = matches!(newest.what, ChainScope::Everything(_));
@@ -143,7 +143,7 @@ impl RestoreInvocation {
         };
         if self.open.is_none() {
             self.arguments.target.database = all;
-            return Ok(only_one(newest.databases()));
+            return Ok(newest.databases().to_vec());
         }
         let older = if !is_whole && self.arguments.subdir == LATEST {
             self.older_chains(api, &newest.subdir).await
@@ -159,14 +159,14 @@ impl RestoreInvocation {
         };
         let Some(chosen) = chosen else {
             self.arguments.target.database = all;
-            return Ok(only_one(newest.databases()));
+            return Ok(newest.databases().to_vec());
         };
         // A named chain is read alone, even if another one has the time or a newer one is lost.
         if chosen.subdir != newest.subdir {
             self.arguments.subdir.clone_from(&chosen.subdir);
         }
         self.arguments.target.database = vec![chosen.database.clone()];
-        Ok(Some(chosen.database.clone()))
+        Ok(vec![chosen.database.clone()])
     }
 
     /// Returns the chain that gives the scope. The one that began last may be a single backup of a
@@ -273,12 +273,18 @@ impl RestoreInvocation {
         format!("{what}:\n  {}", lines.join("\n  "))
     }
 
-    /// Renames the restored database to the one in the server's address, if that name is free.
-    /// Returns a note for the user.
-    fn rename(&mut self, only: Option<String>, named: &NamedDatabase) -> Option<String> {
+    /// Sends the restore into the database that the server's address names. Returns a note for the user.
+    ///
+    /// # Errors
+    /// If the restore would leave that database alone, and create another.
+    fn rename(
+        &mut self,
+        databases: Vec<String>,
+        named: &NamedDatabase,
+    ) -> Result<Option<String>, Fault> {
         let arguments = &mut self.arguments;
         let (name, is_free) = match named {
-            NamedDatabase::Any => return None,
+            NamedDatabase::Any => return Ok(None),
             NamedDatabase::Free(name) => (name, true),
             NamedDatabase::Taken(name) => (name, false),
         };
@@ -287,25 +293,36 @@ impl RestoreInvocation {
             if self.open.is_some() && arguments.into_db.is_none() {
                 arguments.into_db = Some(name.clone());
             }
-            return None;
+            return Ok(None);
         }
-        let only = only.filter(|only| only != name && arguments.new_db_name.is_none())?;
-        if !is_free {
-            return Some(format!(
-                "database {name} is not empty, or belongs to another role: the backup is restored as {only}"
-            ));
+        if databases.is_empty() || databases.contains(name) || arguments.new_db_name.is_some() {
+            return Ok(None);
+        }
+        let other = TO_CONNECT
+            .into_iter()
+            .find(|other| other != name)
+            .unwrap_or_default();
+        let to_connect =
+            format!("or end the address with /{other} to keep the names of the backup");
+        let [only] = databases.as_slice() else {
+            let message = format!(
+                "the address names database {name}, but the restore would create {}",
+                databases.join(", ")
+            );
+            return Err(Fault::invalid(message).hint(format!(
+                "choose the database for it with --database, {to_connect}"
+            )));
+        };
+        if !is_free && !arguments.options.parsed.replace {
+            let message = format!("database {name} is not empty, or belongs to another role");
+            return Err(Fault::precondition(message).hint(format!(
+                "add --replace to build beside it and then take its name; or name another database; {to_connect}"
+            )));
         }
         let note = format!("database {only} is restored as {name}");
-        arguments.target.database = vec![only];
+        arguments.target.database = databases;
         arguments.new_db_name = Some(name.clone());
-        Some(note)
-    }
-}
-
-fn only_one(databases: &[String]) -> Option<String> {
-    match databases {
-        [only] => Some(only.clone()),
-        _ => None,
+        Ok(Some(note))
     }
 }
 
@@ -413,19 +430,27 @@ mod tests {
 
     #[test]
     fn the_address_names_what_is_restored() {
-        let shop = || Some("shop".to_owned());
+        let shop = || vec!["shop".to_owned()];
         let free = NamedDatabase::Free("copy".to_owned());
         let mut restore = request("holdfast restore /b", true);
-        let note = restore.rename(shop(), &free).expect("another name");
+        let note = restore
+            .rename(shop(), &free)
+            .expect("a free name")
+            .expect("a note");
         assert!(note.contains("shop is restored as copy"), "{note}");
         assert_eq!(restore.arguments.target.database, ["shop"]);
         assert_eq!(restore.arguments.new_db_name.as_deref(), Some("copy"));
 
         let taken = NamedDatabase::Taken("copy".to_owned());
         let mut restore = request("holdfast restore /b", true);
-        let note = restore.rename(shop(), &taken).expect("its own name");
-        assert!(note.ends_with("restored as shop"), "{note}");
-        assert_eq!(restore.arguments.new_db_name, None);
+        let fault = restore.rename(shop(), &taken).expect_err("a taken name");
+        assert!(fault.message.contains("copy is not empty"), "{fault}");
+        let two = vec!["shop".to_owned(), "wiki".to_owned()];
+        let fault = restore.rename(two, &free).expect_err("two databases");
+        assert!(fault.message.ends_with("create shop, wiki"), "{fault}");
+        let mut restore = request("holdfast restore /b --replace", true);
+        restore.rename(shop(), &taken).expect("a replacement");
+        assert_eq!(restore.arguments.new_db_name.as_deref(), Some("copy"));
 
         for (line, only, named) in [
             ("holdfast restore /b", shop(), NamedDatabase::Any),
@@ -434,7 +459,7 @@ mod tests {
                 shop(),
                 NamedDatabase::Free("shop".to_owned()),
             ),
-            ("holdfast restore /b", None, free.clone()),
+            ("holdfast restore /b", Vec::new(), free.clone()),
             (
                 "holdfast restore /b --database shop --new-db-name x",
                 shop(),
@@ -443,11 +468,11 @@ mod tests {
         ] {
             let mut restore = request(line, true);
             let before = restore.arguments.new_db_name.clone();
-            assert_eq!(restore.rename(only, &named), None, "{line}");
+            assert_eq!(restore.rename(only, &named), Ok(None), "{line}");
             assert_eq!(restore.arguments.new_db_name, before, "{line}");
         }
         let mut tables = request("holdfast restore /b --table shop.public.t", true);
-        assert_eq!(tables.rename(None, &taken), None);
+        assert_eq!(tables.rename(Vec::new(), &taken), Ok(None));
         assert_eq!(tables.arguments.into_db.as_deref(), Some("copy"));
     }
 }

@@ -4,22 +4,37 @@ use holdfast_postgres_local::OpenServer;
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{ErrorCode, Fault};
 
-use super::RestoreInvocation;
 use crate::context::Context;
 use crate::one_shot::open_server;
 
-/// Databases that exist only to connect to. Naming one implies nothing about what is restored.
+/// Databases that exist only to connect to. Naming one implies nothing about what is restored. Aiven and
+/// DigitalOcean have `defaultdb` instead of `postgres`.
 pub(super) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
+const OTHER_MAINTENANCE: &str = "defaultdb";
 
 /// The meaning of an address's database for a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NamedDatabase {
     /// The name only selects the database to connect to.
     Any,
-    /// The database does not exist or is empty, so the restore may use its name.
+    /// The database does not exist or has none of the user's objects, so the restore may use its name.
     Free(String),
     /// The database is not empty.
     Taken(String),
+}
+
+impl NamedDatabase {
+    /// Finds out whether a database that was taken has become free.
+    pub(super) async fn look_again(
+        self,
+        context: &Context,
+        server: ServerAddress,
+    ) -> Result<Self, Fault> {
+        match self {
+            Self::Taken(_) => Ok(TargetServer::open(context, server).await?.database),
+            Self::Any | Self::Free(_) => Ok(self),
+        }
+    }
 }
 
 /// The destination server, and the database that its address names.
@@ -31,14 +46,13 @@ pub(super) struct TargetServer {
 
 impl TargetServer {
     /// Opens a session on the server. The named database need not exist yet.
-    pub(super) async fn open(
-        context: &Context,
-        mut server: ServerAddress,
-        request: &RestoreInvocation,
-    ) -> Result<Self, Fault> {
+    pub(super) async fn open(context: &Context, mut server: ServerAddress) -> Result<Self, Fault> {
         let opened = open_server(context, &mut server).await;
-        let name = (server.database.clone()).filter(|name| !TO_CONNECT.contains(&name.as_str()));
-        let Some(name) = name else {
+        let is_named = match (server.database.as_deref(), &opened) {
+            (Some(MAINTENANCE), Ok(opened)) => opened.uses_maintenance_database().await?,
+            (name, _) => name.is_some_and(|name| !TO_CONNECT.contains(&name)),
+        };
+        let Some(name) = server.database.clone().filter(|_| is_named) else {
             return Ok(Self {
                 server: opened?,
                 database: NamedDatabase::Any,
@@ -55,11 +69,12 @@ impl TargetServer {
             }
             opened => opened?,
         };
-        // With FROM, an existing database in the address only selects where to connect.
-        let database = match request.open {
-            None => NamedDatabase::Any,
-            Some(_) if server.is_vacant(&context.env, &name).await? => NamedDatabase::Free(name),
-            Some(_) => NamedDatabase::Taken(name),
+        let database = if server.may_receive(&context.env, &name).await? {
+            NamedDatabase::Free(name)
+        } else if name == OTHER_MAINTENANCE {
+            NamedDatabase::Any
+        } else {
+            NamedDatabase::Taken(name)
         };
         Ok(Self { server, database })
     }

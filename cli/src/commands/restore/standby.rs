@@ -175,11 +175,11 @@ async fn perform(
         announce(context, submitted, false);
         Ok(job)
     };
-    let mut ended = Box::pin(one_shot.perform(context, member, server, submit)).await?;
+    let mut ended = Box::pin(one_shot.perform(context, member, server, None, submit)).await?;
     while let Some(job) = ended {
-        let next = one_shot.cluster().unfinished(context).await?;
+        let next = one_shot.cluster().find_unfinished(context).await?;
         match next.filter(|_| job.is_in(JobState::Succeeded)) {
-            Some(next) => ended = one_shot.follow_to_end(context, next).await?,
+            Some(next) => ended = one_shot.follow_to_end(context, next.id).await?,
             None => return Ok(report(context, job)),
         }
     }

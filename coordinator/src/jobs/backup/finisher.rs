@@ -10,7 +10,9 @@ use futures::future::LocalBoxFuture;
 use holdfast_collection::{CollectionStore, LayerScope, PartName};
 use holdfast_format::{Layer, Manifest};
 use holdfast_ledger::{Action, Job, PartRef};
-use holdfast_types::{BackupSpec, ChainKey, CollectionAccess, Fault, JobId, JobState, LayerPath};
+use holdfast_types::{
+    BackupSpec, ChainKey, CollectionAccess, Exclusions, Fault, JobId, JobState, LayerPath,
+};
 use std::sync::Arc;
 
 use super::manifest::{manifest_of, needs_parent, nothing_held, write_part};
@@ -19,6 +21,7 @@ use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::envelope;
 use crate::jobs::expiry::describe_scope;
 use crate::leader_term::LeaderTerm;
+use crate::losses::{LossCheck, take_census};
 use crate::schedule::take_last_incremental;
 
 /// An object to write.
@@ -216,6 +219,7 @@ struct LayerToCommit {
     destination: JobDestination,
     manifest: Manifest,
     scope: LayerScope,
+    exclusions: Exclusions,
 }
 
 async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(), EffectError> {
@@ -237,6 +241,7 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
                 LayerToCommit {
                     destination: JobDestination::of(spec),
                     scope: describe_scope(&core.config.cluster_key, &manifest, &spec.job_options),
+                    exclusions: spec.job_options.exclude.clone(),
                     manifest,
                 }
             })
@@ -248,7 +253,7 @@ async fn layer_of(core: &Core, term: &Arc<LeaderTerm>, job: JobId) -> Result<(),
     if let Some(fault) = nothing_held(&to_commit.manifest) {
         return fail_job(core, job, fault).await;
     }
-    match store_manifest(core, &to_commit).await {
+    match store_manifest(core, term, &to_commit).await {
         Ok(None) => Err(EffectError::Later),
         Ok(Some(layer)) => {
             let action = Action::LayerCommitted {
@@ -287,12 +292,39 @@ async fn parent_of(core: &Core, job: JobId) -> Result<Option<Manifest>, Fault> {
 }
 
 /// Writes a manifest. Returns `None` if this node is no longer certain to be the leader.
-async fn store_manifest(core: &Core, to_commit: &LayerToCommit) -> Result<Option<Layer>, Fault> {
+async fn store_manifest(
+    core: &Core,
+    term: &LeaderTerm,
+    to_commit: &LayerToCommit,
+) -> Result<Option<Layer>, Fault> {
     let manifest = &to_commit.manifest;
     let store = open(core, &to_commit.destination).await?;
     let check = check_objects(&store, manifest);
     let what = format!("checking the objects of {}", manifest.path);
     bounded_by(MANY_CALLS_TIMEOUT, what, check).await?;
+    let loss_check = LossCheck {
+        core,
+        store: &store,
+        manifest,
+        exclusions: &to_commit.exclusions,
+    };
+    let comparing = async {
+        let (census, has_loss) = loss_check.run().await?;
+        if has_loss {
+            term.losses
+                .refresh(&to_commit.destination.collection, &store)
+                .await?;
+        }
+        Ok(census)
+    };
+    let what = format!("comparing {} with the backup before it", manifest.path);
+    let census = match bounded_by(MANY_CALLS_TIMEOUT, what, Box::pin(comparing)).await {
+        Err(fault) if !fault.is_retryable() => {
+            tracing::warn!(layer = %manifest.path, %fault, "cannot compare with the backup before");
+            take_census(manifest, &to_commit.exclusions)
+        }
+        compared => compared?,
+    };
     if !core.replica.leads_for_sure() {
         return Ok(None);
     }
@@ -301,6 +333,9 @@ async fn store_manifest(core: &Core, to_commit: &LayerToCommit) -> Result<Option
     let layer = core.bounded(what, commit).await?;
     let recording = async {
         store.put_scope(&manifest.path, &to_commit.scope).await?;
+        if !census.members.is_empty() {
+            store.put_census(&manifest.path, &census).await?;
+        }
         store.put_inventory(&layer).await
     };
     let what = format!("recording the contents of {}", manifest.path);

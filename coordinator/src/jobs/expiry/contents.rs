@@ -50,6 +50,7 @@ pub(crate) fn describe_scope(
         ("databases", &options.exclude.databases),
         ("schemas", &options.exclude.schemas),
         ("tables", &options.exclude.tables),
+        ("rows of the tables", &options.exclude.table_data),
     ] {
         let texts = patterns
             .iter()

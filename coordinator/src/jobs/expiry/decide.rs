@@ -30,6 +30,8 @@ pub(crate) struct ChainFacts {
     pub(crate) can_shed: bool,
     /// Whether its full is restorable according to its manifest.
     pub(crate) is_restorable: bool,
+    /// Whether its full is missing, so that only incrementals or a log are left.
+    pub(crate) is_remains: bool,
     /// Whether it is marked as expired, and may be partly removed.
     pub(crate) is_marked: bool,
     /// A description of what uses it, if anything.
@@ -60,6 +62,8 @@ pub(crate) enum Decision {
     Expires,
     /// The chain was marked earlier, and its remains are removed.
     IsFinished,
+    /// The chain's full is missing, and the rest is removed.
+    IsRemains,
     /// The chain is removed by its name, although no other replaces it, for this reason.
     IsLast(KeepReason),
     /// Only these rules of the calendar keep the chain, so it loses its log and incrementals.
@@ -115,6 +119,9 @@ impl Decision {
         match self {
             Self::Expires => String::new(),
             Self::IsFinished => "it expired earlier, but was not fully removed".to_owned(),
+            Self::IsRemains => {
+                "its full backup is missing, so the rest cannot be restored".to_owned()
+            }
             Self::IsLast(KeepReason::Newest) => {
                 "it is the newest restorable chain of its data".to_owned()
             }
@@ -174,6 +181,12 @@ pub(crate) fn decide<'a>(
                 (None, Some(what)) => Decision::Stays(KeepReason::Obstacle(what.clone())),
                 (None, None) => Decision::IsFinished,
             };
+        }
+        if chain.is_remains && chain.lineage.is_none() {
+            // The full may yet come back from a copy, so the rest stays as long as the rule would keep it.
+            let others: Vec<&ChainFacts> = whole.values().flatten().copied().collect();
+            let reason = why_wanted(chain, &others, rule).or(find_obstacle(chain, now));
+            return reason.map_or(Decision::IsRemains, Decision::Stays);
         }
         let Some(lineage) = &chain.lineage else {
             return Decision::Stays(KeepReason::Unknown);
@@ -290,6 +303,7 @@ mod tests {
     /// Returns a chain whose full is on day `start` and whose last layer is on day `end`.
     fn chain(start: u64, end: u64) -> ChainFacts {
         ChainFacts {
+            is_remains: false,
             periods: Periods::default(),
             pin: None,
             can_shed: false,

@@ -1,7 +1,7 @@
 //! Pinning a chain, so that no expiry removes it.
 
 use holdfast_proto::v1;
-use holdfast_types::{Fault, printable};
+use holdfast_types::{Fault, LossAlarm, printable};
 
 use crate::core::Core;
 use crate::jobs::copy::CopiedSchedule;
@@ -15,7 +15,7 @@ pub(crate) async fn pin(
     core: &Core,
     request: v1::PinBackupRequest,
 ) -> Result<v1::PinBackupResponse, Fault> {
-    let reason = Some(request.reason.trim()).filter(|_| !request.unpin);
+    let reason = Some(request.reason.trim()).filter(|_| !request.unpin && !request.confirm_loss);
     if reason.is_some_and(|it| it.is_empty() || it.len() > MAX_REASON_BYTES || printable(it) != it)
     {
         let message =
@@ -31,9 +31,20 @@ pub(crate) async fn pin(
     let pinning = async {
         let chain = store.resolve_subdir(&request.chain).await?;
         store.list_layers(&chain).await?;
-        let no_op = store.pins().await?.get(&chain).map(String::as_str) == reason;
+        let old_pin = store.pins().await?.remove(&chain);
+        let new_pin = change_pin(old_pin.as_deref(), reason, request.confirm_loss);
+        let no_op = old_pin == new_pin;
         if !no_op {
-            store.set_pin(&chain, reason, core.env.clock.now()).await?;
+            store
+                .set_pin(&chain, new_pin.as_deref(), core.env.clock.now())
+                .await?;
+        }
+        if let Some(leader) = core.current_term.handle() {
+            leader
+                .term
+                .losses
+                .refresh(&collection.to_string(), &store)
+                .await?;
         }
         Ok(v1::PinBackupResponse { chain, no_op })
     };
@@ -64,6 +75,23 @@ pub(crate) async fn pin(
         }
     }
     Ok(pinned)
+}
+
+/// Returns a chain's new pin. The alarm of a loss and a person's reason share it.
+fn change_pin(old_pin: Option<&str>, reason: Option<&str>, confirms_loss: bool) -> Option<String> {
+    let reason = reason.map(str::to_owned);
+    match old_pin.and_then(LossAlarm::of_pin) {
+        Some(alarm) if confirms_loss => alarm.earlier_pin,
+        None if confirms_loss => old_pin.map(str::to_owned),
+        Some(alarm) if reason.is_some() => Some(
+            LossAlarm {
+                earlier_pin: reason,
+                ..alarm
+            }
+            .to_pin(),
+        ),
+        _ => reason,
+    }
 }
 
 fn find_copied_schedules(core: &Core, collection: &Collection) -> Vec<CopiedSchedule> {

@@ -30,7 +30,7 @@ pub(super) async fn keep_unreplaced(
         match decision {
             Decision::Stays(_) => kept.push(chain),
             Decision::Expires | Decision::Sheds(_) => going.push((chain, decision)),
-            Decision::IsFinished | Decision::IsLast(_) => {}
+            Decision::IsFinished | Decision::IsRemains | Decision::IsLast(_) => {}
         }
     }
     // The newest comes first, because it may have to stay, and then replaces the older ones.

@@ -17,7 +17,11 @@ use crate::location::Collection;
 use crate::schedule::open_keys;
 use crate::stored_location::written;
 
-async fn open_collection(core: &Core, template: &BackupTemplate) -> Result<CollectionStore, Fault> {
+/// Opens the collection that a schedule writes to.
+pub(crate) async fn open_collection(
+    core: &Core,
+    template: &BackupTemplate,
+) -> Result<CollectionStore, Fault> {
     let cluster_key = &core.config.cluster_key;
     let (into, more) = written(cluster_key, &template.collection, &template.access)?;
     let collection = Collection::to_read(core, &into, &more)?;

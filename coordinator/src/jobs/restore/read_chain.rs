@@ -300,6 +300,11 @@ impl RestoreChain {
         Ok((plan, log))
     }
 
+    /// Returns whether the newest backups lack the target, so that its last state is restored.
+    pub(super) fn is_last_state(&self) -> bool {
+        matches!(self.request, PointRequest::Time(_))
+    }
+
     /// Returns the time that is restored, if it lies in the collected log.
     fn time_in_log(&self) -> Option<Timestamp> {
         let point = self.choose_point().ok()?;

@@ -132,6 +132,12 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
             "leave the option out, or restore databases with their rows",
         ),
         (
+            parsed.job_options.replace
+                && (is_of_tables || !parsed.job_options.first_tables.is_empty()),
+            "cannot use \"replace\" with tables or first tables: only a whole, complete database replaces another",
+            "leave one of them out",
+        ),
+        (
             options.verify_data && !options.schema_only,
             "cannot use \"verify_backup_table_data\" without \"schema_only\"",
             "a restore that loads the rows verifies them anyway",

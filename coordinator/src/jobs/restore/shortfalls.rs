@@ -8,6 +8,7 @@ use holdfast_types::{ErrorCode, Fault, Position, TimeRequest};
 use super::read_chain::RestoreChain;
 use super::request::RestoreRequest;
 use crate::core::Core;
+use crate::losses;
 
 /// The command level that can record shortfalls.
 const LEVEL: u32 = 2;
@@ -64,11 +65,41 @@ pub(super) async fn find_shortfalls(
     accept_shortfalls(core, parsed, &older, reasons, hint)
 }
 
-/// Describes the problem of restoring a new server, if the lost one may be meant.
+/// Describes each unconfirmed loss before the newest state, if that is what is restored.
 ///
 /// # Errors
 /// As [`accept_shortfalls`].
-pub(super) fn describe_former_server(
+pub(super) async fn describe_losses(
+    core: &Core,
+    parsed: &RestoreRequest,
+    found: &RestoreChain,
+) -> Result<Vec<String>, Fault> {
+    if parsed.time_request() != TimeRequest::Latest || parsed.names_chain() {
+        return Ok(Vec::new());
+    }
+    let what = format!("reading the pins of {}", parsed.collection);
+    let mut alarms = core.bounded(what, found.store.loss_alarms()).await?;
+    alarms.retain(|(_, alarm)| losses::concerns(alarm, &parsed.target));
+    if alarms.is_empty() || found.is_last_state() {
+        return describe_former_server(core, parsed, found);
+    }
+    let reasons = alarms.into_iter().map(|(_, alarm)| alarm.text).collect();
+    let hint = "restore the last state before; or if the change was intended, run `holdfast backups confirm`".to_owned();
+    accept_shortfalls(
+        core,
+        parsed,
+        "the newest state follows a loss that nobody has confirmed",
+        reasons,
+        hint,
+    )
+}
+
+/// Describes the problem of restoring a new server, if the lost one may be meant. Backups of release 0.4.0
+/// and earlier raised no alarm.
+///
+/// # Errors
+/// As [`accept_shortfalls`].
+fn describe_former_server(
     core: &Core,
     parsed: &RestoreRequest,
     found: &RestoreChain,

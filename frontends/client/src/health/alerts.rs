@@ -32,6 +32,8 @@ pub enum Event {
     Unprotected,
     /// A standby is behind, or cannot be promoted.
     Standby,
+    /// A source was emptied or replaced, and nobody has confirmed that.
+    Loss,
 }
 
 impl Event {
@@ -50,6 +52,7 @@ impl Event {
             Self::LargeChange => "large_change",
             Self::CopyLag => "copy_lag",
             Self::Standby => "standby",
+            Self::Loss => "loss",
             Self::Unprotected => "unprotected",
         }
     }
@@ -108,6 +111,9 @@ impl Health {
                 && schedule.restore_test.is_some()
                 && Event::RestoreTestOverdue.schedule_key(schedule.id) == key
         };
+        let of_loss = |schedule: &v1::Schedule| {
+            schedule.losses_unknown && Event::Loss.schedule_key(schedule.id) == key
+        };
         // A new leader knows nothing about a hold until it has checked the member.
         let subject = key.split_once('/').map_or("", |(_, subject)| subject);
         let of_hold = |hold: &v1::Hold| {
@@ -133,7 +139,7 @@ impl Health {
             || self
                 .schedules
                 .iter()
-                .any(|schedule| of_schedule(schedule) || of_test(schedule))
+                .any(|schedule| of_schedule(schedule) || of_test(schedule) || of_loss(schedule))
             || self.status.holds.iter().any(of_hold)
     }
 
@@ -268,7 +274,11 @@ mod tests {
 
     #[test]
     fn each_event_has_a_stable_key() {
-        let cases: [(Change, &str); 11] = [
+        let cases: [(Change, &str); 12] = [
+            (
+                |it| it.schedules[0].losses = vec!["no rows".to_owned()],
+                "loss/schedule/7",
+            ),
             (
                 |it| it.schedules[0].overdue_since = BEFORE.to_owned(),
                 "overdue/schedule/7",
@@ -330,7 +340,12 @@ mod tests {
     fn an_alert_persists_until_its_end_is_certain() {
         let failed = "failed/schedule/7";
         let budget = "log_budget/hold/5/m";
-        let cases: [(Change, &str, bool); 11] = [
+        let cases: [(Change, &str, bool); 12] = [
+            (
+                |it| it.schedules[0].losses_unknown = true,
+                "loss/schedule/7",
+                true,
+            ),
             (|_| {}, failed, false),
             (
                 |it| {

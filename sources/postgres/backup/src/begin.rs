@@ -13,6 +13,7 @@ use holdfast_postgres_schema::system_catalog::{Database, databases, half_dropped
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::provider::is_provider_database;
 use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::throttle;
@@ -84,6 +85,7 @@ async fn plan(
     let present = databases(session).await?;
     let chosen = choose(&present, backup, &parents)?;
     if backup.target == Target::Source {
+        note_provider_databases(&present, &chosen, backup);
         note_half_dropped(session, backup).await?;
         note_frozen_templates(&present, backup);
     }
@@ -188,6 +190,14 @@ fn backup_of_chain(
     backup
 }
 
+fn note_provider_databases(present: &[Database], chosen: &[Database], backup: &LoggedBackup) {
+    for database in present {
+        if is_provider_database(&database.name) && !chosen.contains(database) {
+            omissions::note_provider_database(backup, database);
+        }
+    }
+}
+
 fn note_frozen_templates(present: &[Database], backup: &LoggedBackup) {
     for database in present.iter().filter(|it| it.is_frozen_template()) {
         backup.notes.add(format!(
@@ -237,7 +247,12 @@ fn choose(
     let kept = present_ones.filter(|database| !exclude.has_database(&database.name));
     let requested: BTreeSet<&str> = match &backup.target {
         Target::Source => {
-            return Ok(kept.filter(|it| it.is_ordinary()).cloned().collect());
+            // A chain of an earlier release may have a database of the provider's, and its slot.
+            let is_customers = |database: &&Database| {
+                !is_provider_database(&database.name) || parents.contains_key(&database.oid)
+            };
+            let ordinary = kept.filter(|database| database.is_ordinary());
+            return Ok(ordinary.filter(is_customers).cloned().collect());
         }
         Target::Databases(names) => names.iter().map(String::as_str).collect(),
         Target::Tables(names) => names.iter().map(|name| name.database.as_str()).collect(),

@@ -5,7 +5,8 @@ use holdfast_postgres_layer::catalog::end_after;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_schema::system_catalog::{Database, databases};
 use holdfast_postgres_server::layout::WalPosition;
-use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
+use holdfast_postgres_server::provider::is_provider_database;
+use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error, sql_state};
 use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault, HoldId, Position};
 use parking_lot::{Mutex, MutexGuard};
@@ -124,9 +125,10 @@ async fn release_one(
     is_entered: bool,
 ) -> Result<(), Fault> {
     let names = member.hold_names(hold, database.oid)?;
+    let has_slot = hold::state(session, &names.slot).await?.is_some();
     // A session in template1 makes CREATE DATABASE fail, and a pooler would keep that session for minutes.
     let is_spared =
-        database.name == "template1" && hold::state(session, &names.slot).await?.is_none();
+        !has_slot && (database.name == "template1" || is_provider_database(&database.name));
     if !is_entered || is_spared {
         // The slot can be dropped from any database, and only the slot uses server resources.
         return hold::drop_slot(session, &names.slot).await;
@@ -141,6 +143,8 @@ async fn release_one(
         Err(fault) if fault.code == ErrorCode::NotFound || is_permanent_read_error(&fault) => {
             hold::drop_slot(session, &names.slot).await
         }
+        // pg_hba.conf keeps the role out, as at a provider's database, so no backup has been in it.
+        Err(fault) if !has_slot && sql_state(&fault) == Some("28000") => Ok(()),
         Err(fault) => Err(fault),
     };
     released.map_err(|fault| fault.context(&database.name))

@@ -9,6 +9,7 @@ use holdfast_postgres_schema::system_catalog::Database;
 use holdfast_postgres_schema::{DumpExclusions, PG_CLASS};
 use holdfast_postgres_server::identifier::{qualified, quote};
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LoggedBackup, Notes};
 use holdfast_types::{
@@ -29,7 +30,9 @@ pub(crate) struct OmittedObjects {
     relations: BTreeSet<Oid>,
     /// The omitted relations that match an exclusion.
     excluded: BTreeSet<Oid>,
-    /// The schema and name of each omitted relation.
+    /// The omitted tables whose definitions are backed up.
+    without_rows: BTreeSet<Oid>,
+    /// The schema and name of each relation whose definition is omitted.
     names: Vec<(String, String)>,
     /// The excluded schemas.
     schemas: Vec<String>,
@@ -42,9 +45,15 @@ struct OmissionCandidate {
     oid: Oid,
     schema: String,
     name: String,
-    /// Whether the relation is excluded. Otherwise it is unreadable.
-    is_excluded: bool,
-    findings: Vec<Finding>,
+    reason: OmissionReason,
+}
+
+/// Why a relation is left out.
+enum OmissionReason {
+    Excluded,
+    /// Only its rows are excluded.
+    RowsExcluded,
+    Unreadable(Vec<Finding>),
 }
 
 /// Selects the relations that pg_dump would lock but the role cannot fully read. If `$1` is true,
@@ -119,7 +128,7 @@ impl OmittedObjects {
         database: &str,
     ) -> Result<Self, Fault> {
         let patterns = exclude.read()?;
-        let has_patterns = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
+        let has_patterns = exclude.affects_tables();
         let mut omitted = Self {
             left_out: Omissions {
                 exclude: exclude.clone(),
@@ -135,17 +144,25 @@ impl OmittedObjects {
         let target = TargetIndex::of(&target);
         for candidate in candidates(session, database, &patterns, has_patterns).await? {
             let table = format!("{}.{}", candidate.schema, candidate.name);
-            if !candidate.findings.is_empty() && covers(&target, database, &table) {
-                omitted.findings.extend(candidate.findings);
-                omitted.left_out.unread_ids.push((candidate.oid, table));
+            match candidate.reason {
+                OmissionReason::RowsExcluded => {
+                    omitted.without_rows.insert(candidate.oid);
+                    continue;
+                }
+                OmissionReason::Excluded => {
+                    omitted.excluded.insert(candidate.oid);
+                }
+                OmissionReason::Unreadable(findings) if covers(&target, database, &table) => {
+                    omitted.findings.extend(findings);
+                    omitted.left_out.unread_ids.push((candidate.oid, table));
+                }
+                OmissionReason::Unreadable(_) => {}
             }
             omitted.relations.insert(candidate.oid);
-            if candidate.is_excluded {
-                omitted.excluded.insert(candidate.oid);
-            }
             omitted.names.push((candidate.schema, candidate.name));
         }
         omitted.add_descendants(session, &target, database).await?;
+        omitted.add_partitions_without_rows(session).await?;
         omitted.schemas = excluded_schemas(session, database, &patterns).await?;
         omitted.complete(session).await?;
         Ok(omitted)
@@ -228,13 +245,29 @@ impl OmittedObjects {
         Ok(())
     }
 
+    /// Also omits the rows of the partitions of the tables whose rows are excluded.
+    async fn add_partitions_without_rows(&mut self, session: &Session) -> Result<(), Fault> {
+        let parents: Vec<u32> = self.without_rows.iter().map(|oid| oid.0).collect();
+        if parents.is_empty() {
+            return Ok(());
+        }
+        for row in session.query(DESCENDANTS_QUERY, &[&parents]).await? {
+            let is_partition: bool = row.get(5);
+            if is_partition {
+                self.without_rows.insert(Oid(row.get(0)));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the findings about the covered relations that cannot be read.
     pub(crate) fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
+    /// Whether a relation's rows are omitted.
     pub(crate) fn has(&self, relation: Oid) -> bool {
-        self.relations.contains(&relation)
+        self.relations.contains(&relation) || self.without_rows.contains(&relation)
     }
 
     /// Whether a sequence is backed up: by its own name, or for one of the covered `tables`.
@@ -330,34 +363,63 @@ async fn candidates(
 ) -> Result<Vec<OmissionCandidate>, Fault> {
     let role = &session.info().user;
     let rows = session.query(CANDIDATES, &[&has_patterns]).await?;
-    let candidates = rows.iter().filter_map(|row| {
+    let mut candidates = Vec::new();
+    for row in &rows {
         let (schema, name): (String, String) = (row.get(1), row.get(2));
-        let is_excluded = patterns.has_table(database, &schema, &name);
-        let mut findings = Vec::new();
-        if row.get(6) && !is_excluded {
-            findings = relation::missing(
-                "TABLE",
-                schema.as_str(),
-                name.as_str(),
-                row.get(3),
-                row.get(4),
-                role,
-            );
-            if findings.is_empty() && row.get(5) {
-                findings.push(relation::hidden(&schema, &name, role));
+        let is_table: bool = row.get(6);
+        let reason = if patterns.has_table(database, &schema, &name) {
+            OmissionReason::Excluded
+        } else if is_table {
+            let mut findings =
+                relation::missing("TABLE", &schema, &name, row.get(3), row.get(4), role);
+            // pg_dump must lock a table, but row security does not hide its definition.
+            if findings.is_empty() && patterns.has_table_data(database, &schema, &name) {
+                OmissionReason::RowsExcluded
+            } else {
+                if findings.is_empty() && row.get(5) {
+                    findings.push(relation::hidden(&schema, &name, role));
+                }
+                let columns: Vec<&[u8]> = row.get(7);
+                findings.extend(refuse_column_names(&schema, &name, &columns));
+                if findings.is_empty() {
+                    continue;
+                }
+                OmissionReason::Unreadable(findings)
             }
-            let columns: Vec<&[u8]> = row.get(7);
-            findings.extend(refuse_column_names(&schema, &name, &columns));
-        }
-        (is_excluded || !findings.is_empty()).then(|| OmissionCandidate {
+        } else {
+            continue;
+        };
+        candidates.push(OmissionCandidate {
             oid: Oid(row.get(0)),
             schema,
             name,
-            is_excluded,
-            findings,
-        })
-    });
-    Ok(candidates.collect())
+            reason,
+        });
+    }
+    exclude_provider_tables(session, database, &mut candidates).await?;
+    Ok(candidates)
+}
+
+/// Excludes the provider's own tables that the role cannot read. They are no loss.
+async fn exclude_provider_tables(
+    session: &Session,
+    database: &str,
+    candidates: &mut [OmissionCandidate],
+) -> Result<(), Fault> {
+    let is_unreadable =
+        |candidate: &OmissionCandidate| matches!(candidate.reason, OmissionReason::Unreadable(_));
+    if !candidates.iter().any(is_unreadable) {
+        return Ok(());
+    }
+    let profile = Provider::find(session).await?.profile();
+    for candidate in candidates {
+        if is_unreadable(candidate)
+            && profile.has_table(database, &candidate.schema, &candidate.name)
+        {
+            candidate.reason = OmissionReason::Excluded;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the finding for a table with a column whose name no statement can contain.
@@ -430,12 +492,8 @@ pub(crate) fn keep_readable(
         is_meant || !database.is_providers || obstacle(database).is_none()
     };
     let (chosen, foreign): (Vec<_>, Vec<_>) = chosen.into_iter().partition(is_everybodys);
-    for database in foreign {
-        let name = database.name.escape_debug();
-        let notes = &backup.notes;
-        notes.add(format!(
-            "database {name} belongs to the hosting provider, and is not in the backup"
-        ));
+    for database in &foreign {
+        note_provider_database(backup, database);
     }
     let is_readable = |database: &Database| obstacle(database).is_none();
     // Other members may still have something to back up.
@@ -458,6 +516,13 @@ pub(crate) fn keep_readable(
     Ok(chosen.into_iter().partition(is_readable))
 }
 
+pub(crate) fn note_provider_database(backup: &LoggedBackup, database: &Database) {
+    backup.notes.add(format!(
+        "database {} belongs to the hosting provider, and is not in the backup",
+        database.name.escape_debug()
+    ));
+}
+
 /// Fails if the target lists tables and none is readable. A strict job fails if any table is
 /// unreadable.
 fn refuse_tables(backup: &LoggedBackup, report: &PreflightReport) -> Result<(), Fault> {
@@ -468,7 +533,7 @@ fn refuse_tables(backup: &LoggedBackup, report: &PreflightReport) -> Result<(), 
     });
     let requested = relations.filter(|(database, relation)| {
         let layout = &relation.layout;
-        !exclude.has_table(database, &layout.schema, &layout.name)
+        !exclude.omits_rows(database, &layout.schema, &layout.name)
     });
     let (unread, read): (Vec<_>, Vec<_>) =
         requested.partition(|(_, relation)| blocking(&relation.findings).next().is_some());
@@ -544,7 +609,7 @@ pub(crate) async fn note_unused_exclusions(
     let exclude = &backup.job_options.exclude;
     let patterns = exclude.read()?;
     let mut names: Vec<[String; 3]> = Vec::new();
-    if !patterns.schemas.is_empty() || !patterns.tables.is_empty() {
+    if exclude.affects_tables() {
         for database in chosen {
             let session = member.control(&database.name).await?;
             let rows = session.query(CANDIDATES, &[&true]).await?;
@@ -568,7 +633,8 @@ pub(crate) async fn note_unused_exclusions(
             tell("schema with tables", text);
         }
     }
-    for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
+    let texts = exclude.tables.iter().chain(&exclude.table_data);
+    for (text, pattern) in texts.zip(patterns.tables.iter().chain(&patterns.table_data)) {
         let is_match = |name: &[String; 3]| pattern.matches(&name.each_ref().map(String::as_str));
         if !names.iter().any(is_match) {
             tell("table", text);

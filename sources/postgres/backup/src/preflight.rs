@@ -14,7 +14,6 @@ pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
 pub(crate) use relation::FOR_ALL_TABLES;
 pub use report::{DatabaseReport, Finding, Mode, PreflightReport, RelationReport, Severity};
-pub(crate) use server::limit_slots;
 
 use futures::{StreamExt, TryStreamExt, stream, try_join};
 use holdfast_env::Env;

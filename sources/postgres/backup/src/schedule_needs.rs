@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use crate::PostgresMember;
 use crate::follow::seats;
-use crate::preflight::{PreflightReport, limit_slots};
+use crate::preflight::PreflightReport;
 
 /// The connections with which a backup still ends. It takes more only while they are free.
 const BACKUP_CONNECTIONS: i64 = 9;
@@ -134,9 +134,7 @@ pub(crate) async fn add(
     lacks.extend(check_scratch_database(member, session).await);
     lacks.extend(check_owners(report));
     if !capacity.limits_slots {
-        let what = "max_slot_wal_keep_size: while Holdfast does not run, nothing keeps its slots from filling \
-                    the disk; choose a limit below the free space";
-        lacks.push(lack(Need::Safety, what.to_owned(), limit_slots(provider)));
+        lacks.push(advise_on_slot_limit(provider));
     }
     let own = format!("{PREFIX}{}_", member.tag);
     let strays = check
@@ -161,6 +159,24 @@ fn lack(need: Need, what: String, remedy: String) -> Lack {
         database: None,
         what,
         remedy: Some(remedy),
+    }
+}
+
+/// Says how to keep the slots from filling the disk, for a server that sets them no limit.
+fn advise_on_slot_limit(provider: Provider) -> Lack {
+    let risk = "while Holdfast does not run, nothing keeps its slots from filling the disk";
+    match provider.limit_slots() {
+        Some(remedy) => {
+            let what =
+                format!("max_slot_wal_keep_size: {risk}; choose a limit below the free space");
+            lack(Need::Safety, what, remedy)
+        }
+        None => {
+            let name = provider.profile().name;
+            let what = format!("replication slots: {risk}, and {name} lets you set no limit");
+            let remedy = format!("watch the server's storage with an alert at {name}");
+            lack(Need::Safety, what, remedy)
+        }
     }
 }
 

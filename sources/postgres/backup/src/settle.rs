@@ -19,6 +19,7 @@ mod next_full;
 mod objects;
 mod publishing;
 mod range_reads;
+mod row_estimates;
 mod scan;
 mod scan_merge;
 mod schema;
@@ -419,6 +420,7 @@ impl SettleContext<'_> {
                 }),
                 equal: self.window.parent_table(layout.oid).and_then(|it| it.equal),
                 rows: None,
+                row_estimate: None,
                 sum: None,
                 changes: None,
                 net_rows: changes

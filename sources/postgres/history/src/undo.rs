@@ -32,6 +32,7 @@ mod staging;
 mod state_pairs;
 mod table_names;
 mod transaction_set;
+mod triggers;
 mod undone_changes;
 mod writes;
 mod yielding;
@@ -49,6 +50,7 @@ use self::columns::ColumnMatch;
 use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
+use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 
 /// How many times as long as their comparison in a plan an undo keeps its rows locked. BENCHMARKS.md has
@@ -56,9 +58,6 @@ use crate::difference::TableDifference;
 const LOCK_TIME_FACTOR: u32 = 2;
 
 const CONTEXT: &str = "cannot undo the changes";
-
-/// Keeps triggers, rules and foreign keys from acting in this transaction.
-const SILENCE_TRIGGERS: &str = "SET LOCAL session_replication_role = replica;";
 
 /// One table with rows to compare.
 struct UndoTable {
@@ -80,16 +79,9 @@ struct UndoWork {
     tables: Vec<UndoTable>,
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
-    fires_triggers: bool,
+    triggers: TriggerMode,
     /// Under it, the functions of defaults, constraints and indexes find their objects.
     search_path: String,
-}
-
-impl UndoWork {
-    /// Whether the server must be told not to fire triggers. It then checks no foreign key either.
-    fn silences_triggers(&self) -> bool {
-        !self.fires_triggers && self.tables.iter().any(|table| table.live.has_triggers)
-    }
 }
 
 /// An undo whose rows the live server has in temporary tables.
@@ -186,15 +178,19 @@ impl PreparedUndo {
         let session = &self.session;
         let work = &self.work;
         self.begin("READ COMMITTED").await?;
-        if work.silences_triggers() {
-            run(session, CONTEXT, SILENCE_TRIGGERS).await?;
+        if let Some(sql) = work.stop_triggers() {
+            run(session, CONTEXT, &sql).await?;
         }
         run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
         let outcome = report::AttemptPlan::read(session, work).await?;
         if work.on_conflict == OnConflict::Stop {
             outcome.refuse_conflicts()?;
         }
-        let writing = format!("{} COMMIT", writes::write_rows(work, ""));
+        let writing = format!(
+            "{}{} COMMIT",
+            writes::write_rows(work, ""),
+            work.restart_triggers()
+        );
         run(session, CONTEXT, &writing)
             .await
             .map_err(without_values)?;

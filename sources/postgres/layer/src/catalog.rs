@@ -187,6 +187,10 @@ pub struct RelationEntry {
     pub standing: RelationStamp,
     /// The number of rows, if they were counted.
     pub rows: Option<u64>,
+    /// The approximate number of rows, which shows a sudden loss. `None` in layers from releases that did
+    /// not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_estimate: Option<u64>,
     /// The sum of the rows ([`crate::fingerprint::RowForms`]), if it was computed.
     pub sum: Option<RowSum>,
     /// The size of the relation's rows in [`DatabaseCatalog::rows`]. Zero rows means that none
@@ -378,6 +382,20 @@ impl DatabaseCatalog {
         }
     }
 
+    /// Returns the approximate number of rows in the database, if the layer has an estimate for each table.
+    /// Unlogged tables do not count, because any crash empties them.
+    pub fn estimate_rows(&self) -> Option<u64> {
+        let is_counted = |entry: &&RelationEntry| {
+            let handling = entry.layout.handling;
+            handling.has_rows() && handling != Handling::Whole(WholeReason::Unlogged)
+        };
+        self.relations
+            .iter()
+            .filter(is_counted)
+            .map(|entry| entry.row_estimate)
+            .sum()
+    }
+
     /// Returns the relations that stay in the chain even if they are renamed.
     pub fn covered_by_number(&self) -> BTreeSet<Oid> {
         let named = self
@@ -475,6 +493,8 @@ impl DatabaseCatalog {
             taken_at: self.definitions.as_ref().map(|it| it.taken_at),
             server: Some((self.system_id, self.timeline)),
             lacks: self.lacks.clone(),
+            rows: self.estimate_rows(),
+            server_major: Some(self.facts.server_major),
             comparison: self.summarize_comparisons(),
         };
         summary.append_to(&mut definition);

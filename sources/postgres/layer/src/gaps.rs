@@ -155,7 +155,7 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
 
     gaps.retain(|gap| {
         let partition = gap.relation.as_ref().filter(|_| gap.is_of_partition);
-        !partition.is_some_and(|(schema, name)| exclude.has_table(database, schema, name))
+        !partition.is_some_and(|(schema, name)| exclude.omits_rows(database, schema, name))
     });
     Ok(gaps)
 }

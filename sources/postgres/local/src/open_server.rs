@@ -4,6 +4,7 @@ use holdfast_env::Env;
 use holdfast_postgres::restore::RestoreServer;
 use holdfast_postgres::schema::system_catalog::databases;
 use holdfast_postgres::server::dsn::Dsn;
+use holdfast_postgres::server::provider::Provider;
 use holdfast_postgres::server::session::{Purpose, Session, is_password_missing};
 use holdfast_types::{Digest, ErrorCode, Fault, Secret};
 use std::sync::Arc;
@@ -75,10 +76,18 @@ impl OpenServer {
         Ok(held.map(|database| database.name).collect())
     }
 
-    /// Returns whether a restore may take the name of a database.
-    pub async fn is_vacant(&self, env: &Env, database: &str) -> Result<bool, Fault> {
+    /// Returns whether the provider puts the application into the maintenance database.
+    pub async fn uses_maintenance_database(&self) -> Result<bool, Fault> {
+        Ok(Provider::find(&self.session)
+            .await?
+            .profile()
+            .uses_maintenance_database)
+    }
+
+    /// Returns whether a restore may go into a database, or take its name.
+    pub async fn may_receive(&self, env: &Env, database: &str) -> Result<bool, Fault> {
         let target = RestoreServer::new(env.clone(), self.dsn.clone());
-        target.is_vacant(database).await
+        target.may_receive(database).await
     }
 
     /// Returns a digest of the server's system identifier and location. Neither is unique alone: a

@@ -1,18 +1,15 @@
 //! The start of a restore. It checks that everything can be restored, creates the target objects,
 //! and splits the load into spans.
 
-mod in_place;
+mod globals;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use holdfast_postgres_schema::DumpTool;
-use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::run;
-use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore, Notes};
+use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::early_opening::note_opening;
 use crate::load::generated_columns::report_joining_columns;
@@ -67,12 +64,14 @@ impl Restorer {
         plan.refuse()?;
         if is_standby {
             // The promotion creates the roles, as they are by then.
-            plan.globals.clear();
+            std::mem::take(&mut plan.globals)
+                .passwordless
+                .announce(&restore.notes);
             plan.findings.retain(|(database, _)| database.is_some());
         }
         plan.note(restore)?;
         skipped_objects::note_unused(restore, &selection.databases);
-        make_globals(&maintenance, plan.globals, &restore.notes).await?;
+        Box::pin(self.make_globals(restore, &maintenance, plan.globals)).await?;
         // Check again, because creating the backup's tablespaces may have failed.
         let tablespaces = usable_tablespaces(&maintenance).await?;
         // Only the first database uses this session, so that it is not left idle for long.
@@ -181,6 +180,7 @@ impl Restorer {
         let session = new.session().await?;
         for relation in &database.state.relations {
             if absent_tables::is_of_extension(relation)
+                && new.name_stand_in(&relation.layout).is_none()
                 && absent_tables::is_present(&session, &relation.layout).await?
             {
                 let all = (&KeyRange::all(), OnRejection::Postpone);
@@ -211,49 +211,6 @@ pub(crate) fn spare_name(restore: &LoggedRestore, name: &str) -> Option<String> 
     let is_own = restore.target == Target::Source && OWN_DATABASES.contains(&name);
     let may_differ = is_own && !restore.notes.is_strict();
     may_differ.then(|| format!("{name}_restored_{}", restore.job))
-}
-
-/// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
-/// each tablespace. If that fails, for example because its directory is missing, the default one is used.
-pub(crate) async fn make_globals(
-    session: &Session,
-    statements: Vec<GlobalStatement>,
-    notes: &Notes,
-) -> Result<(), Fault> {
-    let context = "cannot create roles";
-    let (parameters, statements): (Vec<_>, Vec<_>) = statements
-        .into_iter()
-        .partition(|statement| statement.is_of_parameter);
-    let (spaces, roles): (Vec<_>, Vec<_>) = statements
-        .into_iter()
-        .partition(|statement| statement.name.starts_with("tablespace "));
-    if !roles.is_empty() {
-        let sql: Vec<String> = roles.into_iter().map(|statement| statement.sql).collect();
-        run(session, context, &sql.join(";\n")).await?;
-    }
-    for statement in parameters {
-        let missing = format!("{} is missing", statement.name);
-        if let Err(fault) = run(session, &missing, &statement.sql).await {
-            run(session, context, "SELECT 1").await?;
-            notes.problem(fault.message, Some(&format!("{};", statement.sql)))?;
-        }
-    }
-    let mut failed = BTreeMap::new();
-    for statement in spaces {
-        if failed.contains_key(&statement.name) {
-            continue;
-        }
-        if let Err(fault) = run(session, &statement.name, &statement.sql).await {
-            // The directory may belong to another server. That "in use" error is not transient, so
-            // continue unless the session is lost.
-            run(session, context, "SELECT 1").await?;
-            notes.add(format!(
-                "cannot create a tablespace, so the default one is used: {fault}"
-            ));
-            failed.insert(statement.name, ());
-        }
-    }
-    Ok(())
 }
 
 /// Splits all of a database's relations into spans, except those in `skipped`.

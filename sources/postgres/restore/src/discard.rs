@@ -2,6 +2,7 @@
 
 use holdfast_postgres_schema::HIDDEN;
 use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::provider::is_provider_database;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::{Fault, JobId};
@@ -48,7 +49,10 @@ impl Restorer {
         let databases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate \
              AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
         for row in query_rows(&maintenance, CONTEXT, databases).await? {
-            self.discard_schemas(&row.text(0), &prefix).await?;
+            let name = row.text(0);
+            if !is_provider_database(&name) {
+                self.discard_schemas(&name, &prefix).await?;
+            }
         }
         Ok(())
     }

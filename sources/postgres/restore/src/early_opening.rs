@@ -97,7 +97,9 @@ impl Restorer {
         let marks = last_marks(restore, first);
         let target = TargetFacts::read(&maintenance).await?;
         let whole = first.join(rest, &definitions.archive);
-        let DatabaseDestination::New(fallback) = self.destination(restore, &whole).await? else {
+        let DatabaseDestination::New(fallback) =
+            self.destination(restore, &whole, layer_reader).await?
+        else {
             return Err(broken(MISMATCH));
         };
         let was_refused = self
@@ -265,7 +267,8 @@ impl Restorer {
         (target, hidden): (&TargetFacts, &str),
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let DatabaseDestination::Existing(mut tables) = self.destination(restore, rest).await?
+        let DatabaseDestination::Existing(mut tables) =
+            self.destination(restore, rest, layer_reader).await?
         else {
             return Err(broken(MISMATCH));
         };

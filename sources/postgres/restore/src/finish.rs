@@ -1,9 +1,11 @@
 //! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
 //! publishes.
 
+mod attachments;
 pub(crate) mod comparison;
 pub(crate) mod duplicates;
 pub(crate) mod indexes;
+mod lost_rows;
 pub(crate) mod matviews;
 pub(crate) mod publish;
 mod related_objects;
@@ -31,11 +33,12 @@ use crate::load::table_reads::TableReads;
 use crate::load::{NoProgress, OnRejection, parts_of, postponed_rows, table_of};
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::is_bare;
+use crate::plan::needed_roles::is_original;
 use crate::select::sequence_values::sequence_values;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{
-    DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter, Restorer, Sums,
-    TableRestore, TargetFacts, exists,
+    DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter, Restorer,
+    Sums, TableRestore, TargetFacts, exists,
 };
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
@@ -81,11 +84,11 @@ impl Restorer {
             }
             let definitions = self.definitions(restore, database, &target, layer_reader);
             let definitions = definitions.await?;
-            if is_bare(restore, database, &definitions.archive) {
+            if is_bare(restore, database, &definitions.subset) {
                 continue;
             }
             let sum = match (
-                self.destination(restore, database).await?,
+                self.destination(restore, database, layer_reader).await?,
                 maintenance.take(),
             ) {
                 (DatabaseDestination::New(new), maintenance) => {
@@ -101,6 +104,7 @@ impl Restorer {
                         .await?
                 }
             };
+            lost_rows::report(restore, database, &sum)?;
             total.merge(&sum);
             let around = match &database.into {
                 TargetDatabase::Existing(tables)
@@ -110,18 +114,22 @@ impl Restorer {
                 }
                 _ => RelatedObjects::default(),
             };
-            if !restore.job_options.purpose().is_test() {
-                finished.push((database, around));
-            }
+            finished.push((database, around));
         }
         drop(maintenance);
-        restore.steps.begin("publishing", 0, 0);
+        let mut whole_databases = Vec::new();
+        if !restore.job_options.purpose().is_test() {
+            restore.steps.begin("publishing", 0, 0);
+        }
         for (database, around) in finished {
-            match self.destination(restore, database).await? {
+            match self.destination(restore, database, layer_reader).await? {
                 DatabaseDestination::New(new) => {
                     let reporter = RestoreReporter::of(restore, &database.name);
-                    new.publish(restore.options.grants, restore.options.owners, &reporter)
-                        .await?
+                    if !new.is_test() {
+                        new.publish(restore.options.grants, restore.options.owners, &reporter)
+                            .await?;
+                    }
+                    whole_databases.push((database, new));
                 }
                 DatabaseDestination::Existing(tables) => {
                     Box::pin(self.publish_tables(restore, database, &tables, around)).await?;
@@ -133,12 +141,78 @@ impl Restorer {
                 .boxed()
                 .await?;
         }
+        for database in &selection.databases {
+            if matches!(database.stage, SelectionStage::First(_))
+                && let DatabaseDestination::New(new) =
+                    self.destination(restore, database, layer_reader).await?
+            {
+                whole_databases.push((database, new));
+            }
+        }
+        for (database, new) in whole_databases {
+            self.accept_database(restore, database, &new, &target, layer_reader)
+                .boxed()
+                .await?;
+        }
         if !restore.job_options.purpose().is_test() {
             self.target.wait_for_standbys(restore).boxed().await;
         }
         restore.steps.clear();
         self.forget(restore.job);
         Ok(total)
+    }
+
+    /// Checks a finished database as its roles see it. Only then does the database go whose name it took.
+    async fn accept_database(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        new: &DatabaseRestore,
+        target: &TargetFacts,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let mut name = new.hidden();
+        if new.spare.is_some() {
+            name = new
+                .published_name(&self.target.maintenance().await?)
+                .await?
+                .unwrap_or(name);
+        } else if !new.is_test() {
+            name = &new.name;
+        }
+        if database.chosen().is_none() {
+            let definitions = self
+                .definitions(restore, database, target, layer_reader)
+                .await?;
+            self.check_roles(restore, database, &definitions, name)
+                .await?;
+        }
+        if !new.replaces_any {
+            return Ok(());
+        }
+        let session = new.leave_database(self.target.maintenance().await?).await?;
+        let catalog = &database.newest()?.catalog;
+        let is_incomplete = restore.notes.has_problems()
+            || !restore.job_options.shortfalls.is_empty()
+            || database
+                .findings
+                .iter()
+                .cloned()
+                .chain(database.without.findings())
+                .any(|finding| finding.level == PlanLevel::Missing);
+        let reason_to_keep = if is_incomplete {
+            Some("the restore has problems")
+        } else if is_original(&session, catalog, &new.replaced()).await? {
+            Some("it is the one that was backed up, and may have later commits")
+        } else {
+            None
+        };
+        new.dispose_of_replaced(
+            &session,
+            reason_to_keep,
+            &RestoreReporter::of(restore, &database.name),
+        )
+        .await
     }
 
     pub(crate) async fn finish_new(
@@ -205,9 +279,13 @@ impl Restorer {
                 .await?;
         }
         let reporter = RestoreReporter::of(restore, &database.name);
+        new.fill_provider_tables(database, &reporter)
+            .boxed()
+            .await?;
         new.indexes(&steps, self.index_limits(), &reporter).await?;
         if !restore.options.schema_only {
             let mut values = sequence_values(database, layer_reader).await?;
+            remove_provider_sequences(&mut values, database)?;
             if !is_whole || !database.without.entries.is_empty() {
                 let made: BTreeSet<Oid> = definitions
                     .subset
@@ -216,9 +294,14 @@ impl Restorer {
                     .filter(|entry| entry.kind() == Kind::Sequence)
                     .map(|entry| entry.oid)
                     .collect();
-                values.retain(|value| made.contains(&value.oid));
+                values.retain(|value| {
+                    made.contains(&value.oid) || new.provider_tables.has_schema(&value.schema)
+                });
             }
-            if lacks_objects || !absent(new.marks(), &session).await?.is_empty() {
+            if lacks_objects
+                || !new.provider_tables.is_empty()
+                || !absent(new.marks(), &session).await?.is_empty()
+            {
                 values = keep_existing(&session, values).await?;
             }
             for refused in sequences::restore(&session, &values).await? {
@@ -441,6 +524,20 @@ impl Restorer {
 /// unlogged tables, which the next attempt loads again.
 async fn check_no_crash(session: Session) -> Result<(), Fault> {
     run(&session, "cannot finish the restore", "SELECT").await
+}
+
+/// Removes the values of the provider's own sequences.
+pub(crate) fn remove_provider_sequences(
+    values: &mut Vec<SequenceValue>,
+    database: &SelectedDatabase,
+) -> Result<(), Fault> {
+    let profile = database.source.provider.profile();
+    let name = database.source_name()?;
+    values.retain(|value| match &value.owned_by {
+        Some((schema, table, _)) => !profile.has_table(name, schema, table),
+        None => !profile.has_schema(name, &value.schema),
+    });
+    Ok(())
 }
 
 /// Keeps the values whose sequences exist. Those of a missing extension or table may not.

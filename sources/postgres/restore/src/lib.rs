@@ -6,6 +6,9 @@
 //! 4. `load` sends the rows, each part exactly once.
 //! 5. `finish` verifies them, builds the rest and makes everything visible. Or `discard` drops it.
 //!
+//! `provider_share` takes the provider's objects out of the backup, and `placement` decides where a database is
+//! built. `role_check` compares the result with the backup, as the application's roles see it.
+//!
 //! `destination` is the server side that all steps share. `early_opening` takes a database's important
 //! tables through all steps within `begin`. `standby` stops in the middle of `finish`, keeps the rows current,
 //! and does the rest later.
@@ -25,8 +28,11 @@ mod early_opening;
 mod entry_points;
 mod finish;
 mod load;
+mod placement;
 mod plan;
+mod provider_share;
 mod reporter;
+mod role_check;
 pub mod select;
 mod standby;
 mod test_owners;
@@ -36,6 +42,7 @@ use holdfast_postgres_layer::fingerprint::TableSum;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::TableReader;
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -43,8 +50,10 @@ use holdfast_types::{Fault, JobId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
+use destination::provider_tables::ProviderTables;
+use placement::Site;
 use reporter::RestoreReporter;
 use select::{
     SelectedDatabase, SelectedRelation, Selection, SelectionStage, TargetDatabase, broken,
@@ -104,7 +113,7 @@ const INDEX_MEMORY_MIB: u64 = 1024;
 type RelationKey = (JobId, u32, Oid);
 
 /// A relation with its changes, which are read once.
-type CachedChanges = Arc<tokio::sync::OnceCell<Arc<TableReader>>>;
+type CachedChanges = Arc<OnceCell<Arc<TableReader>>>;
 
 /// Restores layers onto one server.
 #[derive(Debug)]
@@ -120,6 +129,8 @@ pub struct Restorer {
     /// The cached changes, most recent last.
     changed: Mutex<Vec<(RelationKey, CachedChanges)>>,
     scratch_dirs: Arc<ScratchDirs>,
+    /// The provider whose software the user runs on this server, once that is known.
+    own_installation: OnceCell<Provider>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
@@ -177,7 +188,14 @@ impl DatabaseDestination {
     ) -> Result<LoadTarget, Fault> {
         let catalog = &selected.newest()?.catalog;
         let target = match self {
-            Self::New(_) => LoadTarget::of(layout, &catalog.facts),
+            Self::New(new) => {
+                let mut target = LoadTarget::of(layout, &catalog.facts);
+                if let Some(stand_in) = new.name_stand_in(layout) {
+                    new.marks().schema().clone_into(&mut target.schema);
+                    target.table = stand_in;
+                }
+                target
+            }
             Self::Existing(tables) => tables
                 .load_target(layout)
                 .ok_or_else(|| broken("a table that is not restored"))?,
@@ -202,6 +220,7 @@ impl Restorer {
             sessions: MIN_SESSIONS,
             selections: Mutex::default(),
             changed: Mutex::default(),
+            own_installation: OnceCell::new(),
             scratch_dirs,
         }
     }
@@ -252,7 +271,7 @@ impl Restorer {
         if let Some(selection) = known(&lock(&self.selections)) {
             return Ok(selection);
         }
-        let selection = Selection::read(restore, layer_reader, &self.scratch_dirs);
+        let selection = self.select(restore, None, layer_reader);
         let selection = Arc::new(Box::pin(selection).await?);
         let mut kept = lock(&self.selections);
         kept.retain(|(job, _)| *job != restore.job);
@@ -267,19 +286,21 @@ impl Restorer {
         &self,
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
+        layer_reader: &dyn LayerReader,
     ) -> Result<DatabaseDestination, Fault> {
-        self.destination_with_session(restore, selected, None).await
+        self.place(restore, selected, None, layer_reader).await?;
+        self.placed_destination(restore, selected)
     }
 
-    /// Like [`destination`](Self::destination), for a caller that may have a maintenance session.
-    async fn destination_with_session(
+    /// Returns the destination of a database that has been [placed](Self::place).
+    fn placed_destination(
         &self,
         restore: &LoggedRestore,
         selected: &SelectedDatabase,
-        maintenance: Option<&Session>,
     ) -> Result<DatabaseDestination, Fault> {
+        let placement = selected.placed()?;
         let hidden = RestoreName::new(restore.job, selected.number);
-        let facts = selected.newest()?.catalog.facts.clone();
+        let facts = placement.facts.clone();
         let target = self.target.clone();
         let name = selected.name.as_str();
         if let Some(mark) = restore.job_options.scratch {
@@ -289,23 +310,22 @@ impl Restorer {
         }
         Ok(match &selected.into {
             TargetDatabase::New(_) => {
-                let new = DatabaseRestore::new(target, &hidden, facts, name);
-                if restore.job_options.purpose().is_of_standby() {
-                    return Ok(DatabaseDestination::New(DatabaseRestore {
-                        replaces_standby: true,
-                        ..new
-                    }));
-                }
-                if self.is_in_place(restore, selected, maintenance).await? {
-                    return Ok(DatabaseDestination::New(new.in_place()));
-                }
-                let is_split = matches!(selected.stage, SelectionStage::First(_));
-                DatabaseDestination::New(
-                    match begin::spare_name(restore, name).filter(|_| !is_split) {
-                        Some(spare) => new.or_named(spare),
-                        None => new,
-                    },
-                )
+                let mut new = DatabaseRestore::new(target, &hidden, facts, name);
+                new.replaces_standby = restore.job_options.purpose().is_of_standby();
+                new.replaces_any = restore.job_options.replace;
+                new.provider_tables = ProviderTables {
+                    provided_schemas: placement.provided_schemas.clone(),
+                    closed_schemas: placement.share.profile().closed_schemas,
+                };
+                let keeps_name =
+                    new.replaces_standby || matches!(selected.stage, SelectionStage::First(_));
+                let spare = begin::spare_name(restore, name).filter(|_| !keeps_name);
+                new.replaces_any &= spare.is_none();
+                DatabaseDestination::New(match (&placement.site, spare) {
+                    (Site::InPlace(prepared), _) => new.in_place(prepared.clone()),
+                    (Site::Beside, Some(spare)) => new.or_named(spare),
+                    (Site::Beside, None) => new,
+                })
             }
             TargetDatabase::Existing(tables) => {
                 let make = || {

@@ -226,7 +226,7 @@ impl Restorer {
     ) -> Result<(), Fault> {
         match loaded {
             Err(fault) if is_check_violation(&fault) => {
-                let destination = self.destination(restore, database).await?;
+                let destination = self.placed_destination(restore, database)?;
                 let table = table.map_or(0, |oid| oid.0);
                 let load = format!("{table}/{:x}", range.start);
                 Err(if destination.defer_checks(&load, &fault).await? {
@@ -256,7 +256,7 @@ impl Restorer {
         let table = self
             .open_table(restore.job, database, relation, layer_reader)
             .await?;
-        let destination = self.destination(restore, database).await?;
+        let destination = self.destination(restore, database, layer_reader).await?;
         let mut target = destination.load_target(database, layout)?;
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
         let changed = table.changed_parts(restore.part_size.0);

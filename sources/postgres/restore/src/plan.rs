@@ -7,8 +7,9 @@ mod database;
 pub(crate) mod definitions;
 pub(crate) mod finding;
 mod globals;
+pub(crate) mod logins;
 mod missing_roles;
-mod needed_roles;
+pub(crate) mod needed_roles;
 mod objects;
 pub(crate) mod patterns;
 mod report;
@@ -19,13 +20,10 @@ mod tables;
 mod target_facts;
 mod trial;
 
-use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_layer::name_list::list;
-use holdfast_postgres_schema::globals::{GlobalStatement, Globals};
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_state::logged_state::LogEnd;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,8 +39,9 @@ use crate::{DatabaseDestination, DatabaseRestore, Restorer, TableRestore};
 pub use database::RestoredDatabase;
 pub use finding::{Finding, PlanLevel};
 pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
-pub(crate) use globals::plan_globals;
+pub(crate) use globals::GlobalsPlan;
 pub use missing_roles::spare_missing_roles;
+pub(crate) use objects::roles_of_rights;
 pub(crate) use rights::statements;
 pub use rights::{keep_rights, limit_rights};
 pub use tables::TablePlan;
@@ -53,8 +52,8 @@ pub(crate) use target_facts::{roles, usable_tablespaces};
 pub struct ObjectPlan<'a> {
     /// The target server, including the roles that the restore will create.
     pub target: TargetFacts,
-    /// The statements that create roles, memberships and tablespaces. They run first.
-    pub globals: Vec<GlobalStatement>,
+    /// The roles, memberships and tablespaces to create. They come first.
+    pub globals: GlobalsPlan,
     /// The databases to create or to add tables to, in order.
     pub databases: Vec<PlannedDatabase<'a>>,
     /// The findings, each with its database, or `None` for the server's own objects.
@@ -98,7 +97,7 @@ impl Restorer {
     ) -> Result<ObjectPlan<'a>, Fault> {
         let mut plan = ObjectPlan {
             target: TargetFacts::read(maintenance).await?,
-            globals: Vec::new(),
+            globals: GlobalsPlan::default(),
             databases: Vec::new(),
             findings: Vec::new(),
         };
@@ -110,31 +109,16 @@ impl Restorer {
             );
             return Ok(plan);
         }
-        if let Some(globals) = Box::pin(globals(
+        let planning = globals::plan(
             restore,
             selection,
-            &plan.target,
+            &mut plan.target,
             maintenance,
             layer_reader,
-        ))
-        .await?
-        {
-            let must_join = !plan.target.is_superuser
-                && restore.options.owners
-                && restore.job_options.globals != Scope::Only;
-            let owners = if must_join {
-                owners(selection, layer_reader).await?
-            } else {
-                BTreeSet::new()
-            };
-            let (statements, mut findings) =
-                plan_globals(maintenance, globals, &owners, &mut plan.target).await?;
-            if restore.target != Target::Source {
-                needed_roles::adapt_findings(&mut findings);
-            }
-            plan.globals = statements;
-            plan.add(None, findings);
-        }
+        );
+        let (globals, findings) = Box::pin(planning).await?;
+        plan.globals = globals;
+        plan.add(None, findings);
         for selected in &selection.databases {
             plan.add(Some(&selected.name), selected.findings.clone());
             plan.add(
@@ -170,9 +154,11 @@ impl Restorer {
                     plan.add(None, [Finding::blocks(object(selected), why, help)]);
                 }
             }
+            self.place(restore, selected, Some(maintenance), layer_reader)
+                .await?;
             let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
             let mut findings = match definitions.await {
-                Ok(definitions) if is_bare(restore, selected, &definitions.archive) => {
+                Ok(definitions) if is_bare(restore, selected, &definitions.subset) => {
                     // The database may have had tables that the backup could not read.
                     plan.add(Some(&selected.name), selected.without.findings());
                     continue;
@@ -213,18 +199,27 @@ impl Restorer {
         target: &TargetFacts,
         maintenance: &Session,
     ) -> Result<(PlannedContents, Vec<Finding>), Fault> {
-        let destination = self.destination_with_session(restore, selected, Some(maintenance));
-        let (contents, mut findings) = match destination.await? {
+        let (contents, mut findings) = match self.placed_destination(restore, selected)? {
             DatabaseDestination::New(new) => {
+                let placement = selected.placed()?;
                 let database = RestoredDatabase {
-                    facts: &selected.newest()?.catalog.facts,
+                    facts: &placement.facts,
                     archive: &definitions.subset,
                     name: &selected.name,
                     options: &definitions.options,
                     target,
                 };
                 let findings = match new.check_destination(maintenance).await {
-                    Ok(special) => database.findings(&self.target, special).await?,
+                    Ok(special) => {
+                        let mut differences: Vec<String> = special.into_iter().collect();
+                        if !new.is_test() {
+                            differences.extend(
+                                placement.describe_differences(&selected.newest()?.catalog.facts),
+                            );
+                        }
+                        let differences = (!differences.is_empty()).then(|| differences.join("; "));
+                        database.findings(&self.target, differences).await?
+                    }
                     Err(fault) => {
                         let taken = Finding::of_fault(object(selected), fault)?;
                         let mut findings = database.findings(&self.target, None).await?;
@@ -255,7 +250,7 @@ impl Restorer {
         }
         merge_findings(&mut findings, definitions.differences.iter().cloned());
         merge_findings(&mut findings, selected.without.findings());
-        merge_findings(&mut findings, lone_parents(selected, definitions));
+        merge_findings(&mut findings, lone_partitions(selected, definitions));
         merge_findings(&mut findings, lone_children(selected, &definitions.archive));
         merge_findings(&mut findings, subscriptions(definitions));
         let patterns = patterns::findings(restore, selected, definitions)?;
@@ -297,9 +292,9 @@ fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<
     twins.collect()
 }
 
-/// Returns a finding for each partition or parent that is not restored although its counterpart is.
-/// Rows would otherwise be missing silently.
-fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
+/// Returns a finding for each partition that is not restored although its parent is. Rows would
+/// otherwise be missing silently.
+fn lone_partitions(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Vec<Finding> {
     let Some(chosen) = selected.chosen() else {
         return Vec::new();
     };
@@ -312,11 +307,14 @@ fn lone_parents(selected: &SelectedDatabase, definitions: &DatabaseSchema) -> Ve
         let both = attach.needs.iter().filter_map(|id| tables.get(id).copied());
         let (own, others): (Vec<_>, Vec<_>) = both.partition(|it| chosen.contains(&it.oid));
         if !own.is_empty() {
-            lone.extend(others.into_iter().map(|other| (other.id, other)));
+            let partitions = others
+                .into_iter()
+                .filter(|other| (&other.schema, &other.name) == (&attach.schema, &attach.name));
+            lone.extend(partitions.map(|partition| (partition.id, partition)));
         }
     }
-    let why = "it is the parent or a partition of a restored table";
-    let help = "name the partitioned table; also name its partitions if an older version took the backup and did not record them";
+    let why = "it is a partition of a restored table";
+    let help = "name the partitions too: the backup has no record of them, or lacks their rows";
     let lone = lone.values();
     lone.map(|entry| Finding::blocks(entry.display_name(), why, help))
         .collect()
@@ -427,65 +425,6 @@ async fn of_large_objects(
         findings.push(Finding::changed("rights on large objects", how));
     }
     Ok(findings)
-}
-
-/// Reads the roles, memberships and tablespaces to restore. A whole source has all of them, and
-/// databases have the missing roles that they need. A restore test has none.
-async fn globals(
-    restore: &LoggedRestore,
-    selection: &Selection,
-    target: &TargetFacts,
-    session: &Session,
-    layer_reader: &dyn LayerReader,
-) -> Result<Option<Globals>, Fault> {
-    let has_globals = match restore.target {
-        Target::Source => true,
-        Target::Databases(_) => restore.options.owners && !restore.options.skip_missing_roles,
-        Target::Tables(_) => false,
-    };
-    let is_wanted = has_globals
-        && restore.job_options.globals != Scope::Without
-        && !restore.into_existing
-        && !restore.job_options.purpose().is_test();
-    // The databases may have different times, and the latest one needs the most roles.
-    let databases = selection.databases.iter().rev();
-    let latest = databases.max_by_key(|database| database.state.point().map(|point| point.time));
-    let Some(database) = latest.filter(|_| is_wanted) else {
-        return Ok(None);
-    };
-    let newest = database.newest()?;
-    let bytes = layer_reader
-        .blob(newest.layer, &newest.catalog.globals)
-        .await?;
-    let mut globals: Globals = from_json(&bytes)?;
-    if restore.target == Target::Source {
-        return Ok(Some(globals));
-    }
-    // A changed role is no gap of a single database, so its layer may be out of date.
-    if let Some(LogEnd::Segment(segment)) = database.state.log.as_ref().map(|log| &log.end)
-        && !segment.description.globals.roles.is_empty()
-    {
-        globals.clone_from(&segment.description.globals);
-    }
-    if globals
-        .roles
-        .iter()
-        .all(|role| target.roles.contains(&role.name))
-    {
-        return Ok(None);
-    }
-    if needed_roles::is_alive(
-        session,
-        newest.catalog.system_id,
-        &newest.catalog.facts.name,
-    )
-    .await?
-    {
-        return Ok(None);
-    }
-    let named = needed_roles::list_named(selection, layer_reader).await?;
-    needed_roles::keep_needed(&mut globals, named, &target.roles);
-    Ok((!globals.roles.is_empty()).then_some(globals))
 }
 
 /// The databases that every server has. A restore of a whole source skips them if they are empty.

@@ -31,6 +31,8 @@ use self::end_times::note_end_times;
 use self::log::LogRestore;
 use self::skipped_objects::SkippedObjects;
 use self::unknown_objects::UnknownObjects;
+use crate::placement::Placement;
+use crate::provider_share::SourceServer;
 use crate::{Finding, StagedTable, TableRestore};
 
 pub(crate) use holdfast_postgres_layer::lineage::{Base, BaseObject, LayerCatalog, broken};
@@ -78,9 +80,8 @@ pub struct SelectedDatabase {
     /// The SQL condition that selects the rows to restore.
     pub condition: Option<String>,
     pub without: SkippedObjects,
-    /// Whether the restore fills an existing empty database of that name, because the restoring
-    /// role may not create one.
-    pub(crate) in_place: OnceCell<bool>,
+    pub(crate) source: Arc<SourceServer>,
+    pub(crate) placement: OnceCell<Placement>,
     /// The restore of tables into an existing database. It is built once, because it holds the list
     /// of all tables.
     pub(crate) existing: OnceLock<TableRestore>,
@@ -100,13 +101,24 @@ impl SelectedDatabase {
             stage: SelectionStage::Only,
             condition: None,
             without: SkippedObjects::default(),
-            in_place: OnceCell::new(),
+            source: Arc::default(),
+            placement: OnceCell::new(),
             existing: OnceLock::new(),
         }
     }
 
     pub fn newest(&self) -> Result<&LayerCatalog, Fault> {
         self.state.newest()
+    }
+
+    /// Returns the placement, which the caller has had decided.
+    pub(crate) fn placed(&self) -> Result<&Placement, Fault> {
+        let placement = self.placement.get();
+        placement.ok_or_else(|| Fault::internal("a database of the restore has no place"))
+    }
+
+    pub(crate) fn is_rest(&self) -> bool {
+        matches!(self.stage, SelectionStage::Rest)
     }
 
     /// Returns the database's name at the source.
@@ -153,6 +165,14 @@ pub struct Selection {
 }
 
 impl Selection {
+    /// Returns the server that was backed up, which all databases share.
+    pub(crate) fn source(&self) -> Arc<SourceServer> {
+        let first = self.databases.first();
+        first
+            .map(|database| Arc::clone(&database.source))
+            .unwrap_or_default()
+    }
+
     /// Reads the catalog files of all layers and selects the data to restore.
     ///
     /// # Errors

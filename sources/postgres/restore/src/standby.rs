@@ -235,13 +235,7 @@ impl Restorer {
         known: Option<KnownState>,
         layer_reader: &dyn LayerReader,
     ) -> Result<NextState, Fault> {
-        let selection = Box::pin(Selection::read_since(
-            restore,
-            known,
-            layer_reader,
-            &self.scratch_dirs,
-        ))
-        .await?;
+        let selection = Box::pin(self.select(restore, known, layer_reader)).await?;
         let [database] = selection.databases.as_slice() else {
             return Err(broken("a standby is not of one database"));
         };
@@ -278,7 +272,11 @@ impl Restorer {
         restore: &LoggedRestore,
         database: &SelectedDatabase,
     ) -> Result<DatabaseRestore, Fault> {
-        let facts = database.newest()?.catalog.facts.clone();
+        // A step creates no definitions, and has not asked for a placement.
+        let facts = match database.placement.get() {
+            Some(placement) => placement.facts.clone(),
+            None => database.newest()?.catalog.facts.clone(),
+        };
         let hidden = RestoreName::new(restore.job, database.number);
         let mut standby =
             DatabaseRestore::new(self.target.keeping_role(), &hidden, facts, &database.name);

@@ -27,7 +27,9 @@ impl Restorer {
             if target.is_superuser {
                 return Ok::<_, Fault>(true);
             }
-            let owners = owners(selection, layer_reader).await?;
+            let mut owners = owners(selection, layer_reader).await?;
+            let share = selection.source().find_share(false, layer_reader).await?;
+            owners.retain(|role| !share.has_role(role));
             Ok(!strangers.any(|role| owners.contains(role)))
         };
         if *Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {

@@ -81,6 +81,14 @@ pub struct Membership {
     pub set: Option<bool>,
 }
 
+impl Membership {
+    /// Returns whether the member can use the group's privileges. From version 16 on, a role's creator
+    /// has a membership that only lets it administer the role.
+    pub fn gives_access(&self) -> bool {
+        self.inherit != Some(false) || self.set != Some(false)
+    }
+}
+
 /// A tablespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tablespace {

@@ -12,6 +12,7 @@ pub mod late_entries;
 mod lookup;
 mod matviews;
 mod needs;
+mod partitions;
 pub mod pg_dump;
 mod plan;
 pub mod sequences;
@@ -21,6 +22,7 @@ pub mod system_catalog;
 
 pub use lookup::{Lookup, Lookups, Uses, application_path};
 pub use matviews::MaterializedView;
+pub use partitions::LonePartition;
 pub use pg_dump::archive::Archive;
 pub use pg_dump::entry::{Entry, EntryId, Kind, PG_CLASS, Section};
 pub use pg_dump::exclusions::DumpExclusions;

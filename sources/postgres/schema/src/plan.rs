@@ -28,6 +28,9 @@ pub struct PlanOptions {
     pub rights: bool,
     /// Whether to restore owners. Otherwise the restoring role owns everything.
     pub owners: bool,
+    /// Whether an owner gets `CREATE` on a schema for the moment in which it is given an object there.
+    /// Only a superuser can give objects to a role that lacks it.
+    pub lends_schemas: bool,
     /// Whether the restoring role takes over a database whose owner does not exist. Otherwise that
     /// is an error.
     pub skip_missing_roles: bool,
@@ -48,6 +51,7 @@ impl Default for PlanOptions {
         Self {
             rights: true,
             owners: true,
+            lends_schemas: false,
             skip_missing_roles: false,
             tablespaces: BTreeSet::new(),
             publications: true,
@@ -55,6 +59,27 @@ impl Default for PlanOptions {
             is_test: false,
             lookups: Lookups::default(),
         }
+    }
+}
+
+impl PlanOptions {
+    /// Returns the statement that sets an entry's owner, in a block that [lends](Self::lends_schemas) the
+    /// schema if necessary.
+    pub fn wrap_owner_statement(&self, entry: &Entry, statement: String) -> String {
+        let (Some(schema), Some(owner), true) = (&entry.schema, &entry.owner, self.lends_schemas)
+        else {
+            return statement;
+        };
+        let privilege = format!("CREATE ON SCHEMA {}", quote(schema));
+        let body = format!(
+            "DECLARE lacks boolean := NOT pg_catalog.has_schema_privilege({}, {}, 'CREATE'); BEGIN \
+             IF lacks THEN GRANT {privilege} TO {role}; END IF; {statement}; \
+             IF lacks THEN REVOKE {privilege} FROM {role}; END IF; END",
+            literal(owner),
+            literal(schema),
+            role = quote(owner)
+        );
+        format!("DO {}", literal(&body))
     }
 }
 
@@ -369,6 +394,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
         );
     }
     let mut ownership = None;
+    let mut remedy = None;
     if options.owners
         && part.is_empty()
         && let Some(owner) = statement::owner(entry)
@@ -377,7 +403,10 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
             make: text::as_sent(sql.clone()),
             give,
         });
-        sql += &format!("\n{owner};");
+        remedy = options
+            .lends_schemas
+            .then(|| text::as_sent(format!("{sql}\n{owner};")));
+        sql += &format!("\n{};", options.wrap_owner_statement(entry, owner));
     }
     let may_hold_passwords = matches!(
         entry.label.as_str(),
@@ -390,7 +419,7 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
         lookup: options.lookups.lookup(entry, definition),
         holds_rows: false,
         reads_rows: runs_functions(entry) || entry.label == "CHECK CONSTRAINT",
-        remedy: may_hold_passwords.then(|| SEE_BACKUP.to_owned()),
+        remedy: may_hold_passwords.then(|| SEE_BACKUP.to_owned()).or(remedy),
         ownership,
     }
 }

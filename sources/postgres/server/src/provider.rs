@@ -1,22 +1,30 @@
-//! The ways in which managed PostgreSQL services let their users change a server.
+//! Managed PostgreSQL services: how they are recognised, what on a server is theirs ([`Profile`]), and
+//! which advice their customers can follow. No other module names a provider's objects.
+
+mod advice;
+mod profile;
 
 use holdfast_types::Fault;
 
-use crate::identifier::quote;
 use crate::session::Session;
 use crate::text_row::query_rows;
 
-/// Selects the prefixes of the providers' own settings, and their own roles.
+pub use advice::Takes;
+pub use profile::{Names, Profile, is_provider_database};
+
+/// Selects the prefixes of the providers' own settings, and the superusers.
 const SIGNS: &str =
-    "SELECT DISTINCT pg_catalog.split_part(s.name, '.', 1) FROM pg_catalog.pg_settings s
+    "SELECT DISTINCT pg_catalog.split_part(s.name, '.', 1) || '.' FROM pg_catalog.pg_settings s
     WHERE s.name ~ '^(rds|cloudsql|alloydb|azure|neon|supautils)[.]'
     UNION SELECT r.rolname::text FROM pg_catalog.pg_roles r
-    WHERE r.rolname IN ('neon_superuser', 'pscale_admin', 'heroku_admin', 'supabase_admin')";
+    WHERE (r.rolsuper OR r.rolname IN ('heroku_admin', 'pscale_admin'))
+      AND pg_catalog.current_setting('is_superuser') = 'off'";
 
 /// The server's operator, as inferred from its settings and roles.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Provider {
-    /// A self-managed server.
+    /// A self-managed server, or one of a provider that Holdfast does not know.
+    #[default]
     Own,
     /// Amazon RDS or Aurora.
     Amazon,
@@ -30,140 +38,32 @@ pub enum Provider {
     Supabase,
 }
 
-/// When a changed setting takes effect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Takes {
-    Reload,
-    Restart,
-}
-
 impl Provider {
+    /// Heroku runs some of its servers on Aurora, so it comes before Amazon.
+    const KNOWN: [Self; 7] = [
+        Self::Heroku,
+        Self::PlanetScale,
+        Self::Neon,
+        Self::Supabase,
+        Self::Amazon,
+        Self::Google,
+        Self::Azure,
+    ];
+
+    /// Finds the provider of a live server. A superuser's server may have a provider's roles from a
+    /// restore, so only its settings count.
     pub async fn find(session: &Session) -> Result<Self, Fault> {
-        // Heroku runs some of its servers on Aurora, so it comes before Amazon.
-        const KNOWN: [(&str, Provider); 10] = [
-            ("heroku_admin", Provider::Heroku),
-            ("pscale_admin", Provider::PlanetScale),
-            ("neon", Provider::Neon),
-            ("neon_superuser", Provider::Neon),
-            ("supautils", Provider::Supabase),
-            ("supabase_admin", Provider::Supabase),
-            ("rds", Provider::Amazon),
-            ("cloudsql", Provider::Google),
-            ("alloydb", Provider::Google),
-            ("azure", Provider::Azure),
-        ];
-        // A server that was restored from a provider has its roles, and a superuser.
         let rows = query_rows(session, "cannot read the server's settings", SIGNS).await?;
-        let counts = |sign: &str| !(session.info().superuser && sign.contains('_'));
-        let has = |sign: &str| counts(sign) && rows.iter().any(|row| row.text(0) == sign);
-        let found = KNOWN.into_iter().find(|(sign, _)| has(sign));
-        Ok(found.map_or(Self::Own, |(_, provider)| provider))
+        let signs: Vec<String> = rows.iter().map(|row| row.text(0)).collect();
+        Ok(Self::recognise(|sign| {
+            signs.iter().any(|found| found == sign)
+        }))
     }
 
-    /// Returns the remedy that sets `wal_level = logical`.
-    pub fn logical_log(self) -> String {
-        match self {
-            Self::Amazon => self.set("rds.logical_replication", "1", Takes::Restart),
-            Self::Google => {
-                "set the flag cloudsql.logical_decoding (AlloyDB: alloydb.logical_decoding) to on; the instance restarts".to_owned()
-            }
-            Self::Neon => {
-                "enable Logical Replication in the project's settings; its computes restart".to_owned()
-            }
-            _ => self.set("wal_level", "logical", Takes::Restart),
-        }
-    }
-
-    /// Returns the remedy that raises a setting that needs a restart.
-    pub fn raise(self, setting: &str, value: i64) -> String {
-        self.set(setting, &value.to_string(), Takes::Restart)
-    }
-
-    /// Returns the remedy that changes a setting.
-    pub fn set(self, setting: &str, value: &str, takes: Takes) -> String {
-        let then = |restart: &'static str| match takes {
-            Takes::Reload => "",
-            Takes::Restart => restart,
-        };
-        match self {
-            Self::Own => {
-                let literal = match value.parse::<i64>() {
-                    Ok(_) => value.to_owned(),
-                    Err(_) => format!("'{value}'"),
-                };
-                let end = match takes {
-                    Takes::Reload => "SELECT pg_reload_conf();",
-                    Takes::Restart => "-- then restart the server",
-                };
-                format!("ALTER SYSTEM SET {setting} = {literal}; {end}")
-            }
-            Self::Amazon => format!(
-                "set {setting} = {value} in the parameter group{}",
-                then(", then reboot the instance")
-            ),
-            Self::Google => format!(
-                "set the flag {setting} to {value}{}",
-                then("; the instance restarts")
-            ),
-            Self::Azure => format!(
-                "set the server parameter {setting} to {value}{}",
-                then(", then restart the server")
-            ),
-            Self::PlanetScale => format!("set {setting} to {value} under Clusters, Parameters"),
-            Self::Supabase => {
-                format!("supabase postgres-config update --experimental --config {setting}={value}")
-            }
-            Self::Neon => {
-                format!("users cannot set {setting} on Neon: ask its support for {value}")
-            }
-            Self::Heroku => format!("not possible here: Heroku does not let users set {setting}"),
-        }
-    }
-
-    /// Returns the remedy that lets a role create replication slots.
-    pub fn replication_right(self, role: &str) -> String {
-        match self {
-            Self::Amazon => format!("GRANT rds_replication TO {};", quote(role)),
-            Self::Neon => {
-                "use a role that was made in Neon's console, CLI or API: only those may replicate"
-                    .to_owned()
-            }
-            Self::PlanetScale => {
-                "use the default role, or make one with replication in PlanetScale's dashboard"
-                    .to_owned()
-            }
-            Self::Heroku => {
-                "not possible here: Heroku gives no role the right to replicate".to_owned()
-            }
-            Self::Own | Self::Google | Self::Azure | Self::Supabase => {
-                format!("ALTER ROLE {} REPLICATION;", quote(role))
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_server_of_ones_own_gets_alter_system() {
-        use Provider::{Amazon, Azure, Google, Heroku, Neon, PlanetScale, Supabase};
-        for provider in [Amazon, Google, Azure, Neon, PlanetScale, Heroku, Supabase] {
-            for remedy in [
-                provider.logical_log(),
-                provider.raise("max_wal_senders", 20),
-            ] {
-                // A plan prints a remedy as a comment unless it begins with a keyword.
-                assert!(
-                    remedy.starts_with(char::is_lowercase),
-                    "{provider:?}: {remedy}"
-                );
-            }
-        }
-        assert_eq!(
-            Provider::Own.set("max_slot_wal_keep_size", "16GB", Takes::Reload),
-            "ALTER SYSTEM SET max_slot_wal_keep_size = '16GB'; SELECT pg_reload_conf();"
-        );
+    /// Returns the first provider for which one of its [signs](Profile::signs) is present.
+    pub fn recognise(is_present: impl Fn(&str) -> bool) -> Self {
+        let has_sign =
+            |provider: &Self| provider.profile().signs.iter().any(|sign| is_present(sign));
+        Self::KNOWN.into_iter().find(has_sign).unwrap_or(Self::Own)
     }
 }

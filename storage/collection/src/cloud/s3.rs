@@ -18,6 +18,7 @@ use crate::uri::parameters::{Parameters, invalid, name};
 /// The client's configuration key for server-side encryption.
 const ENCRYPTION_SETTING: &str = "aws_server_side_encryption";
 const DEFAULT_REGION: &str = "us-east-1";
+const REGION_VARIABLES: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
 /// The domain that the client assumes for every region.
 const CLIENT_DOMAIN: &str = "amazonaws.com";
 const MANAGED_KEYS: &str = "aws:kms";
@@ -42,7 +43,7 @@ const MAX_LOCK_DAYS: u64 = 36_500;
 #[derive(Debug)]
 pub(super) struct S3Settings<'a> {
     implicit: bool,
-    region: &'a str,
+    region: String,
     endpoint: Option<&'a str>,
     sts: Option<&'a str>,
     path_style: bool,
@@ -68,7 +69,7 @@ impl<'a> S3Settings<'a> {
         let lock = lock(given)?;
         Ok(Self {
             implicit,
-            region: given.get(name::REGION).unwrap_or(DEFAULT_REGION),
+            region: choose_region(given, implicit, |variable| std::env::var(variable).ok()),
             endpoint,
             sts: given.endpoint(name::STS_ENDPOINT)?,
             // Self-hosted services rarely have a host name for each bucket.
@@ -93,7 +94,7 @@ impl<'a> S3Settings<'a> {
     /// Returns the bucket's endpoint, if it differs from the client's default.
     fn bucket_endpoint(&self, bucket: &str) -> Result<Option<String>, Fault> {
         let amazon;
-        let endpoint = match (self.endpoint, aws_domain(self.region)) {
+        let endpoint = match (self.endpoint, aws_domain(&self.region)) {
             (Some(endpoint), _) => endpoint,
             (None, CLIENT_DOMAIN) => return Ok(None),
             (None, domain) => {
@@ -116,6 +117,22 @@ impl<'a> S3Settings<'a> {
         url.set_host(Some(&host)).map_err(|_| unfit())?;
         Ok(Some(url.as_str().trim_end_matches('/').to_owned()))
     }
+}
+
+/// Returns the bucket's region. A URI that takes its credentials from the environment takes that too.
+fn choose_region(
+    given: &Parameters,
+    is_implicit: bool,
+    read_variable: impl Fn(&str) -> Option<String>,
+) -> String {
+    if let Some(region) = given.get(name::REGION) {
+        return region.to_owned();
+    }
+    let variables = REGION_VARIABLES.into_iter().filter(|_| is_implicit);
+    let mut regions = variables.filter_map(read_variable);
+    regions
+        .find(|region| !region.is_empty())
+        .unwrap_or_else(|| DEFAULT_REGION.to_owned())
 }
 
 fn encryption(given: &Parameters) -> Result<Option<(&'static str, Option<&str>)>, Fault> {
@@ -180,7 +197,7 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Store, Fault> {
     let settings = S3Settings::read(uri)?;
     context.check_endpoint(settings.endpoint.or(settings.sts))?;
-    check_host_part(name::REGION, settings.region)?;
+    check_host_part(name::REGION, &settings.region)?;
     check_host_part("the bucket name", uri.bucket())?;
     let endpoint = settings.bucket_endpoint(uri.bucket())?;
     let is_plain_http = endpoint.as_deref().is_some_and(is_plain);
@@ -188,7 +205,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
     let credentials = credentials(uri, context, &settings)?;
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(uri.bucket())
-        .with_region(settings.region)
+        .with_region(&settings.region)
         .with_virtual_hosted_style_request(!settings.path_style)
         .with_client_options(client)
         .with_http_connector(context.connector.clone())
@@ -219,7 +236,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
             context.connector.clone(),
             lock,
             credentials,
-            settings.region,
+            &settings.region,
             Arc::clone(&context.clock),
         );
         builder = builder.with_http_connector(connector);
@@ -255,10 +272,10 @@ fn credentials(
     // A self-hosted service has its own token service, usually at the same address.
     let address = match settings.sts.or(settings.endpoint) {
         Some(address) => address.to_owned(),
-        None => amazon_sts(settings.region),
+        None => amazon_sts(&settings.region),
     };
     let client = context.http(uri, Some(&address))?;
-    let sts = Arc::new(Sts::new(address, settings.region, client));
+    let sts = Arc::new(Sts::new(address, &settings.region, client));
     let mut credentials = base;
     for role in &settings.roles {
         credentials = Arc::new(AssumedRole::new(
@@ -289,7 +306,7 @@ fn environment(
     if from_env.get_config_value(&sts).is_none() {
         // A web identity is exchanged in the region of the process, or else in the bucket's.
         let region = from_env.get_config_value(&AmazonS3ConfigKey::Region);
-        let region = region.unwrap_or_else(|| settings.region.to_owned());
+        let region = region.unwrap_or_else(|| settings.region.clone());
         from_env = from_env.with_config(sts, amazon_sts(&region));
     }
     let from_env = from_env
@@ -344,6 +361,21 @@ mod tests {
             Some("https://b.s3.cn-north-1.amazonaws.com.cn")
         );
         assert!(!settings.path_style && settings.region == DEFAULT_REGION);
+    }
+
+    #[test]
+    fn only_implicit_credentials_take_the_region_of_the_environment() {
+        let region = |text: &str, is_implicit| {
+            let read_variable =
+                |name: &str| (name == "AWS_DEFAULT_REGION").then(|| "eu-west-1".to_owned());
+            choose_region(uri(text).parameters(), is_implicit, read_variable)
+        };
+        assert_eq!(region("s3://b?AUTH=implicit", true), "eu-west-1");
+        assert_eq!(
+            region("s3://b?AUTH=implicit&AWS_REGION=us-east-2", true),
+            "us-east-2"
+        );
+        assert_eq!(region("s3://b", false), DEFAULT_REGION);
     }
 
     #[test]

@@ -195,7 +195,11 @@ impl ChainCopier {
         self.copy_objects(&self.missing_objects(path).await?)
             .await?;
         self.to.check_not_expired(&self.full).await?;
-        for at in [layout::scope(path), layout::inventory(path)] {
+        for at in [
+            layout::scope(path),
+            layout::census(path),
+            layout::inventory(path),
+        ] {
             if self.to.read_signed(&at).await?.is_none()
                 && let Some(text) = self.from.read_signed(&at).await?
             {

@@ -98,6 +98,7 @@ impl CollectionStore {
                 layout::claim(&path),
                 layout::manifest(&path),
                 layout::scope(&path),
+                layout::census(&path),
                 layout::inventory(&path),
             ] {
                 default_store.remove_one(&at, &mut report).await?;

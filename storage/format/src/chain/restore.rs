@@ -312,8 +312,28 @@ impl<'chain> LayerContents<'chain> {
         is_asked_for || self.databases().contains(&pattern.database)
     }
 
-    /// Returns a hint that gives a time at which the missing object exists.
+    /// Returns the name at the instant of the table that has `name` at another time.
+    fn find_other_name(&self, name: &TableName) -> Option<&TableName> {
+        for layer in self.chain.all_layers() {
+            for (number, member) in layer.manifest.members.iter().enumerate() {
+                let mut relations = member.relations.iter().map(|held| &held.relation);
+                if let Some(named) = relations.find(|relation| relation.name == *name)
+                    && let Some(same) = self
+                        .relations_of(number)
+                        .find(|relation| relation.id == named.id)
+                {
+                    return Some(&same.name);
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns a hint that gives the missing object's other name, or a time at which it exists.
     fn other_time_hint(&self, name: &TableName) -> String {
+        if let Some(other) = self.find_other_name(name).filter(|other| *other != name) {
+            return format!("it was renamed: at that time its name is {other}");
+        }
         let target = if name.is_database() {
             Target::Databases(vec![name.database.clone()])
         } else {
@@ -751,5 +771,20 @@ mod tests {
             assert!(fault.message.contains(text), "{target}: {fault}");
             assert!(fault.hint.is_some(), "{fault}");
         }
+    }
+
+    #[test]
+    fn the_hint_for_a_renamed_table_gives_its_name_at_that_time() {
+        let base = full(10);
+        let mut later = incremental(&base, 20);
+        later.manifest.members[0].relations = vec![relation(1, "shop.purchases", 1, None)];
+        let chain = Chain::new(vec![base, sealed(later)]).expect("a chain");
+        let fault = chain
+            .resolve_restore(&tables(&["shop.purchases"]), Some(at(10)))
+            .expect_err("another name");
+        assert_eq!(
+            fault.hint.as_deref(),
+            Some("it was renamed: at that time its name is shop.orders")
+        );
     }
 }

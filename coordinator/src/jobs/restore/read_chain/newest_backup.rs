@@ -5,7 +5,7 @@
 
 use holdfast_collection::ChainSummary;
 use holdfast_format::Manifest;
-use holdfast_types::{DatabaseName, ErrorCode, Fault, Hlc, Target};
+use holdfast_types::{DatabaseName, ErrorCode, Fault, Hlc, LayerPath, Target};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -169,6 +169,15 @@ impl ChainFinder<'_> {
         else {
             return Ok(None);
         };
+        // A backup with a census has raised an alarm if there was a reason, and somebody may have confirmed it.
+        if self
+            .store
+            .read_census(&LayerPath::full(&now.path.full))
+            .await?
+            .is_some()
+        {
+            return Ok(None);
+        }
         let mut older = self.list_older().await?;
         older.retain(|it| it.full < now.path.full);
         let is_empty = now.totals.rows.0 == 0 && now.is_full();

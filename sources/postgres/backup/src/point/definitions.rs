@@ -220,6 +220,7 @@ fn entry_of(layout: &Layout, logged: &BTreeMap<Oid, Content>) -> RelationEntry {
         truncated: None,
         standing: RelationStamp::default(),
         rows: None,
+        row_estimate: None,
         sum: None,
         changes: None,
         net_rows: None,

@@ -162,13 +162,16 @@ async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
             UNION SELECT o.owner FROM object o WHERE o.oid >= 16384 AND NOT EXISTS (
                 SELECT FROM pg_catalog.pg_depend d WHERE d.classid = o.catalog AND d.objid = o.oid AND d.deptype = 'e'))
         ORDER BY 1";
+    let provider = Provider::find(session).await?;
     // A provider lets other roles create the extensions that need a superuser.
-    let counts_extensions = Provider::find(session).await? == Provider::Own;
-    let rows = session.query(OWNERS, &[&counts_extensions]).await?;
+    let is_own_server = provider == Provider::Own;
+    let rows = session.query(OWNERS, &[&is_own_server]).await?;
     let owners = rows.iter().map(|row| Owner {
         name: row.get(0),
         is_superuser: row.get(1),
     });
+    // A restore needs none of the provider's roles, and no customer can become one.
+    let owners = owners.filter(|owner| !provider.profile().roles.has(&owner.name));
     Ok(owners.collect())
 }
 

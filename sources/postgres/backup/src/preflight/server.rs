@@ -197,28 +197,17 @@ pub(super) async fn connections(
     Ok((free < needed).then(|| Finding::new(Severity::Warning, "connections", message)))
 }
 
-/// Returns the remedy that gives slots a limit which they rarely reach.
-pub(crate) fn limit_slots(provider: Provider) -> String {
-    // The forms of providers take a number of MB, without a unit.
-    let value = if provider == Provider::Own {
-        "16GB"
-    } else {
-        "16384"
-    };
-    provider.set("max_slot_wal_keep_size", value, Takes::Reload)
-}
-
 fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let keep: i64 = row.get(6);
     match keep {
-        0..SMALL_KEEP_MB => findings.push(
-            Finding::new(
+        0..SMALL_KEEP_MB => findings.push(Finding {
+            remedy: provider.limit_slots(),
+            ..Finding::new(
                 Severity::Warning,
                 "max_slot_wal_keep_size",
                 format!("the server invalidates a slot that is {keep} MB behind, so a chain can break easily"),
             )
-            .with_remedy(limit_slots(provider)),
-        ),
+        }),
         i64::MIN..0 => findings.push(Finding::new(
             Severity::Note,
             "max_slot_wal_keep_size",

@@ -19,6 +19,7 @@ use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, standby_source, whole_tables};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::{late_ddl, notes, stamps};
+use std::collections::BTreeMap;
 
 /// Settles a database. Returns `None` if more relations must be copied, which needs another attempt
 /// under a newer snapshot. An error may ask for one too.
@@ -49,6 +50,7 @@ pub(super) async fn settle_once(
     read += attempt
         .write_last_objects(&view, &mut catalog, writer)
         .await?;
+    let mut net_rows = BTreeMap::new();
     if let Some(mut changes) = changes {
         // These come last, because a table that is copied may be truncated at any time.
         Box::pin(settling.scan_doubted(&mut attempt.held, &view, &mut changes, &mut catalog))
@@ -68,10 +70,19 @@ pub(super) async fn settle_once(
             return Ok(None);
         }
         settling.record_differences(&mut catalog);
+        // A table that was scanned has changes that the log did not count.
+        let logged = catalog.relations.iter().filter(|entry| entry.is_followed());
+        net_rows.extend(logged.map(|entry| {
+            (
+                entry.layout.oid,
+                changes.rest.tally(entry.layout.oid).net_rows,
+            )
+        }));
         read += write_changed_rows(settling, &view, changes, &mut catalog, writer).await?;
     } else {
         drop(attempt);
     }
+    Box::pin(settling.estimate_rows(&mut catalog, &net_rows)).await?;
     catalog.lacks.clone_from(&settling.lacks.lock());
     writer.catalog(catalog.encode()?).await?;
     writer.advance(None, ByteCount(read)).await?;

@@ -64,6 +64,7 @@ pub(super) struct ParentState {
 pub(super) struct ParentTable {
     pub(super) equal: Option<LayerEnd>,
     pub(super) sum: Option<RowSum>,
+    pub(super) row_estimate: Option<u64>,
 }
 
 impl ParentState {
@@ -72,6 +73,7 @@ impl ParentState {
             let table = ParentTable {
                 equal: entry.equal,
                 sum: entry.sum,
+                row_estimate: entry.row_estimate,
             };
             (entry.layout.oid, table)
         });

@@ -141,7 +141,7 @@ pub(super) async fn describe(
             .iter()
             .filter(|it| !reached.contains_key(*it)),
     );
-    let has_triggers = work.tables.iter().any(|table| table.live.has_triggers);
+    let has_triggers = work.tables.iter().any(|table| table.live.has_triggers());
     if !others.is_empty() && (has_triggers || !reached.is_empty() || changes.chosen.is_some()) {
         plan.notes.push(format!(
             "these tables were changed too, perhaps by triggers or cascades, and stay as they are: {others}"

@@ -15,7 +15,10 @@ const TABLE: &str = "SELECT c.oid, n.nspname::text, c.relname::text,
     ARRAY(SELECT tgenabled::text FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0)
         UNION SELECT ev_enabled::text FROM pg_rewrite WHERE ev_class = c.oid),
     ARRAY(SELECT it FROM unnest(ARRAY['INSERT', 'UPDATE', 'DELETE']) it WHERE NOT has_table_privilege(c.oid, it)),
-    c.relfilenode
+    c.relfilenode,
+    ARRAY(SELECT format('TRIGGER %I', tgname) FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0) AND tgenabled = 'O'
+        UNION ALL SELECT format('RULE %I', rulename) FROM pg_rewrite WHERE ev_class = c.oid AND ev_enabled = 'O'),
+    pg_has_role(c.relowner, 'USAGE')
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind = 'r' AND (c.oid = $1 OR n.nspname = $2 AND c.relname = $3) ORDER BY c.oid <> $1 LIMIT 1";
 
@@ -86,8 +89,10 @@ pub(super) struct LiveTable {
     pub(super) indexes: Vec<RuleIndex>,
     pub(super) row_rules: Vec<RowRule>,
     pub(super) sequences: Vec<OwnedSequence>,
-    /// Whether it has triggers or rules that fire for the application's changes.
-    pub(super) has_triggers: bool,
+    /// The triggers and rules that fire for the application's changes, as `ALTER TABLE` names them.
+    pub(super) triggers: Vec<String>,
+    /// Whether the session's role has the rights of its owner.
+    pub(super) is_owned: bool,
     /// Whether it has any that fire although triggers are silenced.
     pub(super) has_replica_triggers: bool,
     pub(super) missing_privileges: Vec<String>,
@@ -150,10 +155,15 @@ impl LiveTable {
                 })
                 .collect(),
             ancestors,
-            has_triggers: triggers.contains(&"O"),
+            triggers: row.get(7),
+            is_owned: row.get(8),
             has_replica_triggers: triggers.contains(&"A") || triggers.contains(&"R"),
             missing_privileges: row.get(5),
         }))
+    }
+
+    pub(super) fn has_triggers(&self) -> bool {
+        !self.triggers.is_empty()
     }
 
     /// Returns an expression for its OID that stays right in a script.

@@ -18,6 +18,7 @@ use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
 use super::table_names::TableNames;
+use super::triggers::TriggerMode;
 use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
 use super::{
     PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, rights, staging,
@@ -121,9 +122,9 @@ impl PreparedUndo {
         );
         let work = UndoWork {
             foreign_keys: read_foreign_keys(&session, &ancestors).await?,
+            triggers: TriggerMode::choose(&session, &tables, undo.fires_triggers).await?,
             tables,
             on_conflict: undo.on_conflict,
-            fires_triggers: undo.fires_triggers,
             search_path,
         };
         report::describe_tables(&work, &mut plan);

@@ -11,6 +11,7 @@ use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
+use super::triggers::TriggerMode;
 use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::values::{MAX_SHOWN, shorten};
@@ -39,8 +40,8 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
                 live.name
             ));
         }
-        if live.has_triggers {
-            let fire = if work.fires_triggers {
+        if live.has_triggers() {
+            let fire = if work.fires_triggers() {
                 "fire"
             } else {
                 "do not fire, because what they wrote is undone too"
@@ -48,9 +49,15 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
             plan.notes
                 .push(format!("the triggers and rules of {} {fire}", live.name));
         }
-        if live.has_replica_triggers && !work.fires_triggers {
+        if live.has_replica_triggers && !work.fires_triggers() {
             plan.notes.push(format!(
                 "{} has triggers or rules that are enabled ALWAYS or for REPLICA, and may fire",
+                live.name
+            ));
+        }
+        if live.has_triggers() && work.triggers == TriggerMode::Disabled {
+            plan.notes.push(format!(
+                "all writes to {} wait while the undo runs, because the role must disable its triggers; the undo gives way if a write waits for half a second",
                 live.name
             ));
         }

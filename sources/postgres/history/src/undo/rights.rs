@@ -2,11 +2,11 @@
 
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::run;
 use holdfast_types::Fault;
 
+use super::UndoWork;
+use super::triggers::may_silence;
 use super::writes::UndoAction;
-use super::{CONTEXT, SILENCE_TRIGGERS, UndoWork};
 
 /// Describes each missing right, with its remedy.
 pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<Vec<String>, Fault> {
@@ -28,15 +28,11 @@ pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<V
             ));
         }
     }
-    if work.silences_triggers() {
-        let silenced = run(session, CONTEXT, &format!("BEGIN; {SILENCE_TRIGGERS}")).await;
-        run(session, CONTEXT, "ROLLBACK").await?;
-        if silenced.is_err() {
-            all.push(format!(
-                "role {role} may not keep triggers from firing: let them fire, use other credentials, or GRANT SET ON PARAMETER session_replication_role TO {}",
-                quote(role)
-            ));
-        }
+    if work.silences_triggers() && !may_silence(session).await? {
+        all.push(format!(
+            "role {role} may not keep triggers from firing: let them fire, use the credentials of the tables' owner, or GRANT SET ON PARAMETER session_replication_role TO {}",
+            quote(role)
+        ));
     }
     Ok(all)
 }

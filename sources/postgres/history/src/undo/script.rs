@@ -11,7 +11,7 @@ use std::fmt::Write;
 
 use super::checks::compare_rows;
 use super::writes::{fail_if, write_rows};
-use super::{CONTEXT, SILENCE_TRIGGERS, UndoTable, UndoWork};
+use super::{CONTEXT, UndoTable, UndoWork};
 use crate::difference::{LEADING_COLUMNS, Side};
 
 /// The size of the longest script. It must fit into one message.
@@ -158,8 +158,8 @@ pub(super) async fn write(
         session.wait_briefly(),
         set_path(&work.search_path)
     ));
-    if work.silences_triggers() {
-        script.push(format!("-- No trigger fires.\n{SILENCE_TRIGGERS}\n"));
+    if let Some(sql) = work.stop_triggers() {
+        script.push(format!("-- No trigger fires.\n{}\n", sql.trim_end()));
     }
     for table in &work.tables {
         for side in Side::BOTH {
@@ -178,6 +178,7 @@ pub(super) async fn write(
         let writing = write_rows(work, &write_guards(work, &plan.database));
         script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
+    script.push(work.restart_triggers());
     script.extend(work.tables.iter().map(UndoTable::drop_staged));
     script.push("COMMIT;\n".to_owned());
     Some(script.concat())

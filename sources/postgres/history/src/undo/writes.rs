@@ -136,7 +136,7 @@ impl UndoTable {
             "rows of {} would not be as planned, because a cascade or a trigger changes them",
             live.name
         );
-        if !work.fires_triggers && !live.has_replica_triggers {
+        if !work.fires_triggers() && !live.has_replica_triggers {
             let differing = format!(
                 "SELECT {} FROM {target} t WHERE {WRITTEN}\n  EXCEPT ALL SELECT {} FROM ONLY {} l, {written} AND l.ctid = w.place",
                 text_of("t.", self.names()),
@@ -156,9 +156,9 @@ impl UndoTable {
             checks.push(fail_on(&missing, &unplanned));
         }
         let mut others = work.tables.iter().filter(|it| it.number != self.number);
-        if others
-            .any(|it| work.fires_triggers && it.live.has_triggers || it.live.has_replica_triggers)
-        {
+        if others.any(|it| {
+            work.fires_triggers() && it.live.has_triggers() || it.live.has_replica_triggers
+        }) {
             let rewritten = format!(
                 "SELECT FROM {written} AND w.place IS NOT NULL AND NOT EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = w.place)",
                 live.quoted
@@ -229,7 +229,7 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
         Vec::from_iter(results).join(" UNION ALL ")
     ));
     // A trigger may skip a row, or write it again.
-    if !work.fires_triggers {
+    if !work.fires_triggers() {
         let planned = work.tables.iter().map(|table| {
             format!(
                 "(SELECT count(*) FROM {} WHERE holdfast_applies)",

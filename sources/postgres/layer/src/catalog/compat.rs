@@ -67,6 +67,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         relations.push((layout(20_040, Handling::Keyed), Content::Carried { added }));
     }
     let entry = |(layout, content)| RelationEntry {
+        row_estimate: None,
         layout,
         content,
         truncated: None,

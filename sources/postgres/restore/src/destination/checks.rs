@@ -28,7 +28,7 @@ const RETRIED_NESTED: &str = "retried nested/";
 /// the objects that the check uses.
 const LOOKUP: &str = "lookup/";
 
-/// Selects the checks of tables and domains, except those of extensions. Inherited checks are
+/// Selects the checks of tables and domains, except those of extensions and the provider. Inherited checks are
 /// removed and added with their parent's. A check whose text contains invalid characters cannot be
 /// read, and stays.
 const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
@@ -43,6 +43,8 @@ const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
        (SELECT t.typname FROM pg_catalog.pg_type AS t WHERE t.oid = c.contypid)) \
      FROM pg_catalog.pg_constraint AS c \
      WHERE c.contype = 'c' AND c.coninhcount = 0 AND c.convalidated AND c.oid >= 16384 \
+       AND pg_catalog.pg_has_role(COALESCE((SELECT r.relowner FROM pg_catalog.pg_class AS r WHERE r.oid = c.conrelid), \
+         (SELECT t.typowner FROM pg_catalog.pg_type AS t WHERE t.oid = c.contypid)), 'USAGE') \
        AND NOT (pg_catalog.getdatabaseencoding() = 'SQL_ASCII' AND pg_catalog.pg_get_constraintdef(c.oid) ~ '[^\\x01-\\x7F]') \
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.objid IN (c.conrelid, c.contypid) \
          AND e.classid IN ('pg_catalog.pg_class'::pg_catalog.regclass, 'pg_catalog.pg_type'::pg_catalog.regclass))";

@@ -4,7 +4,9 @@ use super::RestoreServer;
 use super::fallbacks::StepFallback;
 use super::marks::Marks;
 use super::name::RestoreName;
+use super::prepared::PreparedDatabase;
 use super::progress::RestoreProgress;
+use super::provider_tables::ProviderTables;
 use super::timescale::split_after_extension;
 use super::work_database::WorkDatabase;
 use crate::finish::indexes::IndexLimits;
@@ -36,6 +38,11 @@ pub struct DatabaseRestore {
     pub(crate) spare: Option<String>,
     /// Whether a standby may have `name`.
     pub(crate) replaces_standby: bool,
+    /// Whether any database may have `name`, as the user has allowed.
+    pub(crate) replaces_any: bool,
+    /// What the database had before, if it is restored in place.
+    pub(crate) prepared: Option<Arc<PreparedDatabase>>,
+    pub(crate) provider_tables: ProviderTables,
 }
 
 impl DatabaseRestore {
@@ -66,6 +73,9 @@ impl DatabaseRestore {
             name,
             spare: None,
             replaces_standby: false,
+            replaces_any: false,
+            prepared: None,
+            provider_tables: ProviderTables::default(),
         }
     }
 
@@ -152,8 +162,7 @@ impl DatabaseRestore {
     }
 
     /// Assigns the hidden database to its owner, if the restoring role keeps its privileges in it.
-    /// Only a superuser can assign objects in `public` to a role that may not create any there, and
-    /// only the database's owner may create them.
+    /// Only the database's owner may create objects in `public`.
     pub(crate) async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
         let context = "cannot set the owner of the hidden database";
         let owner = &self.facts.owner;

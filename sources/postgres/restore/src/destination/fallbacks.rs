@@ -217,6 +217,17 @@ impl WorkDatabase {
         Ok(self.marks.statement(&mark, Some(&note)))
     }
 
+    /// Like [`Self::problem`], for rows that are missing from a table that exists.
+    pub(super) fn record_loss(
+        &self,
+        mark: &str,
+        what: &str,
+        remedy: &str,
+        progress: &dyn RestoreProgress,
+    ) -> Result<String, Fault> {
+        self.problem(REPLACED, mark, what, remedy, progress)
+    }
+
     /// Reports all recorded problems again, before the marks are dropped.
     pub(super) async fn report_recorded_problems(
         &self,

@@ -10,6 +10,7 @@ use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::{ErrorCode, Fault};
+use std::convert::Infallible;
 use std::time::Duration;
 
 /// The maximum number of rename attempts while a Holdfast session or autovacuum is still in the
@@ -25,8 +26,8 @@ const MAX_SESSION_POLLS: u32 = 100;
 /// The pause between two polls.
 const SESSION_POLL_PAUSE: Duration = Duration::from_millis(5);
 
-/// The databases that every server has. A session in one of them can rename any other.
-const ELSEWHERE: [&str; 2] = ["postgres", "template1"];
+/// How long a rename may take before it is taken to wait for a session.
+const LATE_SESSION_PAUSE: Duration = Duration::from_millis(200);
 
 /// The suffix that is added to a hidden database's name to rename the empty database that it
 /// replaces.
@@ -44,6 +45,10 @@ impl DatabaseRestore {
             || self.replaces_standby && is_standby(session, &self.name).await?
             || target.is_vacant(&self.name).await?
         {
+            return Ok(&self.name);
+        }
+        if self.replaces_any {
+            self.check_replaceable(session).await?;
             return Ok(&self.name);
         }
         if let Some(spare) = &self.spare {
@@ -65,7 +70,10 @@ impl DatabaseRestore {
             return Ok(None);
         }
         if self.is_in_place() {
-            return self.check_in_place(session).await.map(Some);
+            self.check_in_place(session).await?;
+            return Ok(Some(
+                "everything is restored into the existing empty database".to_owned(),
+            ));
         }
         if !self
             .work_db
@@ -79,7 +87,10 @@ impl DatabaseRestore {
         if self.replaces_standby {
             return Ok(None);
         }
-        Ok(Some(if name == self.name {
+        Ok(Some(if self.replaces_any {
+            "replaces the database of that name once it is complete, and ends its sessions"
+                .to_owned()
+        } else if name == self.name {
             "replaces the empty database of that name".to_owned()
         } else {
             self.explain_name(name)
@@ -102,7 +113,7 @@ impl DatabaseRestore {
                 self.name.escape_debug()
             ),
         )
-        .hint("restore it under another name with new_db_name, or drop or rename the existing database")
+        .hint("restore it under another name with new_db_name, replace the existing database with --replace, or drop or rename that")
     }
 
     /// Builds the error for a restored database that was dropped externally.
@@ -143,17 +154,14 @@ impl DatabaseRestore {
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
         let target = &self.work_db.target;
-        let mut session = target.maintenance().await?;
+        let session = target.maintenance().await?;
         if self.is_in_place() {
+            // The properties may close the database.
+            let inside = self.work_db.open().await?;
             Box::pin(self.set_properties(&session, &self.name, rights, owners, progress)).await?;
-            return self.release_claim().await;
+            return self.release_claim(&inside).await;
         }
-        if session.info().database == self.name {
-            let elsewhere = ELSEWHERE.iter().find(|name| **name != self.name);
-            session = target
-                .local_session(elsewhere.unwrap_or(&"postgres"))
-                .await?;
-        }
+        let session = self.leave_database(session).await?;
         if self.published_name(&session).await?.is_some() {
             return self.drop_replaced(&session, progress).await;
         }
@@ -173,6 +181,17 @@ impl DatabaseRestore {
             ));
         }
         self.drop_replaced(&session, progress).await
+    }
+
+    /// Returns a session that is not in the database with the final name.
+    pub(crate) async fn leave_database(&self, session: Session) -> Result<Session, Fault> {
+        if session.info().database != self.name {
+            return Ok(session);
+        }
+        self.work_db
+            .target
+            .local_session(name_elsewhere(&self.name))
+            .await
     }
 
     /// Gives the database that has this name at present its owner, settings and privileges.
@@ -251,7 +270,12 @@ impl DatabaseRestore {
                 end_sessions(session, name).await?;
                 sql = rename(name, &self.replaced()) + &sql;
             }
-            match run(session, &context, &sql).await {
+            let renamed = tokio::select! {
+                biased;
+                renamed = run(session, &context, &sql) => renamed,
+                never = Box::pin(self.end_late_sessions(name)) => match never {},
+            };
+            match renamed {
                 Err(fault) if fault.is_retryable() && tries < RENAME_TRIES => {
                     tokio::time::sleep(RENAME_PAUSE).await;
                 }
@@ -261,39 +285,42 @@ impl DatabaseRestore {
         Ok(())
     }
 
-    fn replaced(&self) -> String {
+    /// Ends the sessions that an application has opened again just before a rename locked it out.
+    async fn end_late_sessions(&self, name: &str) -> Infallible {
+        tokio::time::sleep(LATE_SESSION_PAUSE).await;
+        let ending = async {
+            let session = self
+                .work_db
+                .target
+                .local_session(name_elsewhere(name))
+                .await?;
+            end_sessions(&session, name).await
+        };
+        if let Err(fault) = ending.await {
+            tracing::debug!(%fault, "cannot end the sessions that a rename waits for");
+        }
+        std::future::pending().await
+    }
+
+    pub(crate) fn replaced(&self) -> String {
         format!("{}{REPLACED}", self.hidden())
     }
 
-    /// Drops the replaced database. If objects were created in it at the last moment, it is kept
-    /// under another name.
+    /// Drops the empty database that was replaced. If objects were created in it at the last moment, it is
+    /// kept under another name. A database that was in use waits for the end of the restore.
     pub(crate) async fn drop_replaced(
         &self,
         session: &Session,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
-        let replaced = self.replaced();
         let target = &self.work_db.target;
-        if !target.has_database(session, &replaced).await? {
+        if self.replaces_any || !target.has_database(session, &self.replaced()).await? {
             return Ok(());
         }
-        if target.is_half_dropped(session, &replaced).await? || target.is_vacant(&replaced).await? {
-            return target.drop_hidden(session, &replaced).await;
-        }
-        let kept = format!("{}_before_restore", self.name);
-        let sql = format!(
-            "ALTER DATABASE {} RENAME TO {}",
-            quote(&replaced),
-            quote(&kept)
-        );
-        end_sessions(session, &replaced).await?;
-        run(session, "cannot preserve the existing database", &sql).await?;
-        progress.warning(&format!(
-            "objects were created in the empty database that had this name, so it was renamed to \
-             {}",
-            kept.escape_debug()
-        ));
-        Ok(())
+        let is_vacant = target.is_vacant(&self.replaced()).await?;
+        let reason_to_keep = (!is_vacant).then_some("objects were created in it meanwhile");
+        self.dispose_of_replaced(session, reason_to_keep, progress)
+            .await
     }
 }
 
@@ -336,6 +363,15 @@ impl crate::RestoreServer {
     }
 }
 
+/// Returns a database that every server has, and from which `database` can be renamed.
+fn name_elsewhere(database: &str) -> &'static str {
+    if database == "postgres" {
+        "template1"
+    } else {
+        "postgres"
+    }
+}
+
 /// Returns whether a database accepts no connections.
 async fn is_closed(session: &Session, name: &str) -> Result<bool, Fault> {
     let sql = format!(
@@ -352,7 +388,8 @@ pub(crate) async fn end_sessions(session: &Session, database: &str) -> Result<()
     let sql = format!(
         "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
          WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' \
-           AND (usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on' OR pg_catalog.pg_has_role(usesysid, 'USAGE'))",
+           AND (usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on' OR pg_catalog.pg_has_role(usesysid, 'USAGE') \
+             OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE') AND usesysid IN (SELECT oid FROM pg_catalog.pg_roles WHERE NOT rolsuper))",
         literal(database)
     );
     let context = "cannot terminate sessions in a database of the restore";

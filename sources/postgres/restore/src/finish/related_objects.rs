@@ -3,7 +3,7 @@
 //! `DROP … CASCADE` removes more than a table: views, other tables' foreign keys to it and, for a
 //! schema, its owner and privileges. If tables are restored under their own names, their schemas
 //! are recreated too. Other missing objects are only reported, each with the statement that
-//! recreates it, because a restore never changes a live table. If tables are restored next to live
+//! recreates it, because a restore changes no live table, except to attach a partition. If tables are restored next to live
 //! ones, the notes explain how to copy rows back.
 
 use holdfast_postgres_layer::name_list::list;
@@ -18,6 +18,7 @@ use holdfast_source::LoggedRestore;
 use holdfast_types::{Fault, MAX_NOTE_BYTES, NEXT_STEP, TableName, Target, with_ending};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::attachments::Attachment;
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::patterns::KINDS;
 use crate::select::SelectedDatabase;
@@ -44,6 +45,8 @@ pub(super) struct RelatedObjects {
     keys: Vec<OutsideForeignKey>,
     /// Other objects that depend on these tables or are in their schemas, and are not restored.
     others: Vec<DependentObject>,
+    /// The restored partitions that belong to live tables.
+    attachments: Vec<Attachment>,
     /// The requested tables that are restored under a new name.
     renamed: Vec<StagedTable>,
     /// Whether a condition chose their rows, so that none may replace a live table.
@@ -117,6 +120,7 @@ impl RelatedObjects {
                 })
                 .collect(),
             keys: keys.collect(),
+            attachments: Attachment::list(archive, &chosen, &same),
             others: others(definitions, &ids, &schemas),
             renamed: renamed.take(MAX_TABLES_WITH_NEXT_STEPS).cloned().collect(),
             has_condition: database.condition.is_some(),
@@ -199,6 +203,9 @@ impl Restorer {
             related.schemas.remove(&row.text(0));
         }
         let are_as_they_were = tables.publish_into(&related.schemas).await?;
+        for attachment in &related.attachments {
+            attachment.attach(&session, &restore.notes).await?;
+        }
         // The tables are published, so an error about related objects must not fail the job.
         let reporting = related.note_next_steps(&session, restore, are_as_they_were);
         if let Err(fault) = Box::pin(reporting).await {

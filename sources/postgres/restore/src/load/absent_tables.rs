@@ -37,6 +37,16 @@ pub(crate) async fn find_absent(
     reporter: &RestoreReporter,
 ) -> Result<BTreeSet<Oid>, Fault> {
     let session = new.session().await?;
+    for (layout, fault) in new.create_stand_ins(database).await? {
+        let name = layout.display_name();
+        let what = format!(
+            "the rows of the provider's table {} are missing: {}",
+            name.escape_debug(),
+            fault.message
+        );
+        reporter.problem(&what, None)?;
+        mark_absent(new, &session, layout).await?;
+    }
     let has_left_out = new.has_left_out(&session).await?;
     for relation in &database.state.relations {
         let layout = &relation.layout;
@@ -45,7 +55,15 @@ pub(crate) async fn find_absent(
             (false, true) => "table",
             (false, false) => continue,
         };
-        if is_present(&session, layout).await? {
+        if new.name_stand_in(layout).is_some() || is_present(&session, layout).await? {
+            continue;
+        }
+        let entry = database.newest()?.relation(layout.oid);
+        if is_of_extension(relation)
+            && entry.is_some_and(|entry| entry.rows == Some(0))
+            && !database.state.has_changes(relation)
+        {
+            mark_absent(new, &session, layout).await?;
             continue;
         }
         let name = layout.display_name();
@@ -55,10 +73,18 @@ pub(crate) async fn find_absent(
         );
         let remedy = format!("restore the database again once the {cause} can be created");
         reporter.problem(&what, Some(&remedy))?;
-        let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
-        run(&session, "cannot mark a table as missing", &mark).await?;
+        mark_absent(new, &session, layout).await?;
     }
     absent(new.marks(), &session).await
+}
+
+async fn mark_absent(
+    new: &DatabaseRestore,
+    session: &Session,
+    layout: &Layout,
+) -> Result<(), Fault> {
+    let mark = new.marks().once(&format!("{ABSENT}{}", layout.oid));
+    run(session, "cannot mark a table as missing", &mark).await
 }
 
 /// Returns the tables that are marked as absent.

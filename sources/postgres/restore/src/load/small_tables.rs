@@ -238,7 +238,7 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        let destination = self.destination(restore, database).await?;
+        let destination = self.destination(restore, database, layer_reader).await?;
         let session = destination.session().await?;
         prefer_fast_compression(&session).await?;
         let marks = destination.marks();

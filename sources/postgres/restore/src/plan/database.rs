@@ -122,14 +122,17 @@ impl RestoredDatabase<'_> {
         let locale = &self.facts.locale;
         if locale.provider == 'i' && !self.target.has_icu {
             let why = "the server was built without ICU".to_owned();
-            return Some((why, "restore into a server with ICU"));
+            return Some((
+                why,
+                "create the database there with the locale to use, or restore into a server with ICU",
+            ));
         }
         let mut names = [&locale.collate, &locale.ctype].into_iter();
         let unknown = names.find(|name| !self.target.knows_locale(name))?;
         (locale.provider == 'c').then(|| {
             (
                 format!("the server has no locale {}", unknown.escape_debug()),
-                "install the locale on the server and restart it, or restore into a server that has it",
+                "create the database there with the locale to use, and restore into it; or install the locale on the server and restart it",
             )
         })
     }

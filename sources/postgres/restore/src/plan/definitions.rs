@@ -57,6 +57,7 @@ impl Restorer {
             .blob(newest.layer, &newest.catalog.schema)
             .await?;
         let archive = Archive::parse(&bytes)?;
+        let placement = self.place(restore, database, None, layer_reader).await?;
         let chosen = database.chosen();
         let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
         if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
@@ -67,6 +68,15 @@ impl Restorer {
                 .iter_mut()
                 .filter(|entry| !own.contains(&entry.id));
             others.for_each(|entry| entry.owner = None);
+        }
+        differences.extend(placement.share.remove_from_archive(
+            &mut made,
+            &placement.provided_schemas,
+            target,
+        ));
+        differences.extend(remove_forbidden(&mut made, options, target));
+        if let Some(prepared) = placement.prepared() {
+            differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
         }
         let exists = |role: &str| target.roles.contains(role);
         keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
@@ -92,6 +102,7 @@ impl Restorer {
             options: PlanOptions {
                 lookups,
                 owners: options.owners,
+                lends_schemas: !target.is_superuser,
                 skip_missing_roles: options.skip_missing_roles,
                 tablespaces: usable.collect(),
                 publications: chosen.is_none(),
@@ -102,6 +113,55 @@ impl Restorer {
             differences,
         })
     }
+}
+
+/// Removes what only another role may do, and no application misses.
+fn remove_forbidden(
+    archive: &mut Archive,
+    options: &RestoreOptions,
+    target: &TargetFacts,
+) -> Option<Finding> {
+    if target.is_superuser {
+        return None;
+    }
+    // A provider creates such an extension for its customer, and keeps it. It comes with its comment.
+    let needs_superuser = |name: &String| {
+        target
+            .extensions
+            .get(name)
+            .is_some_and(|extension| extension.needs_superuser)
+    };
+    let extensions = archive
+        .entries
+        .iter()
+        .filter(|entry| entry.kind() == Kind::Extension && needs_superuser(&entry.name));
+    let extensions: BTreeSet<EntryId> = extensions.map(|entry| entry.id).collect();
+    let mut strangers = BTreeSet::new();
+    archive
+        .entries
+        .retain(|entry| match (entry.label.as_str(), &entry.owner) {
+            ("COMMENT", _) => {
+                let is_on_extension = entry.needs.iter().any(|need| extensions.contains(need));
+                !is_on_extension
+                    && !entry
+                        .definition
+                        .contains("\"public\" IS 'standard public schema'")
+            }
+            ("DEFAULT ACL", Some(role))
+                if !options.owners
+                    && target.roles.contains(role)
+                    && !target.member_of.contains(role) =>
+            {
+                strangers.insert(role.clone());
+                false
+            }
+            _ => true,
+        });
+    let how = format!(
+        "left out for roles that the restoring role is not a member of: {}",
+        join_names(&strangers)
+    );
+    (!strangers.is_empty() && options.grants).then(|| Finding::changed("default privileges", how))
 }
 
 /// Keeps the definitions of what a restore selects. Also returns the differences that this causes.
@@ -118,6 +178,7 @@ pub fn select_definitions(
         differences.extend(skip_foreign_keys(&mut made, chosen));
     }
     if let Some(chosen) = &database.chosen() {
+        made.detach_partitions(chosen);
         made = made.subset(chosen)?;
         if options.skip_missing_sequence_owners {
             differences.extend(free_sequences(&mut made, chosen));

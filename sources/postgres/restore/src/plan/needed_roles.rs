@@ -1,7 +1,8 @@
 //! Chooses the roles that come with databases that are restored by name.
 
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_schema::Archive;
-use holdfast_postgres_schema::globals::{Globals, Membership};
+use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
@@ -12,107 +13,144 @@ use std::collections::BTreeSet;
 use super::objects::mentioned_roles;
 use super::{Finding, PlanLevel};
 use crate::load::large_objects::LargeObjectRoles;
-use crate::select::{Selection, TargetDatabase};
+use crate::select::Selection;
 
 /// The built-in roles whose members use every database without being named in it.
 const ALL_DATA: [&str; 2] = ["pg_read_all_data", "pg_write_all_data"];
 
-/// Returns whether the server is the one that was backed up, and still has the database. A role that
+/// Returns whether the server is the one that was backed up, and still has the very database. A role that
 /// it lacks was then dropped on purpose, and must not log in again.
-pub(super) async fn is_alive(
+pub(crate) async fn is_alive(session: &Session, catalog: &DatabaseCatalog) -> Result<bool, Fault> {
+    is_original(session, catalog, &catalog.facts.name).await
+}
+
+/// Returns whether the database with this name is the one that was backed up.
+pub(crate) async fn is_original(
     session: &Session,
-    system_id: u64,
-    database: &str,
+    catalog: &DatabaseCatalog,
+    name: &str,
 ) -> Result<bool, Fault> {
     let sql = format!(
         "SELECT s.system_identifier FROM pg_catalog.pg_database AS d, pg_catalog.pg_control_system() AS s
-         WHERE d.datname = {}",
-        literal(database)
+         WHERE d.datname = {} AND d.oid = {}",
+        literal(name),
+        catalog.database
     );
     let reading = query_rows(session, "cannot identify the server", &sql);
     // A managed service may hide the identifier.
     let Ok(rows) = session.attempt(reading).await? else {
         return Ok(false);
     };
-    let is_same = |text: String| text.parse().map(i64::cast_unsigned) == Ok(system_id);
+    let is_same = |text: String| text.parse().map(i64::cast_unsigned) == Ok(catalog.system_id);
     Ok(rows.iter().any(|row| is_same(row.text(0))))
 }
 
-/// Returns the roles that the whole databases of a selection name.
-pub(super) async fn list_named(
-    selection: &Selection,
-    layer_reader: &dyn LayerReader,
-) -> Result<BTreeSet<String>, Fault> {
-    let mut named = BTreeSet::new();
-    let whole = selection
-        .databases
-        .iter()
-        .filter(|it| matches!(it.into, TargetDatabase::New(None)));
-    for database in whole {
-        let newest = database.newest()?;
-        let schema = layer_reader
-            .blob(newest.layer, &newest.catalog.schema)
-            .await?;
-        for entry in Archive::parse(&schema)?.entries {
-            named.extend(mentioned_roles(&entry));
-            named.extend(entry.owner);
-        }
-        let facts = &newest.catalog.facts;
-        named.insert(facts.owner.clone());
-        named.extend(facts.settings.iter().filter_map(|(role, _)| role.clone()));
-        named.extend(
-            facts
-                .grants
-                .iter()
-                .flatten()
-                .filter_map(|grant| grant.grantee.clone()),
-        );
-        let roles = LargeObjectRoles::read(database, layer_reader).await?;
-        named.extend(roles.owners);
-        named.extend(roles.grantees);
-    }
-    Ok(named)
+/// The roles that some databases name.
+#[derive(Debug, Default)]
+pub(crate) struct NamedRoles {
+    pub(crate) all: BTreeSet<String>,
+    pub(super) of_policies: BTreeSet<String>,
 }
 
-/// Keeps the `named` roles that are not `present`, the missing roles that log in through them, and the
-/// missing groups of both.
+impl NamedRoles {
+    /// Reads those of a selection's whole databases.
+    pub(super) async fn read(
+        selection: &Selection,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Self, Fault> {
+        let mut named = Self::default();
+        for database in selection
+            .databases
+            .iter()
+            .filter(|database| database.chosen().is_none())
+        {
+            let newest = database.newest()?;
+            let schema = layer_reader
+                .blob(newest.layer, &newest.catalog.schema)
+                .await?;
+            named.add(&Archive::parse(&schema)?, &newest.catalog.facts);
+            let roles = LargeObjectRoles::read(database, layer_reader).await?;
+            named.all.extend(roles.owners);
+            named.all.extend(roles.grantees);
+        }
+        Ok(named)
+    }
+
+    pub(crate) fn add(&mut self, archive: &Archive, facts: &DatabaseFacts) {
+        for entry in &archive.entries {
+            let mentioned = mentioned_roles(entry);
+            if entry.label == "POLICY" {
+                self.of_policies.extend(mentioned.iter().cloned());
+            }
+            self.all.extend(mentioned);
+            self.all.extend(entry.owner.clone());
+        }
+        self.all.insert(facts.owner.clone());
+        self.all
+            .extend(facts.settings.iter().filter_map(|(role, _)| role.clone()));
+        let grants = facts.grants.iter().flatten();
+        self.all
+            .extend(grants.filter_map(|grant| grant.grantee.clone()));
+    }
+}
+
+/// Adds to `roles` those that can act as one of them. A superuser needs no membership for that.
+pub(crate) fn add_members(globals: &Globals, roles: &mut BTreeSet<String>) {
+    let superusers = globals.roles.iter().filter(|role| role.superuser);
+    let superusers: BTreeSet<&String> = superusers.map(|role| &role.name).collect();
+    loop {
+        let count = roles.len();
+        for grant in globals
+            .memberships
+            .iter()
+            .filter(|grant| grant.gives_access())
+        {
+            if roles.contains(&grant.group) && !superusers.contains(&grant.member) {
+                roles.insert(grant.member.clone());
+            }
+        }
+        if roles.len() == count {
+            return;
+        }
+    }
+}
+
+/// Keeps the `named` roles, the roles that log in through them, and the groups of those that are
+/// `new`: missing, or only prepared.
 pub(super) fn keep_needed(
     globals: &mut Globals,
     mut named: BTreeSet<String>,
-    present: &BTreeSet<String>,
+    is_new: impl Fn(&str) -> bool,
 ) {
-    let is_superuser = |name: &String| {
-        globals
-            .roles
-            .iter()
-            .any(|it| it.name == *name && it.superuser)
-    };
-    named.retain(|name| !present.contains(name));
-    if !globals
+    if globals
         .roles
         .iter()
-        .any(|it| !it.superuser && present.contains(&it.name))
+        .all(|role| role.superuser || is_new(&role.name))
     {
         named.extend(ALL_DATA.map(str::to_owned));
     }
-    let mut add_all = |find: &dyn Fn(&Membership, &BTreeSet<String>) -> Option<String>| loop {
-        let found = globals.memberships.iter().filter_map(|it| find(it, &named));
-        let new =
-            Vec::from_iter(found.filter(|name| !named.contains(name) && !present.contains(name)));
-        if new.is_empty() {
+    add_members(globals, &mut named);
+    named.retain(|name| is_new(name));
+    loop {
+        let count = named.len();
+        for grant in globals
+            .memberships
+            .iter()
+            .filter(|grant| grant.gives_access())
+        {
+            if named.contains(&grant.member) && is_new(&grant.group) {
+                named.insert(grant.group.clone());
+            }
+        }
+        if named.len() == count {
             break;
         }
-        named.extend(new);
-    };
-    add_all(&|it, named| {
-        (named.contains(&it.group) && !is_superuser(&it.member)).then(|| it.member.clone())
-    });
-    add_all(&|it, named| named.contains(&it.member).then(|| it.group.clone()));
+    }
     globals.roles.retain(|role| named.contains(&role.name));
-    let exists = |name: &String| named.contains(name) || present.contains(name);
+    let exists = |name: &String| named.contains(name) || !is_new(name);
     globals
         .memberships
-        .retain(|it| exists(&it.group) && exists(&it.member));
+        .retain(|grant| exists(&grant.group) && exists(&grant.member));
     globals.tablespaces.clear();
 }
 
@@ -154,7 +192,7 @@ mod tests {
         let globals = serde_json::json!({ "roles": roles, "memberships": grants.map(grant), "tablespaces": [], "passwords": true });
         let mut globals: Globals = serde_json::from_value(globals).expect("globals");
         let set = |names: &[&str]| BTreeSet::from_iter(names.iter().map(|it| (*it).to_owned()));
-        keep_needed(&mut globals, set(named), &set(present));
+        keep_needed(&mut globals, set(named), |role| !present.contains(&role));
         globals.roles.into_iter().map(|it| it.name).collect()
     }
 
@@ -162,6 +200,6 @@ mod tests {
     fn a_database_brings_those_who_use_it_and_no_others() {
         assert_eq!(keep(&["owner"], &[]), ["app", "backup", "owner", "staff"]);
         assert_eq!(keep(&["owner"], &["other"]), ["app", "owner", "staff"]);
-        assert_eq!(keep(&["owner"], &["owner"]), [""; 0]);
+        assert_eq!(keep(&["owner"], &["owner"]), ["app", "staff"]);
     }
 }

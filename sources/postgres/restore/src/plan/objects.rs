@@ -10,7 +10,7 @@ use holdfast_postgres_server::sql_tokens::{Token, Tokens, unquote};
 const AS_SUPERUSER: &str = "restore as a superuser";
 
 /// The hint for an owner that the restoring role cannot become.
-const BE_MEMBER: &str = "grant that role to the restoring role (create it first if it is part of the restore), or restore without owners (owners = false)";
+const BE_MEMBER: &str = "grant that role to the restoring role (create it first if it is part of the restore), or restore without owners, with owners = false";
 
 /// Returns the finding for an entry, or `None` if it is not a separate object or was not requested.
 /// With `is_vital`, a failure blocks the restore.
@@ -150,7 +150,7 @@ pub(super) fn mentioned_roles(entry: &Entry) -> Vec<String> {
 }
 
 /// Returns the roles that privilege statements name.
-pub(super) fn roles_of_rights(statements: &str) -> Vec<String> {
+pub(crate) fn roles_of_rights(statements: &str) -> Vec<String> {
     names_after(statements, &["TO", "FROM", "ROLE", "AUTHORIZATION"], &[])
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::condition::try_condition;
 use super::{ObjectPlan, patterns};
-use crate::select::{Selection, TargetDatabase};
+use crate::select::TargetDatabase;
 use crate::{Finding, PlanLevel, Restorer};
 
 /// The maximum number of unchanged objects that are listed per database. The rest are only counted.
@@ -130,7 +130,7 @@ impl ObjectPlan<'_> {
             TargetDatabase::Existing(tables) => tables.len(),
         });
         match (self.databases.len(), tables.sum::<usize>()) {
-            (0, _) if !self.globals.is_empty() => {
+            (0, _) if !self.globals.statements.is_empty() => {
                 "only roles, memberships and tablespaces would be created".to_owned()
             }
             (0, _) => "nothing would be restored".to_owned(),
@@ -191,7 +191,7 @@ impl Restorer {
             ..MemberCheck::default()
         };
         // A dry run has no job, so the selection is not cached.
-        let selection = Selection::read(restore, layer_reader, &self.scratch_dirs);
+        let selection = self.select(restore, None, layer_reader);
         let selection = match Box::pin(selection).await {
             Ok(selection) => selection,
             Err(fault) => {

@@ -3,6 +3,7 @@
 use super::trial::refusals;
 use crate::RestoreServer;
 use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
@@ -20,6 +21,10 @@ pub struct TargetFacts {
     pub major: u32,
     /// Whether the server is a standby.
     pub in_recovery: bool,
+    /// The server's provider. All of a superuser's server is the user's.
+    pub provider: Provider,
+    /// The restoring role.
+    pub role: String,
     /// Whether the restoring role is a superuser.
     pub is_superuser: bool,
     /// Whether the restoring role may create databases.
@@ -112,18 +117,30 @@ impl TargetFacts {
         let locales = "SELECT collcollate FROM pg_catalog.pg_collation WHERE collprovider = 'c' AND collcollate IS NOT NULL \
              UNION SELECT datcollate FROM pg_catalog.pg_database UNION SELECT datctype FROM pg_catalog.pg_database";
         let icu = "SELECT '1' FROM pg_catalog.pg_collation WHERE collprovider = 'i' LIMIT 1";
-        let mut facts = Self {
-            major: info.major(),
-            in_recovery: info.in_recovery,
-            is_superuser: info.superuser,
-            may_create_databases: may_create_databases(session).await?,
+        Ok(Self {
             tablespaces: tablespaces(session).await?,
             extensions,
             access_methods: names(session, access_methods).await?,
             locales: names(session, locales).await?,
             has_icu: !names(session, icu).await?.is_empty(),
+            ..Self::read_rights(session).await?
+        })
+    }
+
+    /// Reads only the roles, and what the restoring role may do.
+    pub(crate) async fn read_rights(session: &Session) -> Result<Self, Fault> {
+        let info = session.info();
+        let mut facts = Self {
+            major: info.major(),
+            in_recovery: info.in_recovery,
+            role: info.user.clone(),
+            is_superuser: info.superuser,
+            may_create_databases: may_create_databases(session).await?,
             ..Self::default()
         };
+        if !facts.is_superuser {
+            facts.provider = Provider::find(session).await?;
+        }
         facts.read_roles(session).await?;
         Ok(facts)
     }

@@ -229,7 +229,7 @@ impl<'a> GapFinder<'a> {
             if patterns.iter().any(|pattern| pattern.covers(&name))
                 && then.is_none_or(|entry| entry.layout.display_name() != name.table)
                 && !base.left_out.unread.contains_key(&name.table)
-                && !left_out.has_table(database, &table.schema, &table.name)
+                && !left_out.omits_rows(database, &table.schema, &table.name)
                 && !self.is_excluded(&table.schema, &table.name)
             {
                 names.push(name.table);

@@ -181,7 +181,7 @@ fn add_unrecorded(
     for (oid, (schema, name)) in seen {
         let is_known = then.objects.contains_key(&ObjectKey::new(PG_CLASS, oid));
         let is_excluded =
-            (exclusions.iter()).any(|exclusion| exclusion.has_table(database, &schema, &name));
+            (exclusions.iter()).any(|exclusion| exclusion.omits_rows(database, &schema, &name));
         if !is_known && !is_excluded {
             let shown = format!("{schema}.{name}").escape_debug().to_string();
             unknown.add(database, &shown, "possibly a partition at that time");

@@ -1,6 +1,7 @@
 //! The objects that a restore skips: excluded ones, those that the backup left out, and their
 //! dependents.
 
+use holdfast_postgres_layer::catalog::{Partitions, RelationEntry};
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
 use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -24,6 +25,8 @@ pub struct SkippedObjects {
     pub relations: BTreeSet<Oid>,
     /// The objects that are missing although they were not excluded, each with the reason.
     missing: Vec<(String, String)>,
+    /// The patterns of the tables that the backup has without their rows.
+    backup_patterns: Vec<String>,
     /// Whether pg_cron is skipped.
     skips_cron: bool,
     /// The patterns that match something.
@@ -51,7 +54,10 @@ impl SkippedObjects {
             without.missing.extend(unread);
         }
         without.patterns = patterns.clone();
-        let is_excluding = !patterns.schemas.is_empty() || !patterns.tables.is_empty();
+        let is_excluding = exclude.affects_tables();
+        without
+            .backup_patterns
+            .clone_from(&left_out.exclude.table_data);
         let mut extensions = newest.catalog.facts.extensions.iter();
         without.skips_cron = restore.job_options.purpose().is_test()
             && *into == TargetDatabase::New(None)
@@ -98,11 +104,42 @@ impl SkippedObjects {
                 without.relations.insert(layout.oid);
             }
         }
+        without.skip_rows(newest);
         without.use_patterns(exclude, &patterns, database, &archive, names);
         if without.skips_cron {
             without.skip_cron(&archive, newest);
         }
         Ok(without)
+    }
+
+    /// Skips the rows of the tables that are restored empty, and of their partitions.
+    fn skip_rows(&mut self, newest: &LayerCatalog) {
+        let database = newest.catalog.facts.name.as_str();
+        let partitions = Partitions::new(&newest.catalog);
+        for RelationEntry { layout, .. } in &newest.catalog.relations {
+            if self
+                .patterns
+                .has_table_data(database, &layout.schema, &layout.name)
+            {
+                self.relations.insert(layout.oid);
+                self.relations.extend(
+                    partitions
+                        .of(layout.oid)
+                        .iter()
+                        .map(|partition| partition.layout.oid),
+                );
+            }
+        }
+    }
+
+    /// Forgets the missing tables, given as `schema.table`, that are no loss.
+    pub(crate) fn forget_missing(&mut self, is_no_loss: impl Fn(&str, &str) -> bool) {
+        self.missing.retain(|(object, _)| {
+            let name = object
+                .strip_prefix("table ")
+                .and_then(|name| name.split_once('.'));
+            name.is_none_or(|(schema, table)| !is_no_loss(schema, table))
+        });
     }
 
     /// Skips pg_cron, its tables, the privileges on its objects, and whatever depends on it.
@@ -135,7 +172,8 @@ impl SkippedObjects {
                 &relation.name,
             ]
         }));
-        for (text, pattern) in exclude.tables.iter().zip(&patterns.tables) {
+        let texts = exclude.tables.iter().chain(&exclude.table_data);
+        for (text, pattern) in texts.zip(patterns.tables.iter().chain(&patterns.table_data)) {
             if names.iter().any(|name| pattern.matches(name)) {
                 self.used.insert(text.clone());
             }
@@ -160,7 +198,16 @@ impl SkippedObjects {
         let missing = self.missing.iter();
         let how = "a restore test leaves it out, with its jobs and whatever depends on it";
         let cron = (self.skips_cron).then(|| Finding::changed(format!("extension {PG_CRON}"), how));
-        (missing.map(|(object, why)| Finding::missing(object, why))).chain(cron)
+        let empty = self.backup_patterns.iter().map(|pattern| {
+            let object = format!("tables that match {}", pattern.escape_debug());
+            Finding::changed(
+                object,
+                "they are empty, because the backup was made without their rows",
+            )
+        });
+        (missing.map(|(object, why)| Finding::missing(object, why)))
+            .chain(cron)
+            .chain(empty)
     }
 }
 
@@ -249,7 +296,11 @@ pub(crate) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase
             .iter()
             .any(|database| database.without.used.contains(*text))
     };
-    let patterns = exclude.schemas.iter().chain(&exclude.tables);
+    let patterns = exclude
+        .schemas
+        .iter()
+        .chain(&exclude.tables)
+        .chain(&exclude.table_data);
     for text in patterns.filter(|text| !is_used(text)) {
         let text = text.escape_debug();
         (restore.notes).add(format!(

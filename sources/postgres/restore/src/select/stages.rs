@@ -164,6 +164,7 @@ impl SelectedDatabase {
             self.into.clone(),
         );
         whole.stage = SelectionStage::First(Arc::new(archive.find_late(|_| false)));
+        whole.source = Arc::clone(&self.source);
         whole.state = self.state.clone();
         whole.without = self.without.clone();
         whole

@@ -102,7 +102,12 @@ impl DatabaseSchema {
                 Some(Step {
                     mark: format!("entry/{}/owner", entry.id),
                     name: format!("the owner of {}", entry.display_name()),
-                    sql: text::as_sent(owner_statement(entry)? + ";"),
+                    sql: text::as_sent(
+                        self.options
+                            .wrap_owner_statement(entry, owner_statement(entry)?)
+                            + ";",
+                    ),
+                    remedy: Some(text::as_sent(owner_statement(entry)? + ";")),
                     ownership: write_owner(entry).map(|give| Ownership {
                         make: String::new(),
                         give,

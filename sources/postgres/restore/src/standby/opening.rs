@@ -118,7 +118,9 @@ impl Restorer {
                 .databases
                 .first()
                 .ok_or_else(|| broken("it has no database"))?;
-            let DatabaseDestination::New(new) = self.destination(restore, database).await? else {
+            let DatabaseDestination::New(new) =
+                self.destination(restore, database, layer_reader).await?
+            else {
                 return Err(broken("a standby is not a new database"));
             };
             sum = self

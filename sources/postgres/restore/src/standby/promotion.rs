@@ -25,8 +25,7 @@ use super::write_order::rebuild_reading_indexes;
 use super::{
     NextState, access, change, find_name, find_offered, large_objects, promoters, readers, silence,
 };
-use crate::begin::make_globals;
-use crate::finish::keep_existing;
+use crate::finish::{keep_existing, remove_provider_sequences};
 use crate::load::postponed_rows;
 use crate::select::SelectedDatabase;
 use crate::select::sequence_values::sequence_values;
@@ -216,6 +215,9 @@ impl Restorer {
             marks.flush(&session, OPENED).await?;
         }
         drop(maintenance);
+        self.check_roles(restore, database, &definitions, &database.name)
+            .boxed()
+            .await?;
         report_missing_rows(&standby, database, &reporter)
             .boxed()
             .await?;
@@ -296,7 +298,7 @@ impl Restorer {
         {
             restore.notes.problem(problem.text, None)?;
         }
-        make_globals(&maintenance, plan.globals, &restore.notes).await?;
+        Box::pin(self.make_globals(restore, &maintenance, plan.globals)).await?;
         drop(maintenance);
 
         let session = self.enter_for_step(restore, database).await?;
@@ -338,6 +340,7 @@ impl Restorer {
         let session = standby.session().await?;
         large_objects::complete(restore, database, &target.roles, &session, layer_reader).await?;
         let mut values = sequence_values(database, layer_reader).await?;
+        remove_provider_sequences(&mut values, database)?;
         CutoverRecord::update_sequences(&session, &mut values).await?;
         if standby.has_left_out(&session).await? {
             values = keep_existing(&session, values).await?;

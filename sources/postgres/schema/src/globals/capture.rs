@@ -169,16 +169,16 @@ async fn read_parameter_grants(
 
 async fn memberships(session: &Session) -> Result<Vec<Membership>, Fault> {
     let options = if server_major(session).await? >= 16 {
-        "m.inherit_option, m.set_option"
+        "bool_or(m.inherit_option), bool_or(m.set_option)"
     } else {
         "NULL, NULL"
     };
-    // Several grantors may have granted the same membership. One grant is equivalent.
+    // Several grantors may have granted the same membership, and their options add up.
     let sql = format!(
-        "SELECT DISTINCT ON (g.rolname, u.rolname) g.rolname, u.rolname, m.admin_option, {options} \
+        "SELECT g.rolname, u.rolname, bool_or(m.admin_option), {options} \
          FROM pg_catalog.pg_auth_members AS m JOIN pg_catalog.pg_roles AS g ON g.oid = m.roleid \
          JOIN pg_catalog.pg_roles AS u ON u.oid = m.member \
-         WHERE u.rolname !~ '^pg_' ORDER BY g.rolname, u.rolname, m.admin_option DESC"
+         WHERE u.rolname !~ '^pg_' GROUP BY 1, 2 ORDER BY 1, 2"
     );
     let rows = query_rows(session, "cannot read role memberships", &sql).await?;
     Ok(rows

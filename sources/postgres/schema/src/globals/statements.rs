@@ -202,7 +202,8 @@ impl ParameterGrant {
 }
 
 impl Membership {
-    fn statement(&self, server_major: u32) -> GlobalStatement {
+    /// Builds the statement that grants the membership.
+    pub fn statement(&self, server_major: u32) -> GlobalStatement {
         let mut options = Vec::new();
         if self.admin {
             options.push("ADMIN OPTION".to_owned());

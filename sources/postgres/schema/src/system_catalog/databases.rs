@@ -2,6 +2,7 @@
 
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::provider::is_provider_database;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 
@@ -28,7 +29,7 @@ pub struct Database {
     pub may_connect: bool,
     /// Whether the role may make a publication in it.
     pub may_create: bool,
-    /// Whether the database belongs to the hosting provider and is not for users.
+    /// Whether the hosting provider owns the database. Users may still have data in it.
     pub is_providers: bool,
 }
 
@@ -90,10 +91,6 @@ impl Database {
     }
 }
 
-/// The providers' internal databases, which users cannot connect to. Others are recognised by their
-/// owner.
-const PROVIDERS: &str = "'rdsadmin', 'cloudsqladmin', 'alloydbadmin', 'alloydbmetadata', 'azure_maintenance', 'azure_sys', '_dodb', '_aiven'";
-
 /// Matches a database whose `DROP` was interrupted. PostgreSQL marks it in `datconnlimit`, and it
 /// accepts no connections.
 const IS_DROPPED: &str = "d.datconnlimit = -2";
@@ -120,7 +117,7 @@ pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
             "SELECT d.oid, d.datname::text, pg_catalog.pg_encoding_to_char(d.encoding)::text, d.datallowconn, d.datistemplate,
                     coalesce(pg_catalog.has_database_privilege(d.oid, 'CONNECT'), false),
                     coalesce(pg_catalog.has_database_privilege(d.oid, 'CREATE'), false),
-                    d.datname IN ({PROVIDERS}) OR coalesce(o.rolsuper, false) AND EXISTS (
+                    coalesce(o.rolsuper, false) AND EXISTS (
                         SELECT FROM pg_catalog.pg_settings s
                         WHERE split_part(s.name, '.', 1) IN ('rds', 'cloudsql', 'alloydb', 'azure'))
              FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles o ON o.oid = d.datdba
@@ -137,7 +134,7 @@ pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
             is_template: row.get(4),
             may_connect: row.get(5),
             may_create: row.get(6),
-            is_providers: row.get(7),
+            is_providers: row.get(7) || is_provider_database(row.get(1)),
         })
         .collect())
 }

@@ -250,6 +250,7 @@ async fn patterns_leave_out_databases_schemas_and_tables() {
         databases: patterns(&["test*", "nowhere"]),
         schemas: patterns(&["shop.audit"]),
         tables: patterns(&["log_*", "public.parted"]),
+        table_data: Vec::new(),
     };
     job.run(false).await.expect("a full");
     let left = ["Test.audit.t", "Test.public.kept", "shop.public.kept"];

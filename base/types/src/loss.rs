@@ -1,0 +1,78 @@
+//! What counts as a sudden loss of a source's data, and how a collection records the alarm.
+
+/// The start of the reason of a pin that keeps the last state before a loss.
+const PIN_PREFIX: &str = "unconfirmed loss [";
+
+/// Separates the alarm from the reason for which the chain was pinned before.
+const EARLIER_PIN: &str = " | also pinned: ";
+
+/// Returns whether a database has lost so many rows that somebody should confirm it. That is more than half,
+/// or nine tenths in a small database, whose size varies more.
+#[must_use]
+pub fn has_lost_most_rows(before: u64, after: u64) -> bool {
+    let lost = before.saturating_sub(after);
+    lost >= 1000 && lost > after || lost >= 100 && lost / 9 >= after
+}
+
+/// A change of a source that nobody has confirmed yet. It is stored as a pin on the chain that has the last
+/// state before it, so that every release keeps that chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LossAlarm {
+    /// The tags of the affected databases. Empty if a whole server is affected.
+    pub databases: Vec<String>,
+    /// Names the state before and the state after, in one line.
+    pub text: String,
+    /// The reason for which the chain was pinned before.
+    pub earlier_pin: Option<String>,
+}
+
+impl LossAlarm {
+    /// Reads the alarm in a pin's reason, if there is one.
+    #[must_use]
+    pub fn of_pin(reason: &str) -> Option<Self> {
+        let (tags, rest) = reason.strip_prefix(PIN_PREFIX)?.split_once("]: ")?;
+        let (text, earlier_pin) = match rest.split_once(EARLIER_PIN) {
+            Some((text, earlier)) => (text, Some(earlier.to_owned())),
+            None => (rest, None),
+        };
+        Some(Self {
+            databases: tags.split_whitespace().map(str::to_owned).collect(),
+            text: text.to_owned(),
+            earlier_pin,
+        })
+    }
+
+    /// Writes the reason of its pin.
+    #[must_use]
+    pub fn to_pin(&self) -> String {
+        let mut reason = format!("{PIN_PREFIX}{}]: {}", self.databases.join(" "), self.text);
+        if let Some(earlier) = &self.earlier_pin {
+            reason += EARLIER_PIN;
+            reason += earlier;
+        }
+        reason
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_database_must_lose_nearly_all_rows() {
+        assert!(has_lost_most_rows(100, 0) && has_lost_most_rows(10_000, 4_999));
+        assert!(!has_lost_most_rows(99, 0) && !has_lost_most_rows(500, 100));
+        assert!(!has_lost_most_rows(10_000, 5_000) && !has_lost_most_rows(0, 10_000));
+    }
+
+    #[test]
+    fn an_alarm_keeps_the_pin_that_was_there() {
+        let alarm = LossAlarm {
+            databases: vec!["ab12".to_owned()],
+            text: "database shop [old]: is empty".to_owned(),
+            earlier_pin: Some("audit 2026".to_owned()),
+        };
+        assert_eq!(LossAlarm::of_pin(&alarm.to_pin()), Some(alarm));
+        assert_eq!(LossAlarm::of_pin("audit 2026"), None);
+    }
+}

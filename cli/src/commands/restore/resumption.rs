@@ -1,0 +1,79 @@
+//! Tells a restore command from an earlier one whose job is unfinished.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::{AsOf, Timestamp};
+
+use super::RestoreInvocation;
+use crate::args::RestoreTime;
+use crate::one_shot::TypedRequest;
+
+impl RestoreInvocation {
+    /// Names the objects that the command restores, and their destination. Empty if it names none.
+    pub(super) fn name_objects(&self) -> String {
+        let arguments = &self.arguments;
+        let new_names = [
+            &arguments.new_db_name,
+            &arguments.into_db,
+            &arguments.into_schema,
+            &arguments.new_table_name,
+        ];
+        let names = arguments
+            .target
+            .database
+            .iter()
+            .chain(&arguments.target.table);
+        let names: Vec<&str> = names
+            .chain(new_names.into_iter().flatten())
+            .map(String::as_str)
+            .collect();
+        names.join("\n")
+    }
+
+    /// Describes what the command asks for at this moment.
+    pub(super) async fn describe(&self, api: &dyn ControlApi, now: Timestamp) -> TypedRequest {
+        let arguments = &self.arguments;
+        let switches = [
+            arguments.schema_only,
+            arguments.verify_backup_table_data,
+            arguments.no_grants,
+            arguments.no_owner,
+            arguments.fail_if_exists,
+            arguments.skip_missing_roles,
+            arguments.skip_missing_foreign_keys,
+            arguments.skip_missing_sequences,
+            arguments.skip_missing_sequence_owners,
+        ];
+        let options = (
+            self.name_objects(),
+            &arguments.subdir,
+            &arguments.only,
+            arguments.options.parsed.given(),
+            switches,
+        );
+        let request = TypedRequest::of(&options);
+        match &arguments.as_of {
+            None => request.as_of(&self.find_newest(api, false).await, None),
+            Some(RestoreTime::At(AsOf::Latest)) => {
+                request.as_of(&self.find_newest(api, true).await, None)
+            }
+            // It means another time whenever it is typed.
+            Some(RestoreTime::At(AsOf::Ago(_))) => request.as_of(&now, None),
+            Some(RestoreTime::At(AsOf::Time(time))) => request.as_of(time, Some(*time)),
+            Some(time) => request.as_of(&time.to_string(), None),
+        }
+    }
+
+    /// Returns the ends of the newest backup, and perhaps of the log after it. The restore itself reports
+    /// a chain that cannot be read.
+    async fn find_newest(&self, api: &dyn ControlApi, with_log: bool) -> Vec<String> {
+        let request = v1::ShowBackupRequest {
+            log_windows: with_log,
+            as_of: String::new(),
+            ..self.chain(&self.arguments.subdir)
+        };
+        let shown = api.show_backup(request).await.unwrap_or_default();
+        let of_backup = shown.layers.into_iter().map(|layer| layer.end).max();
+        let of_log = shown.log_windows.into_iter().map(|window| window.end).max();
+        of_backup.into_iter().chain(of_log).collect()
+    }
+}

@@ -1,0 +1,235 @@
+//! Notices that a source has been emptied or replaced.
+//!
+//! Before a layer is committed, its census is compared with that of the backup before it. A loss pins the
+//! chain of that backup with a [`LossAlarm`]. Until somebody confirms the loss, no expiry removes the chain,
+//! the schedule's health is critical, and a restore of the newest state has a problem.
+
+mod comparison;
+pub(crate) mod watch;
+
+use holdfast_collection::{Census, CollectionStore, DatabaseCensus, MemberCensus, is_damage};
+use holdfast_format::{Manifest, ManifestMember};
+use holdfast_types::{
+    DatabaseSummary, Digest, Exclusions, Fault, Hlc, LayerPath, LossAlarm, Target, printable,
+};
+use std::cmp::Reverse;
+
+use self::comparison::{Loss, find_loss};
+use crate::core::Core;
+
+/// The number of older chains in which the backup before a full is looked for. One collection may hold
+/// chains of different databases.
+const MAX_OLDER_CHAINS: usize = 16;
+
+/// The number of databases that an alarm names. With more, it stands for the whole server.
+const MAX_DATABASES: usize = 20;
+
+/// Takes the census of a layer whose chain has these exclusions.
+pub(crate) fn take_census(manifest: &Manifest, exclusions: &Exclusions) -> Census {
+    let members = manifest.members.iter();
+    Census {
+        members: members
+            .filter_map(|member| count_member(manifest, member, exclusions))
+            .collect(),
+    }
+}
+
+fn count_member(
+    manifest: &Manifest,
+    member: &ManifestMember,
+    exclusions: &Exclusions,
+) -> Option<MemberCensus> {
+    let mut server = None;
+    let mut databases = Vec::new();
+    for database in member.databases() {
+        let summary = DatabaseSummary::of_definition(&database.definition).unwrap_or_default();
+        server = server.or(summary
+            .server
+            .map(|(system_id, _)| (system_id, summary.server_major)));
+        // A backup that could not read a table has reported that.
+        let is_whole = manifest
+            .missing_on(member)
+            .iter()
+            .all(|(name, _)| name.database != database.name.database);
+        databases.push(DatabaseCensus {
+            tag: Census::tag(&database.name.database),
+            id: database.id.0,
+            rows: summary.rows.filter(|_| is_whole),
+        });
+    }
+    let (system_id, major) = server?;
+    // Without a cluster, a source is named after its server, and so changes with it.
+    let source = if manifest.source.is_of_server() {
+        String::new()
+    } else {
+        manifest.source.to_string()
+    };
+    Some(MemberCensus {
+        coverage: Census::tag(&format!(
+            "{source} {} {}",
+            member.name,
+            manifest.target.normal()
+        )),
+        exclusions: Census::tag(&exclusions.to_string()),
+        server: Digest::of(&system_id.to_be_bytes()),
+        major: major.unwrap_or(0),
+        databases,
+    })
+}
+
+/// An earlier backup of a member.
+struct EarlierBackup {
+    path: LayerPath,
+    end: Hlc,
+    member: MemberCensus,
+}
+
+/// Compares a layer that is about to be committed with the backups before it.
+pub(crate) struct LossCheck<'a> {
+    pub(crate) core: &'a Core,
+    pub(crate) store: &'a CollectionStore,
+    pub(crate) manifest: &'a Manifest,
+    pub(crate) exclusions: &'a Exclusions,
+}
+
+impl LossCheck<'_> {
+    /// Pins the last state before each loss. Returns the layer's census, and whether it found a loss.
+    pub(crate) async fn run(&self) -> Result<(Census, bool), Fault> {
+        let mut census = take_census(self.manifest, self.exclusions);
+        let mut has_loss = false;
+        if census.members.is_empty() {
+            return Ok((census, has_loss));
+        }
+        let candidates = self.list_candidates().await?;
+        for member in &mut census.members {
+            let Some(earlier) = self.find_earlier(&candidates, member).await? else {
+                continue;
+            };
+            if !self.manifest.is_full() {
+                // An incremental has its chain's exclusions, whatever its job says.
+                member.exclusions.clone_from(&earlier.member.exclusions);
+            }
+            if let Some(loss) = find_loss(&earlier.member, member) {
+                self.raise_alarm(&earlier, &loss).await?;
+                has_loss = true;
+            }
+            comparison::carry_rows(&earlier.member, member);
+        }
+        Ok((census, has_loss))
+    }
+
+    /// Lists the layers that may be the backup before this one, newest first.
+    async fn list_candidates(&self) -> Result<Vec<(LayerPath, Hlc)>, Fault> {
+        if let Some(parent) = &self.manifest.parent {
+            return Ok(vec![(parent.path.clone(), parent.end)]);
+        }
+        let mut chains = self.store.summaries().await?;
+        chains.retain(|chain| chain.full < self.manifest.path.full);
+        chains.sort_by_key(|chain| Reverse(chain.end));
+        chains.truncate(MAX_OLDER_CHAINS);
+        let last_layers = chains
+            .into_iter()
+            .filter_map(|chain| chain.layers.into_iter().max_by_key(|(_, end)| *end));
+        Ok(last_layers.collect())
+    }
+
+    async fn find_earlier(
+        &self,
+        candidates: &[(LayerPath, Hlc)],
+        member: &MemberCensus,
+    ) -> Result<Option<EarlierBackup>, Fault> {
+        let mut newest = None;
+        for (path, end) in candidates {
+            let mut members = self.read_census(path).await?.members.into_iter();
+            let Some(earlier) = members.find(|earlier| earlier.coverage == member.coverage) else {
+                continue;
+            };
+            // Without a cluster, several servers may take turns in one collection.
+            let is_certain =
+                earlier.server == member.server || !self.manifest.source.is_of_server();
+            let earlier = EarlierBackup {
+                path: path.clone(),
+                end: *end,
+                member: earlier,
+            };
+            if is_certain {
+                return Ok(Some(earlier));
+            }
+            newest.get_or_insert(earlier);
+        }
+        Ok(newest)
+    }
+
+    /// The manifest of an earlier release tells at least which server and databases it is of.
+    async fn read_census(&self, path: &LayerPath) -> Result<Census, Fault> {
+        if let Some(census) = self.store.read_census(path).await? {
+            return Ok(census);
+        }
+        match self.store.load_layer_unless_sealed(path).await {
+            Ok(Some(layer)) => Ok(take_census(&layer.manifest, self.exclusions)),
+            Err(fault) if fault.is_retryable() && !is_damage(&fault) => Err(fault),
+            _ => Ok(Census::default()),
+        }
+    }
+
+    async fn raise_alarm(&self, earlier: &EarlierBackup, loss: &Loss) -> Result<(), Fault> {
+        let full = &earlier.path.full;
+        let earlier_pin = self.store.pins().await?.remove(full);
+        if earlier_pin.as_deref().and_then(LossAlarm::of_pin).is_some() {
+            return Ok(());
+        }
+        // A chain that has ended may have a log after its last layer.
+        let last_state = if self.manifest.is_full() && loss.is_replacement {
+            "latest".to_owned()
+        } else {
+            earlier.end.wall.to_string()
+        };
+        let alarm = LossAlarm {
+            databases: Some(loss.databases.clone())
+                .filter(|tags| tags.len() <= MAX_DATABASES)
+                .unwrap_or_default(),
+            text: printable(&format!(
+                "{} in the backup of {}, and {} in that of {}; the last state before is --subdir {full} --as-of {last_state}",
+                loss.describe_before(self.name_database(loss)),
+                earlier.end.wall,
+                loss.describe_after(),
+                self.manifest.end.wall
+            )),
+            earlier_pin,
+        };
+        tracing::warn!(
+            chain = full,
+            loss = alarm.text,
+            "a source has been emptied or replaced"
+        );
+        self.store
+            .set_pin(full, Some(&alarm.to_pin()), self.core.env.clock.now())
+            .await
+    }
+
+    /// Returns the name of the only affected database. A pin is not encrypted, so it has no name that is.
+    fn name_database(&self, loss: &Loss) -> Option<&str> {
+        let [tag] = loss.databases.as_slice() else {
+            return None;
+        };
+        let databases = self
+            .manifest
+            .members
+            .iter()
+            .flat_map(ManifestMember::databases);
+        let mut names = databases.map(|database| database.name.database.as_str());
+        names.find(|name| Census::tag(name) == *tag && !self.store.envelope().is_sealed())
+    }
+}
+
+/// Returns whether an alarm concerns a part of a restore's target.
+pub(crate) fn concerns(alarm: &LossAlarm, target: &Target) -> bool {
+    let is_affected = |database: &str| {
+        alarm.databases.is_empty() || alarm.databases.contains(&Census::tag(database))
+    };
+    match target {
+        Target::Source => true,
+        Target::Databases(names) => names.iter().any(|name| is_affected(name)),
+        Target::Tables(names) => names.iter().any(|name| is_affected(&name.database)),
+    }
+}

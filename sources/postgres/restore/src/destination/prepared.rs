@@ -1,0 +1,275 @@
+//! A database that a provider, a tool or a person has made for a restore.
+//!
+//! It may have an owner, a locale, extensions, empty schemas, and whatever the provider puts into every
+//! database. It has no table, function or type of the user's.
+
+use holdfast_postgres_schema::globals::{DatabaseFacts, LocaleFacts};
+use holdfast_postgres_schema::{Archive, Entry, EntryId, HIDDEN, Kind};
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::provider::{Profile, Provider};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::query_rows;
+use holdfast_types::Fault;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::RestoreServer;
+use super::empty_databases::objects;
+use crate::Finding;
+
+const CONTEXT: &str = "cannot inspect the existing database of that name";
+
+const SCHEMAS: &str = "SELECT nspname, pg_catalog.pg_get_userbyid(nspowner), pg_catalog.pg_has_role(nspowner, 'USAGE')
+    FROM pg_catalog.pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'";
+
+/// Selects the statements that revoke and grant again what the role's new objects would get unasked.
+const DEFAULT_PRIVILEGES: &str = "SELECT
+        pg_catalog.format('%s REVOKE %s FROM %s;', scope, what, grantee),
+        pg_catalog.format('%s GRANT %s TO %s%s;', scope, what, grantee, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
+    FROM (SELECT
+        pg_catalog.format('ALTER DEFAULT PRIVILEGES FOR ROLE %I', CURRENT_USER)
+            || COALESCE(' IN SCHEMA ' || NULLIF(d.defaclnamespace, 0)::pg_catalog.regnamespace::pg_catalog.text, '') AS scope,
+        x.privilege_type || ' ON ' || CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES'
+            WHEN 'f' THEN 'FUNCTIONS' WHEN 'T' THEN 'TYPES' ELSE 'SCHEMAS' END AS what,
+        CASE x.grantee WHEN 0 THEN 'PUBLIC' ELSE x.grantee::pg_catalog.regrole::pg_catalog.text END AS grantee,
+        x.is_grantable
+    FROM pg_catalog.pg_default_acl d, pg_catalog.aclexplode(d.defaclacl) x
+    WHERE pg_catalog.pg_get_userbyid(d.defaclrole) = CURRENT_USER AND d.defaclobjtype IN ('r', 'S', 'f', 'T', 'n')
+      AND (d.defaclnamespace <> 0 OR x.grantee <> d.defaclrole AND (x.grantee <> 0 OR d.defaclobjtype NOT IN ('f', 'T')))
+    ) AS granted";
+
+/// What a database had before a restore went into it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PreparedDatabase {
+    pub(crate) owner: String,
+    pub(crate) locale: LocaleFacts,
+    /// The schema of each extension.
+    extensions: BTreeMap<String, String>,
+    /// The schemas, each with whether the restoring role may alter it.
+    schemas: BTreeMap<String, bool>,
+    /// The schemas that belong to the provider's services.
+    pub(crate) provider_schemas: BTreeSet<String>,
+    publications: BTreeSet<String>,
+    /// The statements that revoke the restoring role's default privileges. They would open the restored
+    /// tables to roles that the source kept out.
+    pub(super) revoke_defaults: String,
+    /// The statements that grant them again.
+    pub(super) grant_defaults: String,
+}
+
+impl PreparedDatabase {
+    /// Describes the session's database, whatever else it contains.
+    pub(crate) async fn read(session: &Session) -> Result<Self, Fault> {
+        let facts = DatabaseFacts::capture(session).await?;
+        let extensions = facts.extensions.into_iter();
+        let publications = query_rows(
+            session,
+            CONTEXT,
+            "SELECT pubname FROM pg_catalog.pg_publication",
+        )
+        .await?;
+        let defaults = query_rows(session, CONTEXT, DEFAULT_PRIVILEGES).await?;
+        let mut prepared = Self {
+            owner: facts.owner,
+            locale: facts.locale,
+            extensions: extensions
+                .map(|extension| (extension.name, extension.schema))
+                .collect(),
+            schemas: BTreeMap::new(),
+            provider_schemas: BTreeSet::new(),
+            publications: publications.iter().map(|row| row.text(0)).collect(),
+            revoke_defaults: defaults.iter().map(|row| row.text(0)).collect(),
+            grant_defaults: defaults.iter().map(|row| row.text(1)).collect(),
+        };
+        let profile = find_profile(session).await?;
+        for row in query_rows(session, CONTEXT, SCHEMAS).await? {
+            let name = row.text(0);
+            if is_staff(profile, &row.text(1)) && name != "public" {
+                prepared.provider_schemas.insert(name.clone());
+            }
+            prepared.schemas.insert(name, row.flag(2));
+        }
+        Ok(prepared)
+    }
+
+    /// Forgets all but the owner and the locale, for a database that was empty when it was claimed.
+    pub(super) fn into_empty(mut self) -> Self {
+        self.extensions.clear();
+        self.schemas.retain(|name, _| name == "public");
+        self.publications.clear();
+        self.grant_defaults.clear();
+        self
+    }
+
+    /// Returns whether the database has an object of the user's, or of another restore.
+    async fn has_user_objects(&self, session: &Session) -> Result<bool, Fault> {
+        if self.schemas.keys().any(|name| name.starts_with(HIDDEN)) {
+            return Ok(true);
+        }
+        // An object without an owner in `pg_shdepend` belongs to the first superuser, whose OID is 10.
+        let sql = format!(
+            "SELECT i.type IN ('table', 'materialized view', 'large object'), i.schema, i.name, r.rolname, r.rolsuper
+             FROM ({}) AS o CROSS JOIN pg_catalog.pg_identify_object(o.class, o.oid, 0) AS i
+             JOIN pg_catalog.pg_roles AS r ON r.oid = COALESCE((SELECT s.refobjid FROM pg_catalog.pg_shdepend AS s
+               WHERE s.dbid = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
+                 AND (s.classid, s.objid, s.deptype) = (o.class, o.oid, 'o')), 10)
+             WHERE i.type NOT IN ('extension', 'schema', 'publication') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS d
+               WHERE (d.classid, d.objid, d.objsubid) = (o.class, o.oid, 0) AND d.deptype IN ('a', 'i'))
+             LIMIT {MAX_PROVIDER_OBJECTS} + 1",
+            objects()
+        );
+        let rows = query_rows(session, CONTEXT, &sql).await?;
+        let profile = find_profile(session).await?;
+        let info = session.info();
+        let is_providers = rows.iter().all(|row| {
+            let (holds_rows, schema) = (row.flag(0), row.text(1));
+            let is_of_staff = is_staff(profile, &row.text(3));
+            if holds_rows {
+                let is_listed = profile.has_table(&info.database, &schema, &row.text(2));
+                is_of_staff && (is_listed || self.provider_schemas.contains(&schema))
+            } else {
+                is_of_staff || row.flag(4) && !info.superuser
+            }
+        });
+        Ok(!is_providers || rows.len() > MAX_PROVIDER_OBJECTS)
+    }
+
+    /// Returns whether a restore can remove the schema `public`, or its comment.
+    pub(crate) fn may_drop_public(&self) -> bool {
+        let has_extension = self.extensions.values().any(|schema| schema == "public");
+        self.schemas.get("public") != Some(&false) && !has_extension
+    }
+
+    /// Keeps an archive from creating what the database has. Returns what stands in the way.
+    pub(crate) fn remove_from_archive(
+        &self,
+        archive: &mut Archive,
+        backup: &DatabaseFacts,
+    ) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let mut gone: BTreeSet<EntryId> = BTreeSet::new();
+        let mut foreign_schemas: BTreeSet<EntryId> = BTreeSet::new();
+        for entry in &archive.entries {
+            match entry.kind() {
+                // TimescaleDB's entry tells the restore when to enter its special mode.
+                Kind::Extension if entry.name != "timescaledb" => {
+                    let Some(present) = self.extensions.get(&entry.name) else {
+                        continue;
+                    };
+                    let original = backup
+                        .extensions
+                        .iter()
+                        .find(|extension| extension.name == entry.name);
+                    let expected = original.map_or(present, |extension| &extension.schema);
+                    findings.push(describe_extension(archive, entry, present, expected));
+                    gone.insert(entry.id);
+                }
+                Kind::Schema if self.schemas.get(&entry.name) == Some(&false) => {
+                    foreign_schemas.insert(entry.id);
+                }
+                _ if entry.label == "PUBLICATION" && self.publications.contains(&entry.name) => {
+                    gone.insert(entry.id);
+                }
+                _ => {}
+            }
+        }
+        archive.remove(&gone);
+        archive.entries.retain(|entry| {
+            entry.kind() != Kind::Remark
+                || !entry
+                    .needs
+                    .iter()
+                    .any(|need| foreign_schemas.contains(need))
+        });
+        for entry in &mut archive.entries {
+            if entry.kind() == Kind::Schema && self.schemas.contains_key(&entry.name) {
+                "-- The schema exists.".clone_into(&mut entry.definition);
+                if foreign_schemas.contains(&entry.id) {
+                    entry.owner = None;
+                }
+            }
+        }
+        findings
+    }
+}
+
+/// No provider puts more objects than this into a database.
+const MAX_PROVIDER_OBJECTS: usize = 2000;
+
+/// Returns the profile of the session's server. All of a superuser's server is the user's.
+async fn find_profile(session: &Session) -> Result<&'static Profile, Fault> {
+    if session.info().superuser {
+        return Ok(Provider::Own.profile());
+    }
+    Ok(Provider::find(session).await?.profile())
+}
+
+fn is_staff(profile: &Profile, role: &str) -> bool {
+    profile.roles.has(role) && !profile.admin_groups.has(role)
+}
+
+/// Describes an extension that the database has in the schema `present`.
+fn describe_extension(
+    archive: &Archive,
+    extension: &Entry,
+    present: &str,
+    expected: &str,
+) -> Finding {
+    let object = extension.display_name();
+    if present == expected {
+        return Finding::remark(object, "the existing one is used");
+    }
+    let place = format!(
+        "the database has it in schema {}, and the backup in {}",
+        present.escape_debug(),
+        expected.escape_debug()
+    );
+    let is_needed = archive
+        .entries
+        .iter()
+        .any(|entry| entry.kind() != Kind::Remark && entry.needs.contains(&extension.id));
+    if !is_needed {
+        return Finding::changed(object, place);
+    }
+    let name = quote(&extension.name);
+    Finding::blocks(
+        object,
+        place,
+        format!("run DROP EXTENSION {name} there, so that the restore can create it"),
+    )
+}
+
+impl RestoreServer {
+    /// Describes an existing database, if it belongs to the role and has no object of the user's.
+    ///
+    /// # Errors
+    /// Transient errors.
+    pub(crate) async fn find_prepared(
+        &self,
+        database: &str,
+    ) -> Result<Option<PreparedDatabase>, Fault> {
+        let inspecting = async {
+            let session = self.local_session(database).await?;
+            let sql = "SELECT FROM pg_catalog.pg_database
+                WHERE datname = pg_catalog.current_database() AND pg_catalog.pg_has_role(datdba, 'USAGE')";
+            if query_rows(&session, CONTEXT, sql).await?.is_empty() {
+                return Ok(None);
+            }
+            let prepared = PreparedDatabase::read(&session).await?;
+            let is_used = prepared.has_user_objects(&session).await?;
+            Ok::<_, Fault>((!is_used).then_some(prepared))
+        };
+        match Box::pin(inspecting).await {
+            Err(fault) if !fault.is_retryable() => Ok(None),
+            inspected => inspected,
+        }
+    }
+
+    /// Returns whether a restore may go into an existing database, or take its name.
+    ///
+    /// # Errors
+    /// Transient errors.
+    pub async fn may_receive(&self, database: &str) -> Result<bool, Fault> {
+        Ok(self.find_prepared(database).await?.is_some() || self.is_vacant(database).await?)
+    }
+}

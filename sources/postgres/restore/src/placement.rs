@@ -1,0 +1,241 @@
+//! Decides where a whole database is built, and which owner and locale it gets.
+//!
+//! | the target's database of that name | the restore |
+//! |---|---|
+//! | is missing, or is empty and has nothing that somebody chose | builds a hidden one, and renames it |
+//! | was prepared: by a provider, or with an owner, a locale or extensions | goes into it |
+//! | has the user's objects | is refused, unless it is told to replace that database |
+//!
+//! Once a restore has begun, its hidden database or its claim settles the decision for every worker.
+
+use holdfast_postgres_schema::globals::{DatabaseFacts, LocaleFacts};
+use holdfast_postgres_server::provider::Provider;
+use holdfast_postgres_server::session::Session;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, RestorePurpose};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::destination::in_place::read_claim;
+use crate::destination::prepared::PreparedDatabase;
+use crate::plan::OWN_DATABASES;
+use crate::provider_share::{ProviderShare, change_owner};
+use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
+use crate::{RestoreName, Restorer, TargetFacts};
+
+/// How one database of a backup arrives on the target.
+#[derive(Debug)]
+pub(crate) struct Placement {
+    pub(crate) site: Site,
+    /// The properties that the database gets.
+    pub(crate) facts: DatabaseFacts,
+    pub(crate) share: ProviderShare,
+    /// The schemas that the source's provider has filled in the target database too.
+    pub(crate) provided_schemas: BTreeSet<String>,
+}
+
+/// The database in which a restore creates its objects.
+#[derive(Debug, Clone)]
+pub(crate) enum Site {
+    /// A hidden one, or the live one that receives tables.
+    Beside,
+    /// The existing one with the final name. `None` if that cannot receive a restore, and the role may
+    /// create no other.
+    InPlace(Option<Arc<PreparedDatabase>>),
+}
+
+impl Placement {
+    pub(crate) fn prepared(&self) -> Option<&PreparedDatabase> {
+        match &self.site {
+            Site::InPlace(prepared) => prepared.as_deref(),
+            Site::Beside => None,
+        }
+    }
+
+    /// Describes how the database's owner and locale differ from the backup's.
+    pub(crate) fn describe_differences(&self, backup: &DatabaseFacts) -> Vec<String> {
+        let mut differences = Vec::new();
+        if !sorts_alike(&self.facts.locale, &backup.locale) {
+            differences.push(format!(
+                "its collation is {}, but the source's is {}: text may sort differently, and the indexes are built for the new order",
+                name_collation(&self.facts.locale),
+                name_collation(&backup.locale)
+            ));
+        }
+        if self.facts.owner != backup.owner {
+            differences.push(format!(
+                "its owner is {}, but the source's is {}",
+                self.facts.owner.escape_debug(),
+                backup.owner.escape_debug()
+            ));
+        }
+        differences
+    }
+}
+
+fn name_collation(locale: &LocaleFacts) -> &str {
+    locale.locale.as_ref().unwrap_or(&locale.collate)
+}
+
+/// Compares two locales, in any spelling of their encoding: `en_US.UTF-8`, `en_US.utf8`.
+fn sorts_alike(one: &LocaleFacts, other: &LocaleFacts) -> bool {
+    let normalise = |locale: &LocaleFacts| {
+        [name_collation(locale), &locale.ctype].map(|name| name.replace('-', "").to_lowercase())
+    };
+    one.provider == other.provider && normalise(one) == normalise(other)
+}
+
+impl Restorer {
+    /// Returns a database's placement, which is decided once. Without a `maintenance` session, it opens
+    /// one if it must ask the server.
+    pub(crate) async fn place<'a>(
+        &self,
+        restore: &LoggedRestore,
+        database: &'a SelectedDatabase,
+        maintenance: Option<&Session>,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<&'a Placement, Fault> {
+        let deciding = || {
+            Box::pin(async move {
+                match maintenance {
+                    Some(session) => {
+                        self.decide_placement(restore, database, session, layer_reader)
+                            .await
+                    }
+                    None => {
+                        let session = self.target.maintenance().await?;
+                        self.decide_placement(restore, database, &session, layer_reader)
+                            .await
+                    }
+                }
+            })
+        };
+        database.placement.get_or_try_init(deciding).await
+    }
+
+    async fn decide_placement(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        session: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Placement, Fault> {
+        let target = TargetFacts::read_rights(session).await?;
+        let share = database
+            .source
+            .find_share(target.is_superuser, layer_reader)
+            .await?;
+        let mut facts = database.newest()?.catalog.facts.clone();
+        share.remove_from_database(&mut facts, &target);
+        let is_new = matches!(database.into, TargetDatabase::New(_))
+            && restore.job_options.purpose() == RestorePurpose::Restore;
+        let mut site = Site::Beside;
+        if is_new {
+            site = self
+                .choose_site(restore, database, &facts, &target, session)
+                .await?;
+        }
+        let mut provided_schemas = BTreeSet::new();
+        match &site {
+            Site::InPlace(Some(prepared)) => {
+                adopt_properties(&mut facts, prepared, &database.name, &target);
+                if share.provider == target.provider {
+                    provided_schemas.clone_from(&prepared.provider_schemas);
+                }
+            }
+            Site::Beside if is_new && restore.job_options.replace => {
+                let replaced = self.read_locale(&database.name).await?;
+                if let Some(locale) =
+                    replaced.filter(|locale| locale.encoding == facts.locale.encoding)
+                {
+                    facts.locale = locale;
+                }
+            }
+            Site::Beside | Site::InPlace(None) => {}
+        }
+        Ok(Placement {
+            site,
+            facts,
+            share,
+            provided_schemas,
+        })
+    }
+
+    async fn choose_site(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        facts: &DatabaseFacts,
+        target: &TargetFacts,
+        session: &Session,
+    ) -> Result<Site, Fault> {
+        let server = &self.target;
+        let name = database.name.as_str();
+        let hidden = RestoreName::new(restore.job, database.number);
+        let elsewhere = if target.may_create_databases {
+            Site::Beside
+        } else {
+            Site::InPlace(None)
+        };
+        if server.has_database(session, hidden.database()).await? {
+            return Ok(Site::Beside);
+        }
+        if !server.has_database(session, name).await?
+            || matches!(database.stage, SelectionStage::First(_))
+        {
+            return Ok(elsewhere);
+        }
+        if let Some(claimed) = read_claim(server, name, &hidden).await? {
+            return Ok(Site::InPlace(Some(Arc::new(claimed))));
+        }
+        let is_vacant = server.is_vacant(name).await?;
+        let prepared = match server.find_prepared(name).await? {
+            Some(prepared) => prepared,
+            // It has only the objects of the server's template.
+            None if is_vacant && !target.may_create_databases => {
+                PreparedDatabase::read(&server.local_session(name).await?).await?
+            }
+            None => return Ok(elsewhere),
+        };
+        // A provider keeps records of its databases, and may stay connected to one.
+        let is_managed = target.provider != Provider::Own;
+        let has_own_owner = prepared.owner != target.role && prepared.owner != facts.owner;
+        let is_chosen = !OWN_DATABASES.contains(&name)
+            && (has_own_owner || !sorts_alike(&prepared.locale, &facts.locale));
+        let takes_rows = prepared.locale.encoding == facts.locale.encoding;
+        if is_vacant && target.may_create_databases && !(takes_rows && (is_managed || is_chosen)) {
+            return Ok(Site::Beside);
+        }
+        Ok(Site::InPlace(Some(Arc::new(prepared))))
+    }
+
+    /// Reads the locale of a database, if the role can enter it.
+    async fn read_locale(&self, database: &str) -> Result<Option<LocaleFacts>, Fault> {
+        match self.target.local_session(database).await {
+            Ok(session) => Ok(Some(DatabaseFacts::capture(&session).await?.locale)),
+            Err(fault) if fault.is_retryable() => Err(fault),
+            Err(_) => Ok(None),
+        }
+    }
+}
+
+/// Gives `facts` the properties that a prepared database keeps. Its owner stays, unless that is only
+/// the restoring role that happened to create it.
+fn adopt_properties(
+    facts: &mut DatabaseFacts,
+    prepared: &PreparedDatabase,
+    name: &str,
+    target: &TargetFacts,
+) {
+    if prepared.owner != target.role || OWN_DATABASES.contains(&name) {
+        change_owner(facts, &prepared.owner);
+    }
+    // Another encoding is refused later, by name.
+    if prepared.locale.encoding == facts.locale.encoding {
+        facts.locale.clone_from(&prepared.locale);
+    }
+    if !prepared.may_drop_public() {
+        facts.has_public = true;
+        facts.has_public_comment = true;
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads from the server who can do what in a restored database.
+
+use holdfast_postgres_schema::globals::{DatabaseFacts, Globals, StoredSetting};
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_types::Fault;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::backup::read_database_rights;
+use super::rights::{Access, ObjectKind, ObjectName, Rights};
+use super::roles::RoleGraph;
+
+const CONTEXT: &str = "cannot read the privileges";
+
+/// Selects each object's kind, schema, name as pg_dump writes it, reference for SQL, owner, row security,
+/// grantees and their privileges. The empty name is `PUBLIC`.
+const OBJECTS: &str = "SELECT o.kind, o.schema, o.name, o.reference, pg_get_userbyid(o.owner), o.has_row_security,
+        g.grantees, g.privileges
+    FROM (
+        SELECT 'n'::text AS kind, ''::text AS schema, nspname::text AS name, oid::regnamespace::text AS reference,
+            nspowner AS owner, false AS has_row_security, COALESCE(nspacl, acldefault('n', nspowner)) AS acl
+        FROM pg_namespace WHERE nspname !~ '^pg_'
+        UNION ALL
+        SELECT CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END, n.nspname, c.relname, c.oid::regclass::text,
+            c.relowner, c.relrowsecurity, COALESCE(c.relacl, acldefault(CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END::\"char\", c.relowner))
+        FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+        WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND c.relpersistence <> 't'
+        UNION ALL
+        SELECT 'f', n.nspname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')', p.oid::regprocedure::text,
+            p.proowner, false, COALESCE(p.proacl, acldefault('f', p.proowner))
+        FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.oid >= 16384 AND p.prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
+    ) AS o, LATERAL (
+        SELECT json_agg(CASE x.grantee WHEN 0 THEN '' ELSE pg_get_userbyid(x.grantee) END) AS grantees,
+            json_agg(x.privilege_type) AS privileges
+        FROM aclexplode(o.acl) AS x
+    ) AS g";
+
+const EXPIRED_ROLES: &str = "SELECT rolname FROM pg_roles WHERE rolvaliduntil < now()";
+
+/// A restored database, and the roles of its server.
+#[derive(Debug)]
+pub(super) struct LiveDatabase {
+    pub(super) access: Access,
+    /// Each object as SQL names it.
+    pub(super) references: BTreeMap<ObjectName, String>,
+    /// The roles whose passwords have expired.
+    pub(super) expired_roles: BTreeSet<String>,
+    /// The settings of the database, for one role or for all.
+    pub(super) settings: Vec<(Option<String>, StoredSetting)>,
+}
+
+impl LiveDatabase {
+    pub(super) async fn read(session: &Session) -> Result<Self, Fault> {
+        let facts = DatabaseFacts::capture(session).await?;
+        let expired = query_rows(session, CONTEXT, EXPIRED_ROLES).await?;
+        let mut live = Self {
+            access: Access {
+                roles: RoleGraph::new(&Globals::capture(session).await?),
+                objects: [(ObjectName::of_database(), read_database_rights(&facts))].into(),
+                database_owner: facts.owner,
+            },
+            references: [(ObjectName::of_database(), quote(&facts.name))].into(),
+            expired_roles: expired.iter().map(|row| row.text(0)).collect(),
+            settings: facts.settings,
+        };
+        // pg_dump names the argument types of a routine under this setting.
+        run(session, CONTEXT, "SET quote_all_identifiers = on").await?;
+        for row in query_rows(session, CONTEXT, OBJECTS).await? {
+            let kind = match row.text(0).as_str() {
+                "n" => ObjectKind::Schema,
+                "s" => ObjectKind::Sequence,
+                "f" => ObjectKind::Routine,
+                _ => ObjectKind::Table,
+            };
+            let name = ObjectName {
+                kind,
+                schema: row.text(1),
+                name: row.text(2),
+            };
+            let mut rights = Rights {
+                owner: row.text(4),
+                grants: BTreeSet::new(),
+                has_row_security: row.flag(5),
+            };
+            for (grantee, word) in row.list(6)?.into_iter().zip(row.list(7)?) {
+                let grantee = Some(grantee).filter(|role| !role.is_empty());
+                rights.grants.extend(
+                    kind.read_privileges(&word)
+                        .map(|privilege| (grantee.clone(), privilege)),
+                );
+            }
+            live.references.insert(name.clone(), row.text(3));
+            live.access.objects.insert(name, rights);
+        }
+        run(session, CONTEXT, "RESET quote_all_identifiers").await?;
+        Ok(live)
+    }
+}

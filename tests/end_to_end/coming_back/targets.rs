@@ -1,0 +1,106 @@
+//! Restores into a database that exists.
+
+use holdfast_postgres_testing::run_psql;
+use holdfast_tests::ShopServer;
+
+use super::{back_up, expect, list_databases};
+
+const WORDS: &str = "CREATE EXTENSION citext;
+    CREATE TABLE words (word text PRIMARY KEY, author citext);
+    INSERT INTO words VALUES ('a'), ('B'), ('c')";
+
+#[test]
+fn a_prepared_database_keeps_its_owner_locale_and_extensions() {
+    let shop = ShopServer::new(WORDS);
+    back_up(&shop, "");
+    shop.sql("CREATE ROLE terraform");
+    shop.sql("CREATE DATABASE made OWNER terraform TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en'");
+    shop.server
+        .psql("made", "CREATE EXTENSION citext; CREATE EXTENSION amcheck");
+    let id = "SELECT oid, datdba::regrole FROM pg_database WHERE datname = 'made'";
+    let before = shop.sql(id);
+
+    let restore = "holdfast restore ./c --to $SERVER/made";
+    expect(&shop, restore, 0, "its collation is en");
+    assert_eq!(shop.sql(id), before);
+    let sorted = "SELECT string_agg(word, '' ORDER BY word), bt_index_check('words_pkey', true)::text FROM words";
+    assert_eq!(shop.server.psql("made", sorted), "aBc|");
+    expect(&shop, restore, 4, "database made is not empty");
+    assert_eq!(list_databases(&shop), "made shop");
+}
+
+#[test]
+fn a_failed_restore_leaves_a_prepared_database_as_it_was() {
+    let shop = ShopServer::new(WORDS);
+    back_up(&shop, "");
+    shop.sql("CREATE DATABASE made");
+    shop.server
+        .psql("made", "CREATE EXTENSION pgcrypto; CREATE SCHEMA reports");
+    let contents = "SELECT string_agg(nspname, ' ' ORDER BY nspname), (SELECT count(*) FROM pg_extension),
+        (SELECT count(*) FROM pg_class WHERE oid >= 16384) FROM pg_namespace WHERE nspname !~ '^pg_'";
+    let before = shop.server.psql("made", contents);
+    for part in shop.files("c", ".hfp") {
+        std::fs::remove_file(part).expect("a part");
+    }
+    let failed = shop.types("holdfast restore ./c --to $SERVER/made");
+    assert_ne!(failed.code, 0, "{failed:?}");
+    assert_eq!(shop.server.psql("made", contents), before);
+}
+
+#[test]
+fn staging_is_replaced_only_by_a_complete_database() {
+    let shop = ShopServer::new(WORDS);
+    back_up(&shop, "");
+    let refresh = "holdfast restore ./c --to $SERVER/staging --replace";
+    expect(&shop, refresh, 0, "succeeded");
+    shop.server.psql("staging", "CREATE TABLE leftover ()");
+    shop.sql("INSERT INTO words VALUES ('d')");
+    back_up(&shop, "");
+
+    let staging = shop.server.dsn("staging");
+    let client = std::thread::spawn(move || run_psql(&staging, "SELECT pg_sleep(600)"));
+    let contents = "SELECT count(*), to_regclass('leftover') IS NULL FROM words";
+    expect(&shop, refresh, 0, "succeeded");
+    assert_eq!(shop.server.psql("staging", contents), "4|t");
+    assert_eq!(list_databases(&shop), "shop staging");
+    shop.sql(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query ~ '^SELECT pg_sleep'",
+    );
+    client
+        .join()
+        .expect("a thread")
+        .expect_err("the session ends");
+
+    expect(
+        &shop,
+        &format!("{refresh} --table words"),
+        2,
+        "only a whole, complete database",
+    );
+    for part in shop.files("c", ".hfp") {
+        std::fs::remove_file(part).expect("a part");
+    }
+    let failed = shop.types(refresh);
+    assert_ne!(failed.code, 0, "{failed:?}");
+    assert_eq!(shop.server.psql("staging", contents), "4|t");
+    assert_eq!(list_databases(&shop), "shop staging");
+}
+
+#[test]
+fn the_database_that_was_backed_up_is_kept_when_it_is_replaced() {
+    let shop = ShopServer::new(WORDS);
+    back_up(&shop, "");
+    shop.sql("INSERT INTO words VALUES ('later')");
+    expect(
+        &shop,
+        "holdfast restore ./c --to $SERVER/shop --replace",
+        0,
+        "kept as shop_before_restore",
+    );
+    assert_eq!(shop.sql("SELECT count(*) FROM words"), "3");
+    assert_eq!(
+        shop.server
+            .psql("shop_before_restore", "SELECT count(*) FROM words"),
+        "4"
+    );
+}
