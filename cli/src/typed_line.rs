@@ -120,8 +120,25 @@ pub(crate) fn again(more: &[&str]) -> String {
 }
 
 /// Returns the typed command with `FROM` before its collection.
-pub(crate) fn again_from(collection: &str) -> String {
-    again_of(&typed(), Some(collection), &[])
+pub(crate) fn again_from(collection: &str, named_database: Option<&str>) -> String {
+    let mut typed = typed();
+    if let Some(database) = named_database {
+        for word in &mut typed {
+            *word = name_maintenance_database(word, database);
+        }
+    }
+    again_of(&typed, Some(collection), &[])
+}
+
+/// Makes a server's address name `postgres` in place of `database`. Returns any other word as it is.
+fn name_maintenance_database(word: &str, database: &str) -> String {
+    let (address, parameters) = word.split_at(word.find('?').unwrap_or(word.len()));
+    match address.strip_suffix(&format!("/{database}")) {
+        Some(server) if server.contains("postgres://") || server.contains("postgresql://") => {
+            format!("{server}/postgres{parameters}")
+        }
+        _ => word.replace(&format!("dbname={database}"), "dbname=postgres"),
+    }
 }
 
 /// Rewrites the typed command for an incremental into one for a full backup that starts a chain.

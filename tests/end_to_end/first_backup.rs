@@ -194,12 +194,9 @@ fn a_restore_goes_where_the_address_says() {
     restore("empty");
     assert_eq!(name_in(&other, "empty"), "shop");
     // A database that is in use is left unchanged.
-    let output = restore("busy");
-    assert!(
-        output.stderr.contains("restored as shop"),
-        "{}",
-        output.stderr
-    );
+    let busy = format!("holdfast restore ./shop --to {}", other.dsn("busy"));
+    shell.fails(&busy, 4, &["database busy is not empty", "--replace"]);
+    restore("postgres");
     assert_eq!(name_in(&other, "busy"), "busy");
     assert_eq!(name_in(&other, "shop"), "shop");
     let again = format!("holdfast restore ./shop --to {}", other.dsn("shop"));

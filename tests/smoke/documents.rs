@@ -313,7 +313,11 @@ says shop "SELECT sum(price) FROM orders" 0
     ),
     (
         "## A schema was dropped",
-        r#"psql -d shop -c "DROP SCHEMA audit CASCADE""#,
+        r#"
+# The dropped table had most of the rows.
+holdfast backups confirm /backups/fleet | grep "database shop had"
+psql -d shop -c "DROP SCHEMA audit CASCADE"
+"#,
     ),
     (
         "The schema comes back",

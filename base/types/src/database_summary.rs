@@ -57,6 +57,8 @@ mod tests {
         let summary = DatabaseSummary {
             taken_at: Some(Timestamp::from_micros(9)),
             server: Some((u64::MAX, 2)),
+            rows: Some(5),
+            server_major: Some(17),
             lacks: ["sequences".to_owned()].into(),
             comparison: Comparison {
                 equal_at: Some(Timestamp::from_micros(7)),

@@ -511,7 +511,9 @@ mod tests {
                 databases: vec!["test_*".into()],
                 schemas: vec!["shop.audit".into()],
                 tables: vec!["it's.*".into(), "t".into()],
+                table_data: vec!["log".into()],
             },
+            replace: true,
             globals: Globals::Without,
             give_up_after: Some(Millis(7_200_000)),
             name_ending: Some("_old".into()),
@@ -566,7 +568,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, new_name_if_exists"
         );
     }
 

@@ -23,6 +23,8 @@ fn back_up(world: &mut World, spec: BackupSpec, second: u64, has_mended: bool) -
         is_of_carried: false,
     };
     let summary = DatabaseSummary {
+        rows: None,
+        server_major: None,
         taken_at: Some(time),
         server: None,
         lacks: BTreeSet::new(),

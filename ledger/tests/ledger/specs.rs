@@ -154,6 +154,7 @@ pub(crate) fn options() -> JobOptions {
     JobOptions {
         strict: true,
         exclude: Exclusions {
+            table_data: Vec::new(),
             databases: vec!["test_*".to_owned()],
             schemas: vec!["shop.audit".to_owned()],
             tables: vec!["tmp".to_owned()],

@@ -47,6 +47,7 @@ mod tests {
                 databases: vec!["a*".to_owned()],
                 schemas: vec!["b".to_owned()],
                 tables: vec!["c.d.e".to_owned()],
+                table_data: vec!["f".to_owned()],
             },
             globals: Globals::Without,
             give_up_after: Some(Millis(0)),

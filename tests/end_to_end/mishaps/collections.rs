@@ -126,9 +126,9 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
     let restore = |more: &[&str]| {
         cluster.command(&[&["restore", "FROM", &collection, "--to", &to], more].concat())
     };
-    assert_ends(&restore(&["--strict"]), 4, "lacks database shop");
+    assert_ends(&restore(&["--strict"]), 4, "another one is in its place");
     let empty = restore(&["--as-of", "latest"]);
-    assert_ends(&empty, 8, "lacks database shop");
+    assert_ends(&empty, 8, "another one is in its place");
     let mut words = empty
         .stderr
         .split_whitespace()

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 const PROMPT: &str = "bank=> ";
 const CONTINUATION_PROMPT: &str = "bank-> ";
 /// The collection URI used in the document.
-const COLLECTION: &str = "file:///backups/bank";
+const COLLECTION: &str = "file:///backups";
 /// The server address used in the document.
 const SERVER: &str = "postgres://backup@db.example:5432/postgres";
 /// The digit count from which a number is assumed to differ between runs.

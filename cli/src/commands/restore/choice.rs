@@ -109,7 +109,7 @@ impl RestoreInvocation {
         let target = &self.arguments.target;
         let databases = match (target.database.len(), target.table.len()) {
             (0, 0) if self.arguments.options.parsed.globals == Globals::Only => Vec::new(),
-            (0, 0) => self.choose(context, api).await?,
+            (0, 0) => self.choose(context, api, named).await?,
             (0, _) => {
                 self.complete_tables(context, api).await?;
                 Vec::new()
@@ -127,6 +127,7 @@ impl RestoreInvocation {
         &mut self,
         context: &Context,
         api: &dyn ControlApi,
+        named: &NamedDatabase,
     ) -> Result<Vec<String>, Fault> {
         let shown = self.show_chain(api).await?;
         let newest = self.widen(api, ScopedChain::read(shown)).await?;
@@ -155,7 +156,7 @@ impl RestoreInvocation {
             [] => None,
             [_] if is_whole => None,
             [only] => Some(only),
-            _ => self.ask_for_database(context, &candidates).await?,
+            _ => self.ask_for_database(context, &candidates, named).await?,
         };
         let Some(chosen) = chosen else {
             self.arguments.target.database = all;
@@ -233,6 +234,7 @@ impl RestoreInvocation {
         &self,
         context: &Context,
         candidates: &'a [FoundDatabase],
+        named: &NamedDatabase,
     ) -> Result<Option<&'a FoundDatabase>, Fault> {
         let names: Vec<String> = (candidates.iter())
             .map(|candidate| candidate.database.clone())
@@ -245,7 +247,7 @@ impl RestoreInvocation {
         );
         let has_all = is_one_chain(candidates);
         if !context.output.can_ask() {
-            return Err(Fault::invalid(what).hint(self.commands(candidates, has_all)));
+            return Err(Fault::invalid(what).hint(self.commands(candidates, has_all, named)));
         }
         let asking = move || ask_for_database(&what, &names, has_all);
         let answer = context.env.blocking(asking).await?;
@@ -254,7 +256,12 @@ impl RestoreInvocation {
 
     /// Repeats the typed command for each database, and for all of them if one restore can cover
     /// them.
-    fn commands(&self, candidates: &[FoundDatabase], has_all: bool) -> String {
+    fn commands(
+        &self,
+        candidates: &[FoundDatabase],
+        has_all: bool,
+        named: &NamedDatabase,
+    ) -> String {
         let each = candidates.iter().map(|candidate| {
             let mut more = vec!["--database", candidate.database.as_str()];
             if !has_all {
@@ -263,7 +270,7 @@ impl RestoreInvocation {
             typed_line::again(&more)
         });
         let collection = self.open.as_deref().unwrap_or_default();
-        let all = has_all.then(|| typed_line::again_from(collection));
+        let all = has_all.then(|| typed_line::again_from(collection, named.name()));
         let lines: Vec<String> = each.chain(all).collect();
         let what = if has_all {
             "restore one of them, or all"

@@ -24,6 +24,13 @@ pub(super) enum NamedDatabase {
 }
 
 impl NamedDatabase {
+    pub(super) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Any => None,
+            Self::Free(name) | Self::Taken(name) => Some(name),
+        }
+    }
+
     /// Finds out whether a database that was taken has become free.
     pub(super) async fn look_again(
         self,

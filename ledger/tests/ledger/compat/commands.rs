@@ -185,6 +185,20 @@ pub(super) fn shortfall_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns a restore that replaces a database, and leaves out some rows.
+pub(super) fn replacement_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 4 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        restore.job_options.replace = true;
+        restore.job_options.exclude.table_data = vec!["audit.*".to_owned()];
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 4);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns one command of each kind, in an order that builds a useful state.
 pub(super) fn commands() -> Vec<Command> {
     let mut world = World::new();

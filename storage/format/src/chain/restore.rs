@@ -778,7 +778,7 @@ mod tests {
         let base = full(10);
         let mut later = incremental(&base, 20);
         later.manifest.members[0].relations = vec![relation(1, "shop.purchases", 1, None)];
-        let chain = Chain::new(vec![base, sealed(later)]).expect("a chain");
+        let chain = Chain::assemble(vec![base, sealed(later)]).expect("a chain");
         let fault = chain
             .resolve_restore(&tables(&["shop.purchases"]), Some(at(10)))
             .expect_err("another name");

@@ -141,6 +141,7 @@ pub(super) fn chains(request: &v1::ListBackupsRequest) -> v1::ListBackupsRespons
         ..v1::Chain::default()
     };
     v1::ListBackupsResponse {
+        remains: Vec::new(),
         chains: vec![
             chain("2026/11/24-190800.00", "2026-11-24T19:08:00Z"),
             chain("2026/11/23-190800.00", "2026-11-23T20:08:00Z"),

@@ -64,9 +64,12 @@ impl SettleContext<'_> {
             self.session.info().page_bytes,
             literal(&table)
         );
-        // A table that is locked is skipped at once, so that no statement of the application queues behind this one.
+        // A table that is locked is skipped at once, so that no statement of the application queues behind
+        // this one. A sample without rows does not prove that the table has none.
         let sql = format!(
-            "SET LOCAL lock_timeout = 1; SELECT (pg_catalog.count(*) * 100 / {percent})::pg_catalog.int8 FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})"
+            "SET LOCAL lock_timeout = 1;
+             SELECT GREATEST((pg_catalog.count(*) * 100 / {percent})::pg_catalog.int8, ({percent} < 100)::pg_catalog.int4)
+             FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})"
         );
         match query_rows(&self.session, CONTEXT, &sql).await {
             Ok(rows) => rows.first().map(|row| row.number(0)).transpose(),

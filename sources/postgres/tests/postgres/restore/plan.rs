@@ -94,8 +94,8 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
     let database = server.create_database("survey");
     let other = server.create_database("survey_other");
     server.psql(&database, SHOP);
-    // An empty database would be replaced by the restored one.
-    server.psql(&other, "CREATE SCHEMA theirs");
+    // A database without a table would receive the restored one.
+    server.psql(&other, "CREATE TABLE theirs ()");
     let source = member(server, "survey1");
     let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);
@@ -149,9 +149,6 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
         &[&nowhere],
     )
     .await;
-    // A partition restored alone would belong to no table, or to the wrong one.
-    let into = format!("database {other}");
-    check(&tables(&["app.early"], &other, plain), &[&into]).await;
     let orders = tables(&["app.orders"], &other, plain);
     let lacking = [
         "extension citext",

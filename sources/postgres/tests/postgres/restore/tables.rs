@@ -146,11 +146,19 @@ async fn a_partitioned_table_brings_its_partitions() {
         notes: Notes::default(),
         steps: Steps::default(),
     };
-    let one = restore(&["public.low"]);
-    let refused = restorer(server).begin(&one, &store).await;
-    let refused = refused.expect_err("it would be a partition of nothing");
-    assert!(refused.message.contains("whole"), "{refused:?}");
-    assert_eq!(hidden(server, 590, &[&other]), "");
+    let one = LoggedRestore {
+        job: JobId(589),
+        ..restore(&["public.low"])
+    };
+    store
+        .restore(&restorer(server), &one)
+        .await
+        .expect("a table of its own");
+    assert_eq!(
+        sum_of(server, &other, "low"),
+        sum_of(server, &database, "low")
+    );
+    server.psql(&other, "DROP TABLE low");
     let all = restore(&["public.whole"]);
     store
         .restore(&restorer(server), &all)
