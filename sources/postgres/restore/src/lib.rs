@@ -53,7 +53,7 @@ use std::sync::Arc;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use destination::provider_tables::ProviderTables;
-use placement::Site;
+use placement::BuildPlace;
 use reporter::RestoreReporter;
 use select::{
     SelectedDatabase, SelectedRelation, Selection, SelectionStage, TargetDatabase, broken,
@@ -322,9 +322,9 @@ impl Restorer {
                 let spare = begin::spare_name(restore, name).filter(|_| !keeps_name);
                 new.replaces_any &= spare.is_none();
                 DatabaseDestination::New(match (&placement.site, spare) {
-                    (Site::InPlace(prepared), _) => new.in_place(prepared.clone()),
-                    (Site::Beside, Some(spare)) => new.or_named(spare),
-                    (Site::Beside, None) => new,
+                    (BuildPlace::InPlace(prepared), _) => new.in_place(prepared.clone()),
+                    (BuildPlace::Beside, Some(spare)) => new.or_named(spare),
+                    (BuildPlace::Beside, None) => new,
                 })
             }
             TargetDatabase::Existing(tables) => {

@@ -26,7 +26,7 @@ use crate::{RestoreName, Restorer, TargetFacts};
 /// How one database of a backup arrives on the target.
 #[derive(Debug)]
 pub(crate) struct Placement {
-    pub(crate) site: Site,
+    pub(crate) site: BuildPlace,
     /// The properties that the database gets.
     pub(crate) facts: DatabaseFacts,
     pub(crate) share: ProviderShare,
@@ -36,7 +36,7 @@ pub(crate) struct Placement {
 
 /// The database in which a restore creates its objects.
 #[derive(Debug, Clone)]
-pub(crate) enum Site {
+pub(crate) enum BuildPlace {
     /// A hidden one, or the live one that receives tables.
     Beside,
     /// The existing one with the final name. `None` if that cannot receive a restore, and the role may
@@ -47,8 +47,8 @@ pub(crate) enum Site {
 impl Placement {
     pub(crate) fn prepared(&self) -> Option<&PreparedDatabase> {
         match &self.site {
-            Site::InPlace(prepared) => prepared.as_deref(),
-            Site::Beside => None,
+            BuildPlace::InPlace(prepared) => prepared.as_deref(),
+            BuildPlace::Beside => None,
         }
     }
 
@@ -129,7 +129,7 @@ impl Restorer {
         share.remove_from_database(&mut facts, &target);
         let is_new = matches!(database.into, TargetDatabase::New(_))
             && restore.job_options.purpose() == RestorePurpose::Restore;
-        let mut site = Site::Beside;
+        let mut site = BuildPlace::Beside;
         if is_new {
             site = self
                 .choose_site(restore, database, &facts, &target, session)
@@ -137,13 +137,13 @@ impl Restorer {
         }
         let mut provided_schemas = BTreeSet::new();
         match &site {
-            Site::InPlace(Some(prepared)) => {
+            BuildPlace::InPlace(Some(prepared)) => {
                 adopt_properties(&mut facts, prepared, &database.name, &target);
                 if share.provider == target.provider {
                     provided_schemas.clone_from(&prepared.provider_schemas);
                 }
             }
-            Site::Beside if is_new && restore.job_options.replace => {
+            BuildPlace::Beside if is_new && restore.job_options.replace => {
                 let replaced = self.read_locale(&database.name).await?;
                 if let Some(locale) =
                     replaced.filter(|locale| locale.encoding == facts.locale.encoding)
@@ -151,7 +151,7 @@ impl Restorer {
                     facts.locale = locale;
                 }
             }
-            Site::Beside | Site::InPlace(None) => {}
+            BuildPlace::Beside | BuildPlace::InPlace(None) => {}
         }
         Ok(Placement {
             site,
@@ -168,17 +168,17 @@ impl Restorer {
         facts: &DatabaseFacts,
         target: &TargetFacts,
         session: &Session,
-    ) -> Result<Site, Fault> {
+    ) -> Result<BuildPlace, Fault> {
         let server = &self.target;
         let name = database.name.as_str();
         let hidden = RestoreName::new(restore.job, database.number);
         let elsewhere = if target.may_create_databases {
-            Site::Beside
+            BuildPlace::Beside
         } else {
-            Site::InPlace(None)
+            BuildPlace::InPlace(None)
         };
         if server.has_database(session, hidden.database()).await? {
-            return Ok(Site::Beside);
+            return Ok(BuildPlace::Beside);
         }
         if !server.has_database(session, name).await?
             || matches!(database.stage, SelectionStage::First(_))
@@ -186,7 +186,7 @@ impl Restorer {
             return Ok(elsewhere);
         }
         if let Some(claimed) = read_claim(server, name, &hidden).await? {
-            return Ok(Site::InPlace(Some(Arc::new(claimed))));
+            return Ok(BuildPlace::InPlace(Some(Arc::new(claimed))));
         }
         let is_vacant = server.is_vacant(name).await?;
         let prepared = match server.find_prepared(name).await? {
@@ -204,9 +204,9 @@ impl Restorer {
             && (has_own_owner || !sorts_alike(&prepared.locale, &facts.locale));
         let takes_rows = prepared.locale.encoding == facts.locale.encoding;
         if is_vacant && target.may_create_databases && !(takes_rows && (is_managed || is_chosen)) {
-            return Ok(Site::Beside);
+            return Ok(BuildPlace::Beside);
         }
-        Ok(Site::InPlace(Some(Arc::new(prepared))))
+        Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
     }
 
     /// Reads the locale of a database, if the role can enter it.
