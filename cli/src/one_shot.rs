@@ -150,7 +150,9 @@ impl OneShot {
                     .await?;
                 unfinished = None;
             }
-            request.store(context, path).await;
+            if unfinished.is_none() {
+                request.store(context, path).await;
+            }
         }
         let job = match unfinished {
             Some(job) => {

@@ -20,7 +20,7 @@ mod job_view;
 mod job_waits;
 mod jobs;
 mod keys;
-mod log_windows;
+pub(crate) mod log_windows;
 mod members;
 mod misspelt;
 mod peers;

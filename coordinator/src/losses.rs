@@ -13,8 +13,10 @@ use holdfast_types::{
     DatabaseSummary, Digest, Exclusions, Fault, Hlc, LayerPath, LossAlarm, Target, printable,
 };
 use std::cmp::Reverse;
+use std::fmt::Display;
 
 use self::comparison::{Loss, find_loss};
+use crate::api::log_windows::log_end;
 use crate::core::Core;
 
 /// The number of older chains in which the backup before a full is looked for. One collection may hold
@@ -178,23 +180,19 @@ impl LossCheck<'_> {
         if earlier_pin.as_deref().and_then(LossAlarm::of_pin).is_some() {
             return Ok(());
         }
-        // A chain that has ended may have a log after its last layer.
-        let last_state = if self.manifest.is_full() && loss.is_replacement {
-            "latest".to_owned()
-        } else {
-            earlier.end.wall.to_string()
-        };
         let alarm = LossAlarm {
             databases: Some(loss.databases.clone())
                 .filter(|tags| tags.len() <= MAX_DATABASES)
                 .unwrap_or_default(),
             text: printable(&format!(
-                "{} in the backup of {}, and {} in that of {}; the last state before is --subdir {full} --as-of {last_state}",
+                "{} in the backup of {}, and {} in that of {}; {}",
                 loss.describe_before(self.name_database(loss)),
                 earlier.end.wall,
                 loss.describe_after(),
-                self.manifest.end.wall
+                self.manifest.end.wall,
+                self.describe_last_state(earlier, loss).await?
             )),
+            noticed_at: self.manifest.end.wall,
             earlier_pin,
         };
         tracing::warn!(
@@ -205,6 +203,35 @@ impl LossCheck<'_> {
         self.store
             .set_pin(full, Some(&alarm.to_pin()), self.core.env.clock.now())
             .await
+    }
+
+    /// Says how to restore the last state before a loss. The collected log may have far more than the
+    /// backup before it.
+    async fn describe_last_state(
+        &self,
+        earlier: &EarlierBackup,
+        loss: &Loss,
+    ) -> Result<String, Fault> {
+        let full = &earlier.path.full;
+        let backup_end = earlier.end.wall;
+        let describe =
+            |time: &dyn Display| format!("the last state before is --subdir {full} --as-of {time}");
+        if self.store.log_until(full).await? <= Some(backup_end) {
+            return Ok(describe(&backup_end));
+        }
+        if !loss.is_replacement {
+            return Ok(format!(
+                "find the transaction with `holdfast changes --largest --since {backup_end}`, and restore --as-of before:TRANSACTION; \
+                 or lose the commits since the backup with --subdir {full} --as-of {backup_end}"
+            ));
+        }
+        if self.manifest.is_full() {
+            return Ok(describe(&"latest"));
+        }
+        // The log of a database ends where it was dropped.
+        let layer = self.store.load_layer(&earlier.path).await?;
+        let end = Box::pin(log_end(self.store, &layer.manifest)).await?;
+        Ok(describe(&end.unwrap_or(backup_end)))
     }
 
     /// Returns the name of the only affected database. A pin is not encrypted, so it has no name that is.

@@ -1,5 +1,7 @@
 //! What counts as a sudden loss of a source's data, and how a collection records the alarm.
 
+use crate::Timestamp;
+
 /// The start of the reason of a pin that keeps the last state before a loss.
 const PIN_PREFIX: &str = "unconfirmed loss [";
 
@@ -20,6 +22,8 @@ pub fn has_lost_most_rows(before: u64, after: u64) -> bool {
 pub struct LossAlarm {
     /// The tags of the affected databases. Empty if a whole server is affected.
     pub databases: Vec<String>,
+    /// The end of the first backup that shows the loss.
+    pub noticed_at: Timestamp,
     /// Names the state before and the state after, in one line.
     pub text: String,
     /// The reason for which the chain was pinned before.
@@ -30,13 +34,15 @@ impl LossAlarm {
     /// Reads the alarm in a pin's reason, if there is one.
     #[must_use]
     pub fn of_pin(reason: &str) -> Option<Self> {
-        let (tags, rest) = reason.strip_prefix(PIN_PREFIX)?.split_once("]: ")?;
+        let (tags, rest) = reason.strip_prefix(PIN_PREFIX)?.split_once("] at ")?;
+        let (noticed_at, rest) = rest.split_once(": ")?;
         let (text, earlier_pin) = match rest.split_once(EARLIER_PIN) {
             Some((text, earlier)) => (text, Some(earlier.to_owned())),
             None => (rest, None),
         };
         Some(Self {
             databases: tags.split_whitespace().map(str::to_owned).collect(),
+            noticed_at: noticed_at.parse().ok()?,
             text: text.to_owned(),
             earlier_pin,
         })
@@ -45,7 +51,12 @@ impl LossAlarm {
     /// Writes the reason of its pin.
     #[must_use]
     pub fn to_pin(&self) -> String {
-        let mut reason = format!("{PIN_PREFIX}{}]: {}", self.databases.join(" "), self.text);
+        let mut reason = format!(
+            "{PIN_PREFIX}{}] at {}: {}",
+            self.databases.join(" "),
+            self.noticed_at,
+            self.text
+        );
         if let Some(earlier) = &self.earlier_pin {
             reason += EARLIER_PIN;
             reason += earlier;
@@ -69,6 +80,7 @@ mod tests {
     fn an_alarm_keeps_the_pin_that_was_there() {
         let alarm = LossAlarm {
             databases: vec!["ab12".to_owned()],
+            noticed_at: Timestamp::from_micros(1_790_000_000_000_001),
             text: "database shop [old]: is empty".to_owned(),
             earlier_pin: Some("audit 2026".to_owned()),
         };

@@ -268,8 +268,8 @@ async fn back_up(
         &arguments.target,
         &arguments.append,
         arguments.options.parsed.given(),
-        encryption.is_some(),
-    ));
+    ))
+    .with_keys(encryption.is_some());
     let submit = async |cluster: &LocalCluster, source: String| {
         let start_chain = arguments.start_chain;
         let appends = arguments.append.is_some();

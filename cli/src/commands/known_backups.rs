@@ -69,7 +69,7 @@ fn choose_only(
     let Some(only) = known.pop() else {
         return Err(
             Fault::not_found("the cluster knows no collection with backups of it")
-                .hint("name the collection: FROM /backups/shop"),
+                .hint("give the name that the database has in the backups, or name the collection: FROM /backups/shop"),
         );
     };
     context.output.note(format!(

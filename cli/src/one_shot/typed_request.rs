@@ -19,6 +19,8 @@ pub struct TypedRequest {
     time: String,
     /// The time itself, if it is a fixed one.
     fixed_time: Option<Timestamp>,
+    /// Whether the command names keys. An encrypted job continues without them.
+    has_keys: bool,
 }
 
 impl TypedRequest {
@@ -28,7 +30,14 @@ impl TypedRequest {
             options: digest(options),
             time: String::new(),
             fixed_time: None,
+            has_keys: false,
         }
+    }
+
+    /// Adds whether the command names keys.
+    #[must_use]
+    pub fn with_keys(self, has_keys: bool) -> Self {
+        Self { has_keys, ..self }
     }
 
     /// Adds what the request's time stands for.
@@ -52,7 +61,11 @@ impl TypedRequest {
         // A release before this file resumed whatever was unfinished.
         let stored = context.env.blocking(move || disk.read(&path)).await.ok()?;
         let stored = String::from_utf8_lossy(&stored);
-        let (options, time) = stored.split_once(' ')?;
+        let (options, rest) = stored.split_once(' ')?;
+        let (time, had_keys) = rest.split_once(' ')?;
+        if self.has_keys && had_keys.parse() != Ok(true) {
+            return Some("it is not encrypted".to_owned());
+        }
         if options != self.options {
             return Some("it has other options".to_owned());
         }
@@ -73,7 +86,7 @@ impl TypedRequest {
     /// Records the request before its job is submitted.
     pub(super) async fn store(&self, context: &Context, path: String) {
         let disk = Arc::clone(&context.env.disk);
-        let text = format!("{} {}", self.options, self.time);
+        let text = format!("{} {} {}", self.options, self.time, self.has_keys);
         // The cluster's own files are beside it, and report a disk that cannot be written.
         let _ = context
             .env

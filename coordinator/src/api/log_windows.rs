@@ -62,7 +62,7 @@ pub(super) async fn log_windows(
 }
 
 /// Returns the last time after a layer at which the log restores every object.
-pub(super) async fn log_end(
+pub(crate) async fn log_end(
     store: &CollectionStore,
     layer: &Manifest,
 ) -> Result<Option<Timestamp>, Fault> {

@@ -135,3 +135,49 @@ fn a_chain_without_its_full_is_not_offered_and_expires() {
         "5001 rows",
     );
 }
+
+#[tokio::test]
+async fn the_last_state_before_a_loss_includes_the_collected_log() {
+    let shop = start_shop();
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let server = shop.server.dsn("postgres");
+    let options = "--name shop --recovery-point 1s --no-encryption --prove never";
+    machine.expect(
+        &machine.protect_at(&shop.server.dsn("shop"), options),
+        0,
+        "shop is protected",
+    );
+    shop.sql("INSERT INTO orders SELECT generate_series(5001, 8000)");
+    machine.expect("holdfast point add filled", 0, "filled");
+    let accident = shop.sql("BEGIN; TRUNCATE orders; SELECT pg_current_xact_id(); COMMIT");
+    let incremental = "holdfast schedule list | awk '/INCREMENTAL/ { print $1 }'";
+    machine
+        .types(&format!("holdfast schedule run $({incremental})"))
+        .assert_ok();
+    let advice = "restore --as-of before:TRANSACTION";
+    eventually(advice, || async {
+        machine
+            .types("holdfast health")
+            .stdout
+            .contains(advice)
+            .then_some(())
+    })
+    .await;
+
+    let restore = format!(
+        "HOLDFAST_COORDINATOR= holdfast restore $C --to {server} --database shop --new-db-name"
+    );
+    machine.expect(
+        &format!("{restore} before --as-of before:{accident}"),
+        0,
+        "8000 rows",
+    );
+    let chain = &machine.list_chains()[0];
+    machine.expect(
+        &format!("{restore} after --subdir {chain} --as-of latest"),
+        8,
+        "nobody has confirmed",
+    );
+}

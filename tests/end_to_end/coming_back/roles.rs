@@ -49,17 +49,19 @@ fn each_cause_is_one_problem_with_its_remedy() {
         0,
         "role app lacked its setting search_path",
     );
-    let read = run_psql(
-        &spare.dsn_as("app", "second"),
-        "SELECT count(*) FROM t26",
-    );
+    let read = run_psql(&spare.dsn_as("app", "second"), "SELECT count(*) FROM t26");
     assert_eq!(read.as_deref(), Ok("0"));
 }
 
 /// Starts a server of a provider that Holdfast does not know, whose customer has the role `admin`.
 fn start_unknown_provider(operator: &str) -> Server {
     let server = Server::start(Options::default());
-    server.psql("postgres", &format!("CREATE ROLE {operator} LOGIN SUPERUSER; CREATE ROLE admin LOGIN CREATEDB CREATEROLE"));
+    server.psql(
+        "postgres",
+        &format!(
+            "CREATE ROLE {operator} LOGIN SUPERUSER; CREATE ROLE admin LOGIN CREATEDB CREATEROLE"
+        ),
+    );
     server.psql("postgres", "CREATE DATABASE shop OWNER admin");
     server
 }
@@ -73,12 +75,22 @@ fn an_unknown_providers_superuser_is_neither_created_nor_missed() {
         "SET ROLE first_operator; CREATE FUNCTION watch() RETURNS int LANGUAGE sql AS 'SELECT 1';
          ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO admin",
     );
-    run_psql(&source.dsn_as("admin", "shop"), "CREATE TABLE orders AS SELECT 1 AS id").expect("a table");
-    let backup = format!("holdfast backup {} INTO ./c", source.dsn_as("admin", "shop"));
+    run_psql(
+        &source.dsn_as("admin", "shop"),
+        "CREATE TABLE orders AS SELECT 1 AS id",
+    )
+    .expect("a table");
+    let backup = format!(
+        "holdfast backup {} INTO ./c",
+        source.dsn_as("admin", "shop")
+    );
     assert_ends(&terminal.types(&backup), 0, "succeeded");
 
     let target = start_unknown_provider("second_operator");
-    let restore = format!("holdfast restore FROM ./c --to {}", target.dsn_as("admin", "shop"));
+    let restore = format!(
+        "holdfast restore FROM ./c --to {}",
+        target.dsn_as("admin", "shop")
+    );
     assert_ends(&terminal.types(&restore), 0, "succeeded");
     let result = "SELECT count(*), watch(), to_regrole('first_operator') IS NULL FROM orders";
     assert_eq!(target.psql("shop", result), "1|1|t");

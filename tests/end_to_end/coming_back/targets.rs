@@ -1,7 +1,7 @@
 //! Restores into a database that exists.
 
 use holdfast_postgres_testing::run_psql;
-use holdfast_tests::ShopServer;
+use holdfast_tests::{ShopServer, eventually};
 
 use super::{back_up, expect, list_databases};
 
@@ -103,4 +103,48 @@ fn the_database_that_was_backed_up_is_kept_when_it_is_replaced() {
             .psql("shop_before_restore", "SELECT count(*) FROM words"),
         "4"
     );
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_that_it_cannot_end()
+{
+    let shop = ShopServer::new(WORDS);
+    back_up(&shop, "");
+    shop.sql("CREATE ROLE stage LOGIN CREATEDB; CREATE ROLE viewer LOGIN");
+    shop.sql("CREATE DATABASE staging OWNER stage");
+    shop.server.psql("staging", "CREATE TABLE old ()");
+    let refresh = |role| {
+        format!(
+            "holdfast restore ./c --to {} --replace --no-owner --no-grants",
+            shop.server.dsn_as(role, "staging")
+        )
+    };
+    expect(&shop, &refresh("postgres"), 1, "restore as role stage");
+
+    let viewer = shop.server.dsn_as("viewer", "staging");
+    let client = std::thread::spawn(move || run_psql(&viewer, "SELECT pg_sleep(600)"));
+    let sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    eventually("the viewer is connected", || async {
+        (shop.sql(&format!("SELECT count(*) {sleeping}")) == "1").then_some(())
+    })
+    .await;
+    expect(
+        &shop,
+        &refresh("stage"),
+        1,
+        "role viewer is connected to it",
+    );
+    assert!(
+        !shop
+            .server
+            .log()
+            .contains("is being accessed by other users")
+    );
+    shop.sql("GRANT pg_signal_backend TO stage");
+    expect(&shop, &refresh("stage"), 0, "succeeded");
+    client
+        .join()
+        .expect("a thread")
+        .expect_err("the session ends");
 }

@@ -127,10 +127,17 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
         cluster.command(&[&["restore", "FROM", &collection, "--to", &to], more].concat())
     };
     assert_ends(&restore(&["--strict"]), 4, "another one is in its place");
-    assert_ends(&restore(&["--as-of", "latest"]), 8, "another one is in its place");
+    assert_ends(
+        &restore(&["--as-of", "latest"]),
+        8,
+        "another one is in its place",
+    );
     // Release 0.4.0 wrote neither a census nor an alarm.
     let metadata = format!("{}/metadata", collection.trim_start_matches("file://"));
-    lost.types(&format!("rm -r {metadata}/contents/*/*.census {metadata}/pins")).assert_ok();
+    lost.types(&format!(
+        "rm -r {metadata}/contents/*/*.census {metadata}/pins"
+    ))
+    .assert_ok();
     let empty = restore(&["--as-of", "latest"]);
     assert_ends(&empty, 8, "lacks database shop");
     let mut words = empty

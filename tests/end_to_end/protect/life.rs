@@ -109,7 +109,8 @@ fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
 
     let protect = second.protect(&server, &format!("--passphrase-file {passphrase}"));
     second.expect(&format!("{protect} --dry-run"), 0, " 90d\n");
-    second.expect(&protect, 0, "are taken up");
+    second.expect(&protect, 8, "another one is in its place");
+    second.expect("holdfast backups confirm", 0, "confirmed: ");
     let chains = second.list_chains();
     second.expect(
         &format!("holdfast backups show $C {}", chains[0]),

@@ -74,12 +74,19 @@ pub(super) async fn describe_losses(
     parsed: &RestoreRequest,
     found: &RestoreChain,
 ) -> Result<Vec<String>, Fault> {
-    if parsed.time_request() != TimeRequest::Latest || parsed.names_chain() {
+    if parsed.time_request() != TimeRequest::Latest {
         return Ok(Vec::new());
     }
     let what = format!("reading the pins of {}", parsed.collection);
     let mut alarms = core.bounded(what, found.store.loss_alarms()).await?;
     alarms.retain(|(_, alarm)| losses::concerns(alarm, &parsed.target));
+    if parsed.names_chain() {
+        // A chain may go on after the loss.
+        let last = found.chain.last().map(|layer| &layer.manifest);
+        alarms.retain(|(full, alarm)| {
+            last.is_some_and(|last| last.path.full == *full && last.end.wall >= alarm.noticed_at)
+        });
+    }
     if alarms.is_empty() || found.is_last_state() {
         return describe_former_server(core, parsed, found);
     }

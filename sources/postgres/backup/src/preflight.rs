@@ -129,7 +129,8 @@ pub(crate) async fn check_with(
 
 fn choose(present: Vec<Database>, names: Option<&[&str]>) -> Result<Vec<Database>, Fault> {
     let Some(requested) = names else {
-        return Ok(present.into_iter().filter(Database::is_ordinary).collect());
+        let is_customers = |database: &Database| database.is_ordinary() && !database.is_providers;
+        return Ok(present.into_iter().filter(is_customers).collect());
     };
     let missing = requested
         .iter()

@@ -8,7 +8,7 @@
 //!
 //! Once a restore has begun, its hidden database or its claim settles the decision for every worker.
 
-use holdfast_postgres_schema::globals::{DatabaseFacts, LocaleFacts};
+use holdfast_postgres_schema::globals::{DatabaseFacts, GrantedPrivilege, LocaleFacts};
 use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -144,11 +144,11 @@ impl Restorer {
                 }
             }
             BuildPlace::Beside if is_new && restore.job_options.replace => {
-                let replaced = self.read_locale(&database.name).await?;
-                if let Some(locale) =
-                    replaced.filter(|locale| locale.encoding == facts.locale.encoding)
-                {
-                    facts.locale = locale;
+                if let Some(replaced) = self.read_facts(&database.name).await? {
+                    check_owner_stays(restore, &replaced, &target)?;
+                    if replaced.locale.encoding == facts.locale.encoding {
+                        facts.locale = replaced.locale;
+                    }
                 }
             }
             BuildPlace::Beside | BuildPlace::InPlace(None) => {}
@@ -209,14 +209,36 @@ impl Restorer {
         Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
     }
 
-    /// Reads the locale of a database, if the role can enter it.
-    async fn read_locale(&self, database: &str) -> Result<Option<LocaleFacts>, Fault> {
+    /// Reads the properties of a database, if the role can enter it.
+    async fn read_facts(&self, database: &str) -> Result<Option<DatabaseFacts>, Fault> {
         match self.target.local_session(database).await {
-            Ok(session) => Ok(Some(DatabaseFacts::capture(&session).await?.locale)),
+            Ok(session) => Ok(Some(DatabaseFacts::capture(&session).await?)),
             Err(fault) if fault.is_retryable() => Err(fault),
             Err(_) => Ok(None),
         }
     }
+}
+
+/// Refuses a replacement without owners that would take a database from the role that uses it.
+fn check_owner_stays(
+    restore: &LoggedRestore,
+    replaced: &DatabaseFacts,
+    target: &TargetFacts,
+) -> Result<(), Fault> {
+    let owner = &replaced.owner;
+    if restore.options.owners || *owner == target.role || target.provider.profile().roles.has(owner)
+    {
+        return Ok(());
+    }
+    let owner = owner.escape_debug();
+    let message = format!(
+        "database {} belongs to role {owner}, but without owners everything in the new one would belong to {}",
+        replaced.name.escape_debug(),
+        target.role.escape_debug()
+    );
+    Err(Fault::precondition(message).hint(format!(
+        "restore as role {owner}, which then needs CREATEDB"
+    )))
 }
 
 /// Gives `facts` the properties that a prepared database keeps. Its owner stays, unless that is only
@@ -229,6 +251,23 @@ fn adopt_properties(
 ) {
     if prepared.owner != target.role || OWN_DATABASES.contains(&name) {
         change_owner(facts, &prepared.owner);
+    }
+    let profile = target.provider.profile();
+    if profile.service_database == Some(name)
+        && let Some(grants) = &mut facts.grants
+    {
+        // The provider's services connect as `PUBLIC`, which the source may have shut out.
+        let services = target
+            .roles
+            .iter()
+            .filter(|role| profile.roles.has(role) && !profile.application_roles.has(role));
+        for service in services {
+            grants.extend(["CONNECT", "TEMPORARY"].map(|right| GrantedPrivilege {
+                grantee: Some(service.clone()),
+                right: right.to_owned(),
+                grantable: false,
+            }));
+        }
     }
     // Another encoding is refused later, by name.
     if prepared.locale.encoding == facts.locale.encoding {

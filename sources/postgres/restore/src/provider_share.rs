@@ -24,9 +24,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-use crate::Restorer;
 use crate::plan::roles;
 use crate::select::{SelectedDatabase, Selection};
+use crate::{Restorer, TargetFacts};
 
 pub(crate) use globals::change_owner;
 
@@ -70,6 +70,13 @@ impl ProviderShare {
 
     pub(crate) fn is_admin(&self, role: &str) -> bool {
         self.admins.contains(role)
+    }
+
+    /// Returns whether the restoring role takes the place of an owner. That is one of the provider's roles,
+    /// or the customer's admin if a superuser of the target has its name.
+    pub(crate) fn is_out_of_reach(&self, role: &str, target: &TargetFacts) -> bool {
+        let is_taken = self.is_admin(role) && target.superusers.contains(role);
+        (self.has_role(role) || is_taken) && !target.member_of.contains(role)
     }
 
     /// Returns whether a role is the customer's, and the application may need it.

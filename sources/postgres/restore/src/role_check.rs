@@ -75,6 +75,12 @@ impl Restorer {
         }
         let mut named = NamedRoles::default();
         named.add(&definitions.archive, &catalog.facts);
+        let share = &database.placed()?.share;
+        for role in &database.source.globals.roles {
+            if share.profile().application_roles.has(&role.name) {
+                named.all.insert(role.name.clone());
+            }
+        }
         add_members(&database.source.globals, &mut named.all);
         let comparison = Comparison {
             backup: &backup::read_access(
@@ -84,17 +90,53 @@ impl Restorer {
             ),
             live: &live,
             users: &named.all,
-            share: &database.placed()?.share,
+            share,
             may_lack_roles: restore.options.skip_missing_roles
                 || restore.job_options.globals == Globals::Without,
             roles_have_moved_on: is_test || is_alive(&session, catalog).await?,
         };
         let mut differences = comparison.compare();
         if !is_test {
+            revoke_defaults(&session, &mut differences).await?;
             give_directly(&session, name, &mut differences, &reporter).await?;
         }
         report::report(&differences, &database.name, &restore.notes)
     }
+}
+
+/// Revokes what the customer had revoked at the source. What a role can still do becomes a difference.
+async fn revoke_defaults(session: &Session, differences: &mut Differences) -> Result<(), Fault> {
+    let revocations = std::mem::take(&mut differences.revocations);
+    if revocations.is_empty() {
+        return Ok(());
+    }
+    for grant in &revocations {
+        match run(
+            session,
+            "cannot revoke a privilege",
+            &grant.revoke_statement(),
+        )
+        .await
+        {
+            Err(fault) if !fault.is_retryable() => {}
+            revoked => revoked?,
+        }
+    }
+    let live = LiveDatabase::read(session).await?;
+    for grant in &revocations {
+        if live
+            .access
+            .allows(&grant.role, &grant.object, grant.privilege)
+        {
+            differences.add(
+                Cause::Gained,
+                &grant.role,
+                grant.privilege,
+                &[(&grant.object, &grant.reference)],
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Gives roles the privileges and settings that the restore may give in this database alone. A refusal

@@ -64,20 +64,25 @@ impl Default for PlanOptions {
 
 impl PlanOptions {
     /// Returns the statement that sets an entry's owner, in a block that [lends](Self::lends_schemas) the
-    /// schema if necessary.
+    /// schema if necessary, or for a publication the database.
     pub fn wrap_owner_statement(&self, entry: &Entry, statement: String) -> String {
-        let (Some(schema), Some(owner), true) = (&entry.schema, &entry.owner, self.lends_schemas)
-        else {
+        let Some(owner) = entry.owner.as_ref().filter(|_| self.lends_schemas) else {
             return statement;
         };
-        let privilege = format!("CREATE ON SCHEMA {}", quote(schema));
+        let (function, place, name) = match &entry.schema {
+            Some(schema) => ("has_schema_privilege", "SCHEMA", literal(schema)),
+            None if entry.label == "PUBLICATION" => (
+                "has_database_privilege",
+                "DATABASE",
+                "pg_catalog.current_database()".to_owned(),
+            ),
+            None => return statement,
+        };
+        let owner = literal(owner);
         let body = format!(
-            "DECLARE lacks boolean := NOT pg_catalog.has_schema_privilege({}, {}, 'CREATE'); BEGIN \
-             IF lacks THEN GRANT {privilege} TO {role}; END IF; {statement}; \
-             IF lacks THEN REVOKE {privilege} FROM {role}; END IF; END",
-            literal(owner),
-            literal(schema),
-            role = quote(owner)
+            "DECLARE lacks boolean := NOT pg_catalog.{function}({owner}, {name}, 'CREATE'); BEGIN \
+             IF lacks THEN EXECUTE pg_catalog.format('GRANT CREATE ON {place} %I TO %I', {name}, {owner}); END IF; {statement}; \
+             IF lacks THEN EXECUTE pg_catalog.format('REVOKE CREATE ON {place} %I FROM %I', {name}, {owner}); END IF; END"
         );
         format!("DO {}", literal(&body))
     }

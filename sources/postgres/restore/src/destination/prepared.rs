@@ -228,8 +228,16 @@ fn describe_extension(
         .entries
         .iter()
         .any(|entry| entry.kind() != Kind::Remark && entry.needs.contains(&extension.id));
-    if !is_needed {
+    if extension.name == "pg_stat_statements" && !is_needed {
         return Finding::changed(object, place);
+    }
+    if !is_needed {
+        // Nothing records that a query or a function's body calls it.
+        let schema = quote(present);
+        let remedy = format!(
+            "add {schema} to the search_path of the application's roles, and grant them USAGE on it"
+        );
+        return Finding::missing(object, place).help(remedy);
     }
     let name = quote(&extension.name);
     Finding::blocks(

@@ -100,7 +100,10 @@ impl Attachment {
         };
         notes.problem(
             format!("{object} has its rows, but is not attached to its partitioned table: {why}"),
-            Some(&self.statement),
+            Some(&format!(
+                "give it the present columns of {}, and move rows of its range out of other partitions; then: {}",
+                self.parent, self.statement
+            )),
         )
     }
 }

@@ -23,6 +23,9 @@ const RENAME_PAUSE: Duration = Duration::from_millis(500);
 /// The maximum number of polls for a database to have no sessions. The rename is then tried anyway.
 const MAX_SESSION_POLLS: u32 = 100;
 
+/// How often a rename pauses for a session that it cannot end: for half a minute.
+const MAX_FOREIGN_SESSION_POLLS: u32 = 60;
+
 /// The pause between two polls.
 const SESSION_POLL_PAUSE: Duration = Duration::from_millis(5);
 
@@ -267,6 +270,7 @@ impl DatabaseRestore {
             let mut sql = rename(self.hidden(), name);
             end_sessions(session, self.hidden()).await?;
             if self.work_db.target.has_database(session, name).await? {
+                wait_for_other_sessions(session, name).await?;
                 end_sessions(session, name).await?;
                 sql = rename(name, &self.replaced()) + &sql;
             }
@@ -382,14 +386,47 @@ async fn is_closed(session: &Session, name: &str) -> Result<bool, Fault> {
     Ok(!rows.is_empty())
 }
 
+/// Holds for the rows of `pg_stat_activity` that the role may terminate.
+const MAY_TERMINATE: &str = "(usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on'
+    OR pg_catalog.pg_has_role(usesysid, 'USAGE')
+    OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE') AND usesysid IN (SELECT oid FROM pg_catalog.pg_roles WHERE NOT rolsuper))";
+
+/// Waits for the sessions in a database that the role may not terminate. A rename that waited for them
+/// would keep the application from connecting.
+async fn wait_for_other_sessions(session: &Session, database: &str) -> Result<(), Fault> {
+    let sql = format!(
+        "SELECT usename FROM pg_catalog.pg_stat_activity WHERE datname = {} AND usesysid IS NOT NULL AND NOT {MAY_TERMINATE}",
+        literal(database)
+    );
+    let mut role = String::new();
+    for _ in 0..MAX_FOREIGN_SESSION_POLLS {
+        match query_rows(session, "cannot list a database's sessions", &sql)
+            .await?
+            .first()
+        {
+            Some(row) => role = row.text(0),
+            None => return Ok(()),
+        }
+        tokio::time::sleep(RENAME_PAUSE).await;
+    }
+    let message = format!(
+        "cannot replace database {}: role {} is connected to it, and the restoring role may not end that session",
+        database.escape_debug(),
+        role.escape_debug()
+    );
+    let hint = format!(
+        "end that session, or GRANT pg_signal_backend TO {}",
+        quote(&session.info().user)
+    );
+    Err(Fault::precondition(message).hint(hint))
+}
+
 /// Terminates the sessions in a database that the role may terminate. This saves time, because a
 /// rename waits a tenth of a second between its checks for sessions.
 pub(crate) async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
     let sql = format!(
         "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
-         WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' \
-           AND (usesysid IS NULL AND pg_catalog.current_setting('is_superuser') = 'on' OR pg_catalog.pg_has_role(usesysid, 'USAGE') \
-             OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE') AND usesysid IN (SELECT oid FROM pg_catalog.pg_roles WHERE NOT rolsuper))",
+         WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type IS DISTINCT FROM 'autovacuum worker' AND {MAY_TERMINATE}",
         literal(database)
     );
     let context = "cannot terminate sessions in a database of the restore";

@@ -81,7 +81,8 @@ pub(super) async fn plan(
     }
     if !is_whole {
         let is_new = |role: &str| !target.roles.contains(role) || prepared.contains(role);
-        needed_roles::keep_needed(&mut globals, named.all, is_new);
+        let is_given = |role: &str| share.has_role(role) || share.is_admin(role);
+        needed_roles::keep_needed(&mut globals, named.all, is_new, is_given);
     }
     share.remove_from_globals(&mut globals, &named.of_policies, &target.roles);
     prepared.retain(|name| globals.roles.iter().any(|role| role.name == *name));
@@ -234,6 +235,12 @@ impl RolePlanner<'_> {
         let is_created = |role: &String| !target.roles.contains(role);
         let token_groups = self.share.profile().token_groups;
         for grant in &globals.memberships {
+            // A role of the source may only share its name with this server's admin, or with a superuser.
+            let is_to_other_admin =
+                grant.group == target.role && self.share.is_admin(&grant.member);
+            if is_to_other_admin || target.superusers.contains(&grant.member) {
+                continue;
+            }
             if is_created(&grant.member)
                 || is_created(&grant.group)
                 || self.prepared.contains(&grant.member)

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_schema::Archive;
-use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
+use holdfast_postgres_schema::globals::{DatabaseFacts, Globals, ServerRole};
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
@@ -116,18 +116,21 @@ pub(crate) fn add_members(globals: &Globals, roles: &mut BTreeSet<String>) {
 }
 
 /// Keeps the `named` roles, the roles that log in through them, and the groups of those that are
-/// `new`: missing, or only prepared.
+/// `new`: missing, or only prepared. `is_given` holds for the roles that any such server has.
 pub(super) fn keep_needed(
     globals: &mut Globals,
     mut named: BTreeSet<String>,
     is_new: impl Fn(&str) -> bool,
+    is_given: impl Fn(&str) -> bool,
 ) {
-    if globals
-        .roles
-        .iter()
-        .all(|role| role.superuser || is_new(&role.name))
-    {
-        named.extend(ALL_DATA.map(str::to_owned));
+    let is_unused =
+        |role: &ServerRole| role.superuser || is_given(&role.name) || is_new(&role.name);
+    if globals.roles.iter().all(is_unused) {
+        for grant in &globals.memberships {
+            if ALL_DATA.contains(&grant.group.as_str()) && !is_given(&grant.member) {
+                named.insert(grant.member.clone());
+            }
+        }
     }
     add_members(globals, &mut named);
     named.retain(|name| is_new(name));

@@ -31,6 +31,8 @@ pub struct TargetFacts {
     pub may_create_databases: bool,
     /// Names of roles.
     pub roles: BTreeSet<String>,
+    /// The superusers among them, unless the restoring role is one.
+    pub superusers: BTreeSet<String>,
     /// The roles that the restoring role may become.
     pub member_of: BTreeSet<String>,
     /// Tablespaces, each with whether the role may use it.
@@ -140,6 +142,11 @@ impl TargetFacts {
         };
         if !facts.is_superuser {
             facts.provider = Provider::find(session).await?;
+            facts.superusers = names(
+                session,
+                "SELECT rolname FROM pg_catalog.pg_roles WHERE rolsuper",
+            )
+            .await?;
         }
         facts.read_roles(session).await?;
         Ok(facts)

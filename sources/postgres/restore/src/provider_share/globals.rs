@@ -52,7 +52,7 @@ impl ProviderShare {
             let is_of_staff = role.as_deref().is_some_and(|role| self.is_staff(role));
             !is_of_staff && !self.has_setting(setting)
         });
-        if self.has_role(&facts.owner) && !target.member_of.contains(&facts.owner) {
+        if self.is_out_of_reach(&facts.owner, target) {
             change_owner(facts, &target.role);
         }
     }

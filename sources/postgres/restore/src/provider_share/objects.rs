@@ -1,6 +1,7 @@
 //! Takes the provider's share out of a database's definitions.
 
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
+use holdfast_postgres_server::identifier::quote;
 use holdfast_types::count_of;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,11 +27,22 @@ impl ProviderShare {
         } else {
             self.find_provided(archive, provided)
         };
-        let is_out_of_reach = |role: &str| self.has_role(role) && !target.member_of.contains(role);
-        for entry in &archive.entries {
+        let is_out_of_reach = |role: &str| self.is_out_of_reach(role, target);
+        for entry in archive
+            .entries
+            .iter_mut()
+            .filter(|entry| entry.label == "DEFAULT ACL")
+        {
             // Default privileges only concern the objects that their role creates.
-            if entry.label == "DEFAULT ACL" && entry.owner.as_deref().is_some_and(is_out_of_reach) {
-                gone.insert(entry.id);
+            match entry.owner.as_deref().filter(|role| is_out_of_reach(role)) {
+                Some(admin) if self.is_admin(admin) => {
+                    let clause = format!(" FOR ROLE {}", quote(admin));
+                    entry.definition = entry.definition.replace(&clause, "");
+                }
+                Some(_) => {
+                    gone.insert(entry.id);
+                }
+                None => {}
             }
         }
         archive.remove(&gone);

@@ -49,6 +49,29 @@ pub(super) struct DirectGrant {
 }
 
 impl DirectGrant {
+    fn list<'a>(
+        role: &'a str,
+        privilege: Privilege,
+        objects: &'a [Object<'_>],
+    ) -> impl Iterator<Item = Self> + 'a {
+        objects.iter().map(move |(object, reference)| Self {
+            role: role.to_owned(),
+            privilege,
+            object: (*object).clone(),
+            reference: (*reference).clone(),
+        })
+    }
+
+    pub(super) fn revoke_statement(&self) -> String {
+        let privilege = self.privilege.keyword();
+        let kind = self.object.kind.keyword();
+        format!(
+            "REVOKE {privilege} ON {kind} {} FROM {};",
+            self.reference,
+            quote(&self.role)
+        )
+    }
+
     pub(super) fn statement(&self) -> String {
         let privilege = self.privilege.keyword();
         format!(
@@ -68,6 +91,8 @@ pub(super) struct Differences {
     /// The differences that somebody has probably made on purpose.
     pub(super) remarks: BTreeMap<(Cause, Option<String>), Effect>,
     pub(super) direct_grants: Vec<DirectGrant>,
+    /// What the provider grants in each new database, and the customer had revoked.
+    pub(super) revocations: Vec<DirectGrant>,
     /// The settings that an existing role lacks.
     pub(super) missing_settings: Vec<(String, StoredSetting)>,
 }
@@ -339,15 +364,19 @@ impl Comparison<'_> {
             if could && !can {
                 match self.find_cause(subject, pair, privilege) {
                     Some(cause) => differences.add(cause, subject.name, privilege, objects),
-                    None => differences.direct_grants.extend(objects.iter().map(
-                        |(object, reference)| DirectGrant {
-                            role: subject.name.to_owned(),
-                            privilege,
-                            object: (*object).clone(),
-                            reference: (*reference).clone(),
-                        },
+                    None => differences.direct_grants.extend(DirectGrant::list(
+                        subject.name,
+                        privilege,
+                        objects,
                     )),
                 }
+            }
+            let is_providers_default =
+                kind == ObjectKind::Schema && self.share.has_role(subject.name);
+            if can && !could && is_providers_default {
+                differences
+                    .revocations
+                    .extend(DirectGrant::list(subject.name, privilege, objects));
             }
             let is_newly_granted =
                 can && !could && old.owner == new.owner && !subject.new.allow(kind, old, privilege);

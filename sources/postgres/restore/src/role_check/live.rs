@@ -14,21 +14,23 @@ use super::roles::RoleGraph;
 const CONTEXT: &str = "cannot read the privileges";
 
 /// Selects each object's kind, schema, name as pg_dump writes it, reference for SQL, owner, row security,
-/// grantees and their privileges. The empty name is `PUBLIC`.
+/// grantees, their privileges, and whether row security is forced. The empty name is `PUBLIC`.
 const OBJECTS: &str = "SELECT o.kind, o.schema, o.name, o.reference, pg_get_userbyid(o.owner), o.has_row_security,
-        g.grantees, g.privileges
+        g.grantees, g.privileges, o.forces_row_security
     FROM (
         SELECT 'n'::text AS kind, ''::text AS schema, nspname::text AS name, oid::regnamespace::text AS reference,
-            nspowner AS owner, false AS has_row_security, COALESCE(nspacl, acldefault('n', nspowner)) AS acl
+            nspowner AS owner, false AS has_row_security, false AS forces_row_security,
+            COALESCE(nspacl, acldefault('n', nspowner)) AS acl
         FROM pg_namespace WHERE nspname !~ '^pg_'
         UNION ALL
         SELECT CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END, n.nspname, c.relname, c.oid::regclass::text,
-            c.relowner, c.relrowsecurity, COALESCE(c.relacl, acldefault(CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END::\"char\", c.relowner))
+            c.relowner, c.relrowsecurity, c.relforcerowsecurity,
+            COALESCE(c.relacl, acldefault(CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END::\"char\", c.relowner))
         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
         WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND c.relpersistence <> 't'
         UNION ALL
         SELECT 'f', n.nspname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')', p.oid::regprocedure::text,
-            p.proowner, false, COALESCE(p.proacl, acldefault('f', p.proowner))
+            p.proowner, false, false, COALESCE(p.proacl, acldefault('f', p.proowner))
         FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
         WHERE p.oid >= 16384 AND p.prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
     ) AS o, LATERAL (
@@ -83,6 +85,7 @@ impl LiveDatabase {
                 owner: row.text(4),
                 grants: BTreeSet::new(),
                 has_row_security: row.flag(5),
+                forces_row_security: row.flag(8),
             };
             for (grantee, word) in row.list(6)?.into_iter().zip(row.list(7)?) {
                 let grantee = Some(grantee).filter(|role| !role.is_empty());

@@ -107,7 +107,7 @@ fn describe(cause: &Cause, effect: &Effect) -> (String, String) {
         ),
         Cause::RowSecurity => (
             format!("{roles} cannot {actions} in full, because row security now applies"),
-            format!("ALTER ROLE {first} BYPASSRLS;"),
+            format!("ALTER ROLE {first} BYPASSRLS; or give it a policy on those tables"),
         ),
         Cause::Gained => (
             format!("{roles} can {actions}, and could not at the source"),

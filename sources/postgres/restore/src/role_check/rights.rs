@@ -124,6 +124,8 @@ pub(super) struct Rights {
     /// Each grantee with a privilege. `None` is `PUBLIC`.
     pub(super) grants: BTreeSet<(Option<String>, Privilege)>,
     pub(super) has_row_security: bool,
+    /// Whether row security applies to the owner too.
+    pub(super) forces_row_security: bool,
 }
 
 impl Rights {
@@ -144,6 +146,7 @@ impl Rights {
                 .chain(public.iter().map(|privilege| (None, *privilege)))
                 .collect(),
             has_row_security: false,
+            forces_row_security: false,
         }
     }
 }

@@ -124,6 +124,7 @@ impl Powers {
 
     /// Returns whether no policy limits the rows that the role sees in a table.
     pub(super) fn see_all_rows(&self, rights: &Rights) -> bool {
-        self.bypasses_row_security || self.roles.contains(&rights.owner)
+        self.bypasses_row_security
+            || self.roles.contains(&rights.owner) && !rights.forces_row_security
     }
 }

@@ -131,7 +131,7 @@ impl Restorer {
         {
             let message = format!("the server has no standby {shown}");
             return Err(Fault::not_found(message)
-                .hint("name it as when it was created, or restore the database"));
+                .hint("if the standby has another name than its source, give that with --new-db-name; or restore the database"));
         }
         let Some(position) = StandbyPosition::read(&self.enter_standby(name).await?).await? else {
             let message = format!("database {shown} is not a standby");

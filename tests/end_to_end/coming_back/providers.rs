@@ -1,0 +1,102 @@
+//! What differs between two providers, and must not change what a role can do.
+
+use holdfast_postgres_testing::{Options, PASSWORD, Provider, Release, Server, run_psql};
+use holdfast_tests::{Output, TestDirectory, assert_ends, type_line};
+
+/// A backup of the database that a provider hands out.
+struct ProviderBackup {
+    source: Server,
+    directory: TestDirectory,
+}
+
+impl ProviderBackup {
+    /// Runs `sql` as the admin, and backs the database up.
+    fn take(provider: Provider, sql: &str) -> Self {
+        let backup = Self {
+            source: Server::at_provider(provider),
+            directory: TestDirectory::create(),
+        };
+        let address = backup
+            .source
+            .dsn(&backup.source.provided_database().expect("a database"));
+        run_psql(&address, sql).expect("the admin sets the application up");
+        backup
+            .run(&format!("backup {address} INTO ./c"))
+            .assert_ok();
+        backup
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let tools = self.source.binaries().display();
+        type_line(
+            self.directory.root(),
+            &format!("holdfast {line} --pg-tools {tools}"),
+        )
+    }
+
+    fn restore(&self, address: &str) -> Output {
+        self.run(&format!("restore ./c --to {address}"))
+    }
+}
+
+#[test]
+fn a_schema_that_was_closed_to_supabases_api_stays_closed() {
+    let backup = ProviderBackup::take(
+        Provider::Supabase,
+        "CREATE TABLE payroll (pay int); REVOKE USAGE ON SCHEMA public FROM PUBLIC, anon",
+    );
+    let project = Server::at_provider(Provider::Supabase);
+    backup.restore(&project.dsn("postgres")).assert_ok();
+    let usage = "SELECT has_schema_privilege('anon', 'public', 'USAGE'), has_schema_privilege('authenticated', 'public', 'USAGE')";
+    assert_eq!(project.psql("postgres", usage), "f|t");
+}
+
+#[test]
+fn a_role_that_loses_its_way_past_row_security_is_a_problem() {
+    let backup = ProviderBackup::take(
+        Provider::Neon,
+        "CREATE TABLE users (id int); ALTER TABLE users ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+    );
+    let target = Server::at_provider(Provider::Rds);
+    assert_ends(
+        &backup.restore(&target.dsn("shop")),
+        8,
+        "because row security now applies",
+    );
+}
+
+#[test]
+fn an_application_from_rds_keeps_its_readers_and_shuts_no_service_out() {
+    let logins = format!(
+        "CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'; CREATE ROLE report LOGIN PASSWORD '{PASSWORD}';"
+    );
+    let backup = ProviderBackup::take(
+        Provider::Rds,
+        &format!(
+            "{logins} GRANT pg_read_all_data TO report; GRANT app TO postgres; ALTER DATABASE shop OWNER TO app;
+             REVOKE CONNECT ON DATABASE shop FROM PUBLIC; GRANT CONNECT ON DATABASE shop TO report;
+             CREATE EXTENSION pgcrypto; CREATE TABLE settings (); ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO app;
+             SET ROLE app; CREATE TABLE posts (id int PRIMARY KEY); CREATE PUBLICATION feed FOR TABLE posts"
+        ),
+    );
+    let project = Server::at_provider(Provider::Supabase);
+    run_psql(&project.dsn("postgres"), &logins).expect("the roles");
+    let restored = backup.restore(&project.dsn("postgres"));
+    assert_ends(&restored, 8, "with 1 problem");
+    assert_ends(&restored, 8, "add \"extensions\" to the search_path");
+    let rights = "SELECT has_database_privilege('authenticator', 'postgres', 'CONNECT'), has_table_privilege('report', 'posts', 'SELECT'),
+        (SELECT pubowner::regrole FROM pg_publication WHERE pubname = 'feed')";
+    assert_eq!(project.psql("postgres", rights), "t|t|app");
+
+    // Here `postgres` is the name of a superuser.
+    let plain = Server::start(Options::of_release(
+        Release::install("17.4").expect("a release"),
+    ));
+    plain.psql("postgres", "CREATE ROLE admin LOGIN CREATEDB CREATEROLE; GRANT pg_read_all_data TO admin WITH ADMIN OPTION");
+    backup.restore(&plain.dsn_as("admin", "shop")).assert_ok();
+    let migration = "CREATE TABLE next (); SELECT has_table_privilege('app', 'next', 'SELECT')";
+    assert_eq!(
+        run_psql(&plain.dsn_as("admin", "shop"), migration).as_deref(),
+        Ok("t")
+    );
+}
