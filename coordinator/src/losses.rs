@@ -221,7 +221,7 @@ impl LossCheck<'_> {
         }
         if !loss.is_replacement {
             return Ok(format!(
-                "find the transaction with `holdfast changes --largest --since {backup_end}`, and restore --as-of before:TRANSACTION; \
+                "find the transaction with `holdfast changes SOURCE --largest --since {backup_end}`, and restore --as-of before:TRANSACTION; \
                  or lose the commits since the backup with --subdir {full} --as-of {backup_end}"
             ));
         }
@@ -231,7 +231,10 @@ impl LossCheck<'_> {
         // The log of a database ends where it was dropped.
         let layer = self.store.load_layer(&earlier.path).await?;
         let end = Box::pin(log_end(self.store, &layer.manifest)).await?;
-        Ok(describe(&end.unwrap_or(backup_end)))
+        Ok(format!(
+            "{} (`holdfast changes SOURCE --largest` shows if rows were deleted before that)",
+            describe(&end.unwrap_or(backup_end))
+        ))
     }
 
     /// Returns the name of the only affected database. A pin is not encrypted, so it has no name that is.

@@ -51,6 +51,7 @@ fn sum_rows<'a>(databases: impl IntoIterator<Item = &'a DatabaseCensus>) -> Opti
 ///
 /// A failover keeps the server's identity. An upgrade is recognised by its higher version, as long as the
 /// rows are still there. A database that is merely dropped counts only if it had most of the server's rows.
+/// A replacement that brings most rows back is a repair.
 pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<Loss> {
     let rows_before = sum_rows(&before.databases);
     let rows_after = sum_rows(&after.databases);
@@ -60,12 +61,17 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
             .filter(|_| before.exclusions == after.exclusions);
         both.is_some_and(|(before, after)| has_lost_most_rows(before, after))
     };
+    let is_repair = |rows_before, rows_after| has_shrunk(rows_after, rows_before);
     let is_other_server = before.server != after.server;
     let keeps_half = rows_after
         .is_some_and(|after| after > 0 && rows_before.is_none_or(|before| after >= before / 2));
     let is_upgrade =
         after.major > before.major && keeps_half && (before.major > 0 || rows_before.is_some());
-    if is_other_server && !is_upgrade && rows_before != Some(0) {
+    if is_other_server
+        && !is_upgrade
+        && rows_before != Some(0)
+        && !is_repair(rows_before, rows_after)
+    {
         let only = before
             .databases
             .first()
@@ -91,7 +97,7 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
         else {
             continue;
         };
-        let is_other = new.id != old.id && !is_other_server;
+        let is_other = new.id != old.id && !is_other_server && !is_repair(old.rows, new.rows);
         if is_other || has_shrunk(old.rows, new.rows) {
             pairs.push((old, new));
             is_replacement |= is_other;
@@ -210,6 +216,17 @@ mod tests {
             loss("", true),
             "a new image on an empty volume"
         );
+    }
+
+    #[test]
+    fn a_restore_that_brings_the_rows_back_is_no_loss() {
+        let emptied = census("a", 16, &[("shop", 1, 300)]);
+        for server in ["a", "b"] {
+            assert_eq!(
+                find_loss(&emptied, &census(server, 16, &[("shop", 2, 5000)])),
+                None
+            );
+        }
     }
 
     #[test]

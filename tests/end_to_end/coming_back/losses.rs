@@ -174,6 +174,11 @@ async fn the_last_state_before_a_loss_includes_the_collected_log() {
         0,
         "8000 rows",
     );
+    machine.expect(
+        &format!("{restore} empty --as-of after:{accident}"),
+        0,
+        "this state follows a loss",
+    );
     let chain = &machine.list_chains()[0];
     machine.expect(
         &format!("{restore} after --subdir {chain} --as-of latest"),

@@ -100,3 +100,27 @@ fn an_application_from_rds_keeps_its_readers_and_shuts_no_service_out() {
         Ok("t")
     );
 }
+
+#[test]
+fn an_admin_with_another_name_comes_without_the_roles_of_other_applications() {
+    let backup = ProviderBackup::take(
+        Provider::Azure,
+        "CREATE ROLE app; CREATE ROLE other LOGIN; GRANT other TO pgadmin;
+         ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO app; CREATE TABLE posts ()",
+    );
+    let target = Server::at_provider(Provider::CloudSql);
+    run_psql(
+        &target.dsn("shop"),
+        &format!("CREATE ROLE pgadmin LOGIN PASSWORD '{PASSWORD}'"),
+    )
+    .expect("the old admin");
+    assert_ends(
+        &backup.restore(&target.dsn("shop")),
+        0,
+        "run migrations as that role",
+    );
+    assert_eq!(
+        target.psql("shop", "SELECT to_regrole('other') IS NULL"),
+        "t"
+    );
+}

@@ -148,3 +148,28 @@ async fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_
         .expect("a thread")
         .expect_err("the session ends");
 }
+
+#[test]
+fn staging_with_a_role_of_its_own_stays_closed_to_others_and_open_to_that_role() {
+    let shop = ShopServer::new(&format!(
+        "{WORDS}; CREATE ROLE app; ALTER ROLE app IN DATABASE shop SET statement_timeout = '5s';
+         CREATE ROLE stage LOGIN CREATEDB"
+    ));
+    back_up(&shop, "");
+    shop.sql("CREATE DATABASE staging OWNER stage");
+    shop.server.psql(
+        "staging",
+        "CREATE TABLE old (); REVOKE ALL ON DATABASE staging FROM PUBLIC",
+    );
+    let refresh = format!(
+        "holdfast restore ./c --to {} --replace --no-owner --no-grants",
+        shop.server.dsn_as("stage", "staging")
+    );
+    expect(&shop, &refresh, 0, "succeeded");
+    let may_connect = "SELECT has_database_privilege('app', 'staging', 'CONNECT'), has_database_privilege('stage', 'staging', 'CREATE')";
+    assert_eq!(shop.sql(may_connect), "f|t");
+
+    shop.sql("ALTER TABLE words ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON words TO app USING (true)");
+    back_up(&shop, "");
+    expect(&shop, &refresh, 8, "each policy is for other roles");
+}

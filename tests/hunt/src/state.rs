@@ -42,6 +42,10 @@ const SETTINGS: &str = "
     UNION ALL SELECT format('%s owns it; %s', datdba::regrole, unnest(coalesce(datacl, acldefault('d', datdba))))
         FROM pg_database WHERE datname = current_database()";
 
+/// A role that exists on the target and lacks one of these gets it for the restored database.
+const ROLE_SETTINGS: &str = "
+    SELECT format('%s: %s', setrole::regrole, unnest(setconfig)) FROM pg_db_role_setting WHERE setdatabase = 0";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Rows,
@@ -67,9 +71,12 @@ impl ObjectName {
     }
 }
 
-/// The sorted lines of each object: its rows, or its definition.
+/// The sorted lines of each object: its rows, or its definition. Beside them, the roles' own settings.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct State(pub(crate) BTreeMap<ObjectName, Vec<String>>);
+pub(crate) struct State(
+    pub(crate) BTreeMap<ObjectName, Vec<String>>,
+    pub(crate) Vec<String>,
+);
 
 /// Returns an expression for the text of a value in ASCII. A long one is cut, and ends with a digest.
 pub(crate) fn print_value(value: &str) -> String {
@@ -115,6 +122,7 @@ impl State {
             session.column(LARGE_OBJECTS)?,
         );
         state.insert(Part::Settings, "the database", session.column(SETTINGS)?);
+        state.1 = session.column(ROLE_SETTINGS)?;
         Ok(state)
     }
 
@@ -167,7 +175,16 @@ impl State {
             .filter_map(|name| {
                 let expected = self.0.get(name);
                 let found = other.0.get(name);
-                (expected != found).then(|| Difference {
+                let is_equal = match (name.part, expected, found) {
+                    (Part::Settings, Some(expected), Some(found)) => {
+                        subtract(expected, found).is_empty()
+                            && subtract(found, expected)
+                                .iter()
+                                .all(|line| self.1.contains(line))
+                    }
+                    _ => expected == found,
+                };
+                (!is_equal).then(|| Difference {
                     object: name.clone(),
                     expected: expected.cloned(),
                     found: found.cloned(),

@@ -126,7 +126,10 @@ impl Restorer {
                 DatabaseDestination::New(new) => {
                     let reporter = RestoreReporter::of(restore, &database.name);
                     if !new.is_test() {
-                        new.publish(restore.options.grants, restore.options.owners, &reporter)
+                        // Without the backup's privileges, a replacement has those of the old database.
+                        let has_grants =
+                            restore.options.grants || new.replaces_any && !new.is_in_place();
+                        new.publish(has_grants, restore.options.owners, &reporter)
                             .await?;
                     }
                     whole_databases.push((database, new));

@@ -144,8 +144,19 @@ impl Restorer {
                 }
             }
             BuildPlace::Beside if is_new && restore.job_options.replace => {
+                if !restore.options.owners {
+                    facts
+                        .settings
+                        .retain(|(role, _)| role.as_ref().is_none_or(|role| *role == target.role));
+                }
+                if !restore.options.grants {
+                    facts.grants = None;
+                }
                 if let Some(replaced) = self.read_facts(&database.name).await? {
                     check_owner_stays(restore, &replaced, &target)?;
+                    if !restore.options.grants {
+                        facts.grants = replaced.grants;
+                    }
                     if replaced.locale.encoding == facts.locale.encoding {
                         facts.locale = replaced.locale;
                     }

@@ -70,6 +70,7 @@ impl Checker<'_> {
                 hit.chain(others)
                     .map(|(object, lines)| (object.clone(), lines.clone()))
                     .collect(),
+                later.state.1.clone(),
             ),
             logged_groups: earlier.logged_groups.clone(),
             dump: earlier.dump.clone(),

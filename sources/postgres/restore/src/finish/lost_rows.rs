@@ -6,7 +6,8 @@ use holdfast_types::{Fault, RowSum, TimeRequest, count_of, has_lost_most_rows};
 
 use crate::select::{SelectedDatabase, SelectionStage};
 
-/// Reports a problem if a whole database, restored as of `latest`, has far fewer rows than its last backup.
+/// Reports that a whole database has far fewer rows than its last backup. That is a problem as of `latest`,
+/// and a note for a time that the user has chosen.
 pub(super) fn report(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
@@ -19,7 +20,7 @@ pub(super) fn report(
         && database.without.relations.is_empty()
         && restore.options.reads_rows();
     let has_log = database.state.log.is_some() || database.state.point().is_some();
-    if !is_latest || !is_whole || !has_log || restore.job_options.purpose().is_test() {
+    if !is_whole || !has_log || restore.job_options.purpose().is_test() {
         return Ok(());
     }
     // A complete point is a layer too, but has no estimates.
@@ -50,13 +51,20 @@ pub(super) fn report(
     if !has_lost_most_rows(before, restored.rows.0) {
         return Ok(());
     }
-    let what = format!(
-        "the newest state follows a loss: database {} had about {} in the backup of {}, and has {} at the end of the log",
+    let loss = format!(
+        "database {} had about {} in the backup of {}, and has {}",
         database.name.escape_debug(),
         count_of(before, "row"),
         backup.ended_at,
         count_of(restored.rows.0, "row")
     );
+    if !is_latest {
+        restore.notes.add(format!(
+            "this state follows a loss: {loss}; `holdfast changes` shows the transaction"
+        ));
+        return Ok(());
+    }
+    let what = format!("the newest state follows a loss: {loss} at the end of the log");
     let remedy = "find the transaction with `holdfast changes`, and restore as of before it; if the change was intended, take a backup and confirm it";
     restore.notes.problem(what, Some(remedy))
 }

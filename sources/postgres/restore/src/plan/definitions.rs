@@ -9,6 +9,7 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::objects::mentioned_roles;
 use crate::select::{SelectedDatabase, TargetDatabase};
 use crate::{
     Finding, Restorer, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
@@ -74,9 +75,13 @@ impl Restorer {
             &placement.provided_schemas,
             target,
         ));
+        differences.extend(placement.share.describe_former_admins(&made, target));
         differences.extend(remove_forbidden(&mut made, options, target));
         if let Some(prepared) = placement.prepared() {
             differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
+        }
+        if restore.job_options.replace && !options.owners && !target.is_superuser {
+            differences.extend(find_closed_tables(&made, target));
         }
         let exists = |role: &str| target.roles.contains(role);
         keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
@@ -113,6 +118,36 @@ impl Restorer {
             differences,
         })
     }
+}
+
+/// Finds the tables that show their new owner no row, because every policy is for other roles.
+fn find_closed_tables(archive: &Archive, target: &TargetFacts) -> Vec<Finding> {
+    let is_for_restoring_role = |policy: &Entry| {
+        let roles = mentioned_roles(policy);
+        roles.is_empty() || roles.iter().any(|role| target.member_of.contains(role))
+    };
+    let mut findings = Vec::new();
+    for table in &archive.entries {
+        if table.kind() != Kind::Table || !table.definition.contains(" FORCE ROW LEVEL SECURITY;") {
+            continue;
+        }
+        let mut policies = archive
+            .entries
+            .iter()
+            .filter(|entry| entry.label == "POLICY" && entry.needs.contains(&table.id))
+            .peekable();
+        if policies.peek().is_some() && !policies.any(is_for_restoring_role) {
+            let object = format!("the restoring role's access to {}", table.display_name());
+            let finding = Finding::missing(
+                object,
+                "row security is forced, and each policy is for other roles",
+            );
+            findings.push(
+                finding.help("make the restoring role a member of a role that the policies name"),
+            );
+        }
+    }
+    findings
 }
 
 /// Removes what only another role may do, and no application misses.

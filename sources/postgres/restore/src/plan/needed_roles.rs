@@ -141,7 +141,8 @@ pub(super) fn keep_needed(
             .iter()
             .filter(|grant| grant.gives_access())
         {
-            if named.contains(&grant.member) && is_new(&grant.group) {
+            // An admin is a member of the roles of all applications.
+            if named.contains(&grant.member) && !is_given(&grant.member) && is_new(&grant.group) {
                 named.insert(grant.group.clone());
             }
         }
@@ -195,7 +196,12 @@ mod tests {
         let globals = serde_json::json!({ "roles": roles, "memberships": grants.map(grant), "tablespaces": [], "passwords": true });
         let mut globals: Globals = serde_json::from_value(globals).expect("globals");
         let set = |names: &[&str]| BTreeSet::from_iter(names.iter().map(|it| (*it).to_owned()));
-        keep_needed(&mut globals, set(named), |role| !present.contains(&role));
+        keep_needed(
+            &mut globals,
+            set(named),
+            |role| !present.contains(&role),
+            |_| false,
+        );
         globals.roles.into_iter().map(|it| it.name).collect()
     }
 

@@ -67,6 +67,29 @@ impl ProviderShare {
         })
     }
 
+    /// Names the source's admins whose default privileges do not apply to the restoring role's new tables.
+    pub(crate) fn describe_former_admins(
+        &self,
+        archive: &Archive,
+        target: &TargetFacts,
+    ) -> Vec<Finding> {
+        let defaults = archive
+            .entries
+            .iter()
+            .filter(|entry| entry.label == "DEFAULT ACL");
+        let mut admins: BTreeSet<&String> =
+            defaults.filter_map(|entry| entry.owner.as_ref()).collect();
+        admins.retain(|role| self.is_admin(role) && **role != target.role);
+        let describe = |admin: &String| {
+            let how = "they stay with that role, which was an admin of the source, so run migrations as that role";
+            Finding::changed(
+                format!("the default privileges of {}", admin.escape_debug()),
+                how,
+            )
+        };
+        admins.into_iter().map(describe).collect()
+    }
+
     /// Returns whether an entry holds nothing of the customer's.
     fn has_entry(&self, database: &str, entry: &Entry) -> bool {
         let profile = self.profile();
