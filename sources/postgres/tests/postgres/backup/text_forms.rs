@@ -196,7 +196,8 @@ async fn a_value_too_large_as_text_is_copied_and_the_next_chain_has_a_publicatio
         "INSERT INTO t VALUES (1, convert_to(repeat('abc', 180000000), 'UTF8'))",
     );
     job.run(false).await.expect("an incremental");
-    assert!(job.catalogs().await[1][0].relations[0].content.is_whole());
+    // Only a table that was read from the server has a count. Its rows may be stored as a difference.
+    assert_eq!(job.catalogs().await[1][0].relations[0].rows, Some(1));
 
     let next = Job::new(server, &database, 435);
     next.member
