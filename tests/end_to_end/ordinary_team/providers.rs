@@ -124,8 +124,8 @@ fn the_application_comes_back_from_azure() {
     come_back(Provider::Azure, [Provider::Azure, Provider::Neon]);
 }
 
+/// Only here must the undo disable triggers, and does a target refuse hashes.
 #[test]
-#[ignore = "long"]
 fn the_application_comes_back_from_neon() {
     come_back(Provider::Neon, [Provider::Neon, Provider::Supabase]);
 }
