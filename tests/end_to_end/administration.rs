@@ -130,6 +130,12 @@ const PROCESSES: &[Case] = &[
     ("member show 1", 0, "leader"),
     ("member show 9", 3, "no member 9"),
     ("member remove 2", 0, "2"),
+    // The leader's report may be a second old, but must not name the removed coordinator.
+    (
+        "cluster-key status --key-file cluster.key | grep -c 'coordinator 2'",
+        1,
+        "0",
+    ),
     ("worker list", 0, "w0-0"),
     ("worker show w0-0", 0, "zone=z0"),
     ("worker show other", 3, "no worker other"),

@@ -34,6 +34,17 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     })
 }
 
+/// Returns the last round's report, without the processes that have been removed from the cluster since.
+pub(crate) fn read_report(core: &Core, term: &LeaderTerm) -> Option<v1::ClusterKeys> {
+    let mut report = term.cluster_keys()?;
+    let (present, _) = processes(core, term);
+    let names: BTreeSet<String> = present.into_iter().map(|keys| keys.process).collect();
+    report
+        .processes
+        .retain(|keys| names.contains(&keys.process));
+    Some(report)
+}
+
 /// Updates the term's report, and seals some secrets again. Returns the time that the scan took.
 async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
     // The processes come first: whatever they sealed before they said this is in the ledger then.

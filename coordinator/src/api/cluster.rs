@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::holds::{former_hold_view, hold_view};
 use super::job_view::show_time;
+use crate::actors::key_watch;
 use crate::config::Bootstrap;
 use crate::core::Core;
 use crate::missing_worker::removal;
@@ -201,7 +202,9 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
                 until: until.to_string(),
             })
             .collect(),
-        cluster_keys: present.as_ref().and_then(|it| it.term.cluster_keys()),
+        cluster_keys: present
+            .as_ref()
+            .and_then(|present| key_watch::read_report(core, &present.term)),
         foreign_slots: (present.as_ref())
             .map(|present| present.term.hold_statuses.foreign())
             .unwrap_or_default(),

@@ -8,6 +8,7 @@ pub mod event_triggers;
 pub mod identifier;
 pub mod layout;
 pub mod lock_capacity;
+pub mod moved;
 pub mod pgoutput;
 pub mod plugin;
 pub mod provider;
