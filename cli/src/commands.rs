@@ -32,6 +32,7 @@ mod schedule;
 mod sibling_programs;
 mod source;
 mod sql;
+mod standby;
 mod start;
 mod table_names;
 mod undo;
@@ -82,7 +83,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Export(arguments) => Box::pin(export::run(context, *arguments)).await,
         Command::Copy(arguments) => Box::pin(copy::run(context, arguments)).await,
         Command::Verify(arguments) => verify::run(context, arguments).await,
-        Command::Standby(command) => Box::pin(restore::standby::run(context, *command)).await,
+        Command::Standby(command) => Box::pin(standby::run(context, *command)).await,
         Command::Point(command) => point::run(context, command).await,
         Command::Backups(arguments) => backups::run(context, arguments).await,
         Command::Snapshots(arguments) => backups::list(context, arguments).await,

@@ -66,7 +66,8 @@ pub(crate) fn readable(position: &str) -> String {
 }
 
 /// Formats `name: value` lines with aligned values, and omits empty values.
-pub(crate) fn sheet<const N: usize>(lines: [(&str, String); N]) -> String {
+pub(crate) fn sheet<'a>(lines: impl AsRef<[(&'a str, String)]>) -> String {
+    let lines = lines.as_ref();
     let width = lines
         .iter()
         .filter(|(_, value)| !value.is_empty())

@@ -28,7 +28,7 @@ use crate::version_1;
 ///
 /// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
 /// the comparisons of chains with their servers. Level 4 adds the options `replace` and
-/// `exclude_table_data`.
+/// `exclude_table_data`, and the promotion of a cutover.
 pub const COMMAND_LEVEL: u32 = 4;
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.

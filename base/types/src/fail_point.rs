@@ -1,4 +1,4 @@
-//! Fail points: named places where the simulator or the hunt can switch on a deliberate bug.
+//! Fail points: named places where the simulator or the hunt can switch on a deliberate bug, or a test a kill.
 //!
 //! They own the names (`sim/src/mutant.rs`, `tests/hunt/src/mutants.rs`), and their pages in
 //! `docs/internals/` list them. Fail points work only in builds with debug assertions. In a release,

@@ -202,6 +202,7 @@ impl StoredOption {
             | Self::UsesLog
             | Self::LogPoint(_) => 1,
             Self::Undo(undo) if undo.needs_level_3() => 3,
+            Self::Promotion(Promotion::Cutover) => 4,
             Self::Shortfalls(_)
             | Self::PointBudget(_)
             | Self::Fallback(_)

@@ -25,4 +25,6 @@ pub enum Promotion {
     Latest,
     /// That of a time or point.
     Named,
+    /// The one at which a cutover has stopped the source's writes. The job waits for that cutover's orders.
+    Cutover,
 }

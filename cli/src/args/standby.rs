@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand, ValueHint};
 use holdfast_types::{Fault, parse_interval};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::help::CLUSTER;
@@ -34,11 +35,12 @@ pub enum StandbyCommand {
     #[command(
         mut_group("server", |group| group.multiple(true)),
         mut_arg("to", |to| to.required(true).help("The standby's server. A database in it is the standby's name")),
+        mut_arg("database", |database| database.required(false).required_unless_present("all")),
         mut_arg("detach", |detach| detach.hide(true))
     )]
     Cutover {
         #[command(flatten)]
-        cutover: CutoverArgs,
+        cutover: Box<CutoverArgs>,
         #[command(flatten)]
         standby: StandbyArgs,
     },
@@ -52,11 +54,20 @@ pub struct CutoverArgs {
     /// The server to leave, with a role that owns the database
     #[arg(long, value_name = "postgres://ROLE@HOST")]
     pub old: RawAddress,
+    /// Move all databases of that server, in one pause. Each needs a standby
+    #[arg(long, conflicts_with = "new_db_name")]
+    pub all: bool,
+    /// A login of the application on the old server, whose password is tried on the new one. Repeat it for each role
+    #[arg(long, value_name = "postgres://ROLE@HOST")]
+    pub login: Vec<RawAddress>,
+    /// Move in spite of a difference, by the name that the plan gives it. Repeat it for each
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// How long writes may wait before the cutover gives up
     #[arg(long, value_name = "TIME", default_value = "1min", value_parser = read_pause)]
     pub max_pause: Duration,
     /// The size of the tables that are compared while writes wait, the smallest first
-    #[arg(long, value_name = "MIB", default_value_t = 128)]
+    #[arg(long, value_name = "MIB", default_value_t = 16)]
     pub compare_mib: u32,
     /// Only check, and show the plan
     #[arg(long)]
@@ -64,7 +75,24 @@ pub struct CutoverArgs {
     /// Ask nothing
     #[arg(long, short = 'y')]
     pub yes: bool,
+    /// The admin console of a PgBouncer that is paused, pointed at the new server, and resumed. Repeat it for each
+    #[arg(long, value_name = "postgres://ADMIN@HOST:PORT", help_heading = TRAFFIC)]
+    pub pgbouncer: Vec<RawAddress>,
+    /// PgBouncer's configuration on this machine, if it is not at the path that PgBouncer reports
+    #[arg(long, value_name = "FILE", requires = "pgbouncer", conflicts_with = "switch_command", value_hint = ValueHint::FilePath, help_heading = TRAFFIC)]
+    pub pgbouncer_file: Option<PathBuf>,
+    /// A shell command that holds the application's requests, before its writes are stopped
+    #[arg(long, value_name = "COMMAND", requires = "resume_command", help_heading = TRAFFIC)]
+    pub pause_command: Option<String>,
+    /// A shell command that points the application at $NEW_HOST and $NEW_PORT, once the new database is open
+    #[arg(long, value_name = "COMMAND", help_heading = TRAFFIC)]
+    pub switch_command: Option<String>,
+    /// A shell command that lets the requests go on, after the switch or after the cutover has given up
+    #[arg(long, value_name = "COMMAND", help_heading = TRAFFIC)]
+    pub resume_command: Option<String>,
 }
+
+const TRAFFIC: &str = "Carrying the traffic over";
 
 fn read_pause(text: &str) -> Result<Duration, Fault> {
     let micros = parse_interval(text).and_then(|it| u64::try_from(it).ok());
@@ -75,11 +103,12 @@ fn read_pause(text: &str) -> Result<Duration, Fault> {
 }
 
 /// What names a standby and its collection.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(group(ArgGroup::new("server").required(true).args(["to", "into_source"])))]
 pub struct StandbyArgs {
     /// The database, by its name in the backup
-    database: String,
+    #[arg(required = true)]
+    database: Option<String>,
     /// The collection: a directory, or a URI. A cluster knows it
     #[arg(value_name = "FROM COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
     words: Vec<String>,
@@ -117,6 +146,15 @@ pub struct StandbyArgs {
 }
 
 impl StandbyArgs {
+    /// Returns the arguments for one of the databases of `--all`. A typed database is then the first of the words.
+    pub(crate) fn for_database(&self, old_name: &str, new_name: &str) -> Self {
+        let mut own = self.clone();
+        own.words
+            .splice(..0, own.database.replace(old_name.to_owned()));
+        own.new_db_name = Some(new_name.to_owned());
+        own
+    }
+
     /// Returns the restore that the standby is the beginning of.
     pub(crate) fn into_restore(self, as_of: Option<RestoreTime>) -> RestoreArgs {
         RestoreArgs {
@@ -125,7 +163,7 @@ impl StandbyArgs {
             to: self.to,
             subdir: "LATEST".to_owned(),
             target: TargetArgs {
-                database: vec![self.database],
+                database: self.database.into_iter().collect(),
                 table: Vec::new(),
             },
             as_of,

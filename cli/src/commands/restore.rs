@@ -4,7 +4,6 @@ mod choice;
 mod destination;
 mod later_log;
 mod resumption;
-pub(super) mod standby;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
@@ -12,6 +11,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+pub(super) use self::destination::TO_CONNECT;
 use self::destination::TargetServer;
 use super::backup::{announce, print_job_notes};
 use super::known_backups::find_collection;
@@ -41,10 +41,10 @@ const LATEST: &str = "LATEST";
 const MAX_OLDER_CHAINS: usize = 32;
 
 /// The arguments of a restore command.
-struct RestoreInvocation {
-    arguments: RestoreArgs,
+pub(super) struct RestoreInvocation {
+    pub(super) arguments: RestoreArgs,
     encryption: Option<v1::EncryptionKeys>,
-    from: StoreUris,
+    pub(super) from: StoreUris,
     /// The user's UTC offset at the restored instant, in seconds ahead of UTC.
     utc_offset: i32,
     /// The collection as typed, if no `FROM` precedes it to select its whole content.
@@ -60,7 +60,7 @@ pub(super) async fn run(context: &Context, arguments: RestoreArgs) -> Result<Exi
 }
 
 /// Finds a command's collection and keys, and its server if that is given by its address.
-async fn read_invocation(
+pub(super) async fn read_invocation(
     context: &Context,
     mut arguments: RestoreArgs,
 ) -> Result<(RestoreInvocation, Option<ServerAddress>), Fault> {
@@ -378,7 +378,7 @@ impl RestoreInvocation {
 
     /// Returns the member to restore: the chosen one, or the only one in the backup. The
     /// destination is registered under that name.
-    async fn member(&self, api: &dyn ControlApi) -> Result<String, Fault> {
+    pub(super) async fn member(&self, api: &dyn ControlApi) -> Result<String, Fault> {
         match self.arguments.only.as_slice() {
             [] => {}
             [only] if !only.contains('=') => return Ok(only.clone()),
@@ -406,14 +406,14 @@ impl RestoreInvocation {
     }
 
     /// Builds the request with `source` as its destination.
-    fn onto(self, source: String) -> Result<v1::SubmitRestoreRequest, Fault> {
+    pub(super) fn onto(self, source: String) -> Result<v1::SubmitRestoreRequest, Fault> {
         Ok(v1::SubmitRestoreRequest {
             into_source: source,
             ..self.wire()?
         })
     }
 
-    fn wire(self) -> Result<v1::SubmitRestoreRequest, Fault> {
+    pub(super) fn wire(self) -> Result<v1::SubmitRestoreRequest, Fault> {
         let arguments = self.arguments;
         Ok(v1::SubmitRestoreRequest {
             request_key: arguments.request_key.unwrap_or_default(),

@@ -135,6 +135,14 @@ impl ControlApi for Guard {
         self.submit(rule, self.inner.promote_standby(it)).await
     }
 
+    async fn prepare_cutover(
+        &self,
+        request: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        let rule = restoring(Rule::change("PrepareCutover", Stores(PROMOTER)), &request);
+        self.submit(rule, self.inner.prepare_cutover(request)).await
+    }
+
     async fn expire_backups(
         &self,
         it: v1::ExpireBackupsRequest,

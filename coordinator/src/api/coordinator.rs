@@ -329,6 +329,13 @@ impl ControlApi for Coordinator {
         self.accept_promotion(request).await
     }
 
+    async fn prepare_cutover(
+        &self,
+        request: v1::SubmitRestoreRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
+        Box::pin(standby::prepare_cutover(self.core(), request)).await
+    }
+
     async fn show_definitions(
         &self,
         request: v1::ShowBackupRequest,

@@ -142,19 +142,40 @@ pub(crate) async fn create(
 /// Starts the job that promotes a standby.
 pub(crate) async fn promote(
     core: &Core,
+    request: v1::SubmitRestoreRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    let promotion = match request.as_of.parse() {
+        _ if request.as_of.is_empty() => Promotion::Unnamed,
+        Ok(AsOf::Latest) => Promotion::Latest,
+        _ => Promotion::Named,
+    };
+    submit_promotion(core, request, promotion).await
+}
+
+/// Starts the job that promotes a standby when a cutover orders that.
+pub(crate) async fn prepare_cutover(
+    core: &Core,
+    request: v1::SubmitRestoreRequest,
+) -> Result<v1::SubmitJobResponse, Fault> {
+    if !request.as_of.is_empty() {
+        return Err(Fault::invalid(
+            "a cutover moves the present, and takes no time",
+        ));
+    }
+    submit_promotion(core, request, Promotion::Cutover).await
+}
+
+async fn submit_promotion(
+    core: &Core,
     mut request: v1::SubmitRestoreRequest,
+    promotion: Promotion,
 ) -> Result<v1::SubmitJobResponse, Fault> {
     let key = own_key(&request.request_key)?;
     catch_up(core).await?;
     if let Some(earlier) = earlier_job(core, key.as_ref()) {
         return Ok(earlier);
     }
-    let promotion = match request.as_of.parse() {
-        _ if request.as_of.is_empty() => Promotion::Unnamed,
-        Ok(AsOf::Latest) => Promotion::Latest,
-        _ => Promotion::Named,
-    };
-    if promotion == Promotion::Unnamed {
+    if request.as_of.is_empty() {
         LATEST.clone_into(&mut request.as_of);
     }
     // The disaster may be a `DROP DATABASE`.

@@ -120,6 +120,9 @@ macro_rules! control_calls {
                 /// Starts the promotion of a standby.
                 promote_standby(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
                     else "this cluster has no standbys";
+                /// Starts the promotion of a cutover, which waits for that command's orders.
+                prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
+                    else "this cluster is too old for this cutover: upgrade it";
                 /// Keeps a chain from expiring, or ends that.
                 pin_backup(PinBackupRequest) -> PinBackupResponse: IdempotentChange, long,
                     else "this cluster has no pins";

@@ -155,6 +155,7 @@ impl Control for Fake {
         submit_undo(UndoRequest) -> SubmitJobResponse,
         create_standby(CreateStandbyRequest) -> SubmitJobResponse,
         promote_standby(SubmitRestoreRequest) -> SubmitJobResponse,
+        prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse,
         pin_backup(PinBackupRequest) -> PinBackupResponse,
         list_trends(ListTrendsRequest) -> ListTrendsResponse,
         acknowledge_warning(Acknowledgement) -> Acknowledgement,

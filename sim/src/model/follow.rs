@@ -103,6 +103,7 @@ impl LogFollower for ModelFollower {
         let gap = |entry: &TableEntry| (entry.layout.name.clone(), "not in the log".to_owned());
         Ok(LogRound {
             is_costly: false,
+            is_hurried: false,
             is_idle: false,
             spoilt_until: None,
             end: end.0,

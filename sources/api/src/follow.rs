@@ -60,6 +60,9 @@ pub struct LogRound {
     /// Whether the follower connects anew for each round and each point. It then makes no round that
     /// need not be stored, and no point that the log makes needless.
     pub is_costly: bool,
+    /// Whether an application waits for this log, as in a cutover. Rounds and points then follow
+    /// each other without a rest.
+    pub is_hurried: bool,
     /// The database's definitions as of a moment after `end`. They are stored only if they differ
     /// from the previous round's.
     pub description: Bytes,

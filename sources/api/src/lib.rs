@@ -34,5 +34,5 @@ pub use source::{
     Capabilities, Fingerprint, ReadRequest, RestoreTable, RowStream, Source, SourceFactory,
     successor,
 };
-pub use standby::{StandbyState, StandbyStep};
+pub use standby::{CutoverPromotion, CutoverTurn, StandbyState, StandbyStep};
 pub use steps::{StepProgress, Steps};

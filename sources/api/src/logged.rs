@@ -524,6 +524,11 @@ pub trait LoggedSource: Debug + Send + Sync {
         Err(Fault::unsupported("this kind of source has no standbys"))
     }
 
+    /// Returns the promotion of a cutover, which has not done anything yet.
+    fn begin_cutover(&self) -> Result<Box<dyn crate::CutoverPromotion + '_>, Fault> {
+        Err(Fault::unsupported("this kind of source has no cutover"))
+    }
+
     /// Returns the time that a promotion must take instead of that of `restore`, because the standby is past
     /// that, or an earlier promotion has begun.
     async fn read_standby_time(

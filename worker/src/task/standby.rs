@@ -2,6 +2,7 @@
 //! has no checkpoints.
 
 mod chain_watch;
+pub(crate) mod cutover;
 
 use holdfast_proto::v1;
 use holdfast_source::{LoggedRestore, StandbyStep};

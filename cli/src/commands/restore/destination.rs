@@ -9,7 +9,7 @@ use crate::one_shot::open_server;
 
 /// Databases that exist only to connect to. Naming one implies nothing about what is restored. Aiven and
 /// DigitalOcean have `defaultdb` instead of `postgres`.
-pub(super) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
+pub(in crate::commands) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
 const OTHER_MAINTENANCE: &str = "defaultdb";
 
 /// The meaning of an address's database for a restore.

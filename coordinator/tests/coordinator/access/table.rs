@@ -82,6 +82,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         CreateStandby: RESTORER,
             api.create_standby(with!(CreateStandbyRequest { restore: Some(restore("bank")) }));
         PromoteStandby: Scoped(&["promoter"]), api.promote_standby(restore("bank"));
+        PrepareCutover: Scoped(&["promoter"]), api.prepare_cutover(restore("bank"));
         CheckRestore: RESTORER, api.check_restore(restore("bank"));
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));

@@ -199,6 +199,19 @@ pub(super) fn replacement_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns the promotion of a cutover.
+pub(super) fn cutover_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 4 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Cutover);
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 4);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns one command of each kind, in an order that builds a useful state.
 pub(super) fn commands() -> Vec<Command> {
     let mut world = World::new();

@@ -29,6 +29,7 @@ use holdfast_postgres_layer::gaps::{BaseState, GapReport};
 use holdfast_postgres_log::changes::wait_until_flushed;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::snapshot::{clock, log_end};
+use holdfast_postgres_server::hurry::is_hurried;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::throttle::Connections;
@@ -332,7 +333,9 @@ impl Follower {
         details.rollup = self
             .summaries
             .roll_up(summary.clone(), self.position, until);
+        let is_hurried = is_hurried(session).await?;
         let is_quiet = read.transactions == 0
+            && !is_hurried
             && observation.is_unchanged
             && summary.stand_ins.is_empty()
             && details.rollup.is_none()
@@ -348,6 +351,7 @@ impl Follower {
             is_quiet,
             is_idle: false,
             is_costly: !self.server.is_seated(),
+            is_hurried,
             description: observation.description,
             details: to_json(&details)?,
             gaps: gaps.objects.clone(),

@@ -161,6 +161,10 @@ impl LoggedSource for PostgresMember {
         self.restorer.advance_standby(restore, layer_reader).await
     }
 
+    fn begin_cutover(&self) -> Result<Box<dyn holdfast_source::CutoverPromotion + '_>, Fault> {
+        Ok(self.restorer.begin_cutover())
+    }
+
     async fn read_standby_time(
         &self,
         restore: &LoggedRestore,

@@ -1,5 +1,6 @@
 //! What a command does with PostgreSQL on its own machine. It completes an address as libpq does,
-//! tries a login, and opens a backup in a scratch database, if need be on a private server.
+//! tries a login, and opens a backup in a scratch database, if need be on a private server. It also
+//! carries an application's traffic over in a cutover.
 //!
 //! No process of a cluster uses this, so it may reach the operating system without an `Env`.
 
@@ -7,11 +8,13 @@ pub mod clients;
 mod open_server;
 mod private_server;
 pub mod server_address;
+pub mod traffic;
 
 pub use holdfast_postgres::export::{
     Contents, QueryColumn, QueryResult, ScratchDatabase, ScratchProgress,
 };
 pub use holdfast_postgres::log::hold::PREFIX as HOLD_PREFIX;
-pub use holdfast_postgres::restore::{Cutover, CutoverLimits, CutoverPlan};
+pub use holdfast_postgres::restore::cutover;
+pub use holdfast_postgres::server::session::is_past_login;
 pub use open_server::{OpenServer, PasswordPrompt};
 pub use private_server::PrivateServer;

@@ -68,6 +68,11 @@ impl Restorer {
         Box::pin(self.check_restore(restore, layer_reader))
     }
 
+    /// See [`holdfast_source::LoggedSource::begin_cutover`].
+    pub fn begin_cutover(&self) -> Box<dyn holdfast_source::CutoverPromotion + '_> {
+        Box::new(crate::standby::cutover::OrderedPromotion::new(self))
+    }
+
     /// See [`holdfast_source::LoggedSource::advance_standby`].
     ///
     /// # Errors

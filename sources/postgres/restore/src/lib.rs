@@ -95,7 +95,7 @@ pub use destination::progress::RestoreProgress;
 pub use destination::schema_editor::exists;
 pub use destination::staging::{StagedTable, TableRestore};
 pub use destination::test_database::mark_in;
-pub use standby::cutover::{Cutover, CutoverLimits, CutoverPlan};
+pub use standby::cutover;
 
 /// The number of restores whose catalogs are cached in memory.
 const KEPT_SELECTIONS: usize = 2;

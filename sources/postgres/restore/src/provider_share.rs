@@ -156,7 +156,11 @@ impl SourceServer {
 }
 
 impl ProviderShare {
-    fn of(provider: Provider, globals: &Globals, table_owners: &BTreeSet<String>) -> Self {
+    pub(crate) fn of(
+        provider: Provider,
+        globals: &Globals,
+        table_owners: &BTreeSet<String>,
+    ) -> Self {
         /// The name of the default admin, unless the customer chooses one.
         const USUAL_ADMIN: &str = "postgres";
         let mut share = Self {

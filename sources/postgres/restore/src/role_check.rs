@@ -1,13 +1,15 @@
 //! Compares a restored database with its backup, as the application's roles see it.
 //!
 //! `rights` and `roles` model what a role can do. `backup` fills that model from the backup, and `live` from
-//! the server. `comparison` finds the differences with their causes, and `report` words them.
+//! the server. `comparison` finds the differences with their causes, and `report` words them. `forecast`
+//! compares a live database with what a cutover would make of it.
 //!
 //! A role may have had a privilege through one of the provider's roles, or through owning the database. If
 //! the restore has left that way out, it grants the privilege directly. Any other difference is a problem.
 
 mod backup;
 mod comparison;
+mod forecast;
 mod live;
 mod report;
 mod rights;
@@ -16,7 +18,7 @@ mod roles;
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::run;
+use holdfast_postgres_server::text_row::run_alone;
 use holdfast_source::LoggedRestore;
 use holdfast_types::{Fault, Globals};
 use std::collections::BTreeSet;
@@ -29,12 +31,45 @@ use crate::plan::needed_roles::{NamedRoles, add_members, is_alive};
 use crate::select::SelectedDatabase;
 use crate::{RestoreProgress, RestoreReporter, Restorer};
 
+pub(crate) use self::forecast::{RoleForecast, RoleTransfer};
+pub(crate) use self::report::RoleProblem;
+
 /// The number of direct grants in one transaction.
 const GRANTS_AT_ONCE: usize = 500;
 
+/// The user who gives up owners or privileges expects the roles to differ.
+fn is_checked(restore: &LoggedRestore, database: &SelectedDatabase) -> bool {
+    restore.options.owners && restore.options.grants && !database.source.globals.roles.is_empty()
+}
+
+/// Checks the session's database, and reports what differs.
+pub(crate) async fn check_roles_in(
+    session: &Session,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    definitions: &DatabaseSchema,
+) -> Result<Vec<RoleProblem>, Fault> {
+    if !is_checked(restore, database) {
+        return Ok(Vec::new());
+    }
+    match session.attempt(LiveDatabase::read(session)).await? {
+        Ok(live) => compare_and_mend(session, live, restore, database, definitions).await,
+        Err(fault) => {
+            note_unchecked(restore, database, &fault);
+            Ok(Vec::new())
+        }
+    }
+}
+
+fn note_unchecked(restore: &LoggedRestore, database: &SelectedDatabase, fault: &Fault) {
+    RestoreReporter::of(restore, &database.name).warning(&format!(
+        "its roles are not compared with the backup's: {}",
+        fault.message
+    ));
+}
+
 impl Restorer {
-    /// Checks the database that has `name` at present. The user who gives up owners or privileges expects
-    /// the roles to differ.
+    /// Checks the database that has `name` at present.
     pub(crate) async fn check_roles(
         &self,
         restore: &LoggedRestore,
@@ -42,66 +77,70 @@ impl Restorer {
         definitions: &DatabaseSchema,
         name: &str,
     ) -> Result<(), Fault> {
-        if !restore.options.owners
-            || !restore.options.grants
-            || database.source.globals.roles.is_empty()
-        {
+        if !is_checked(restore, database) {
             return Ok(());
         }
-        let reporter = RestoreReporter::of(restore, &database.name);
-        let reading = async {
-            let session = self.target.keeping_role().local_session(name).await?;
-            let live = LiveDatabase::read(&session).await?;
-            Ok::<_, Fault>((session, live))
-        };
-        let (session, mut live) = match reading.await {
-            Err(fault) if !fault.is_retryable() => {
-                reporter.warning(&format!(
-                    "its roles are not compared with the backup's: {}",
-                    fault.message
-                ));
-                return Ok(());
-            }
-            read => read?,
-        };
-        let catalog = &database.newest()?.catalog;
-        let is_test = restore.job_options.purpose().is_test();
-        if is_test {
-            // A scratch database gets none of the database's properties.
-            live.access.objects.retain(|object, _| {
-                object.kind != ObjectKind::Database && !object.is_public_schema()
-            });
-            live.access.database_owner.clone_from(&catalog.facts.owner);
+        match self.target.keeping_role().local_session(name).await {
+            Ok(session) => drop(check_roles_in(&session, restore, database, definitions).await?),
+            Err(fault) if fault.is_retryable() => return Err(fault),
+            Err(fault) => note_unchecked(restore, database, &fault),
         }
-        let mut named = NamedRoles::default();
-        named.add(&definitions.archive, &catalog.facts);
-        let share = &database.placed()?.share;
-        for role in &database.source.globals.roles {
-            if share.profile().application_roles.has(&role.name) {
-                named.all.insert(role.name.clone());
-            }
-        }
-        add_members(&database.source.globals, &mut named.all);
-        let comparison = Comparison {
-            backup: &backup::read_access(
-                &definitions.archive,
-                &catalog.facts,
-                &database.source.globals,
-            ),
-            live: &live,
-            users: &named.all,
-            share,
-            may_lack_roles: restore.options.skip_missing_roles
-                || restore.job_options.globals == Globals::Without,
-            roles_have_moved_on: is_test || is_alive(&session, catalog).await?,
-        };
-        let mut differences = comparison.compare();
-        if !is_test {
-            revoke_defaults(&session, &mut differences).await?;
-            give_directly(&session, name, &mut differences, &reporter).await?;
-        }
-        report::report(&differences, &database.name, &restore.notes)
+        Ok(())
     }
+}
+
+async fn compare_and_mend(
+    session: &Session,
+    mut live: LiveDatabase,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    definitions: &DatabaseSchema,
+) -> Result<Vec<RoleProblem>, Fault> {
+    let reporter = RestoreReporter::of(restore, &database.name);
+    let catalog = &database.newest()?.catalog;
+    let is_test = restore.job_options.purpose().is_test();
+    if is_test {
+        // A scratch database gets none of the database's properties.
+        live.access
+            .objects
+            .retain(|object, _| object.kind != ObjectKind::Database && !object.is_public_schema());
+        live.access.database_owner.clone_from(&catalog.facts.owner);
+    }
+    let mut named = NamedRoles::default();
+    named.add(&definitions.archive, &catalog.facts);
+    let share = &database.placed()?.share;
+    for role in &database.source.globals.roles {
+        if share.profile().application_roles.has(&role.name) {
+            named.all.insert(role.name.clone());
+        }
+    }
+    add_members(&database.source.globals, &mut named.all);
+    let comparison = Comparison {
+        backup: &backup::read_access(
+            &definitions.archive,
+            &catalog.facts,
+            &database.source.globals,
+        ),
+        live: &live,
+        users: &named.all,
+        share,
+        may_lack_roles: restore.options.skip_missing_roles
+            || restore.job_options.globals == Globals::Without,
+        roles_have_moved_on: is_test || is_alive(session, catalog).await?,
+    };
+    let mut differences = comparison.compare();
+    if !is_test {
+        revoke_defaults(session, &mut differences).await?;
+        give_directly(
+            session,
+            &session.info().database,
+            &mut differences,
+            &reporter,
+        )
+        .await?;
+    }
+    report::report(&differences, &database.name, &restore.notes)?;
+    Ok(report::list_problems(&differences))
 }
 
 /// Revokes what the customer had revoked at the source. What a role can still do becomes a difference.
@@ -111,7 +150,7 @@ async fn revoke_defaults(session: &Session, differences: &mut Differences) -> Re
         return Ok(());
     }
     for grant in &revocations {
-        match run(
+        match run_alone(
             session,
             "cannot revoke a privilege",
             &grant.revoke_statement(),
@@ -154,7 +193,7 @@ async fn give_directly(
             .iter()
             .map(comparison::DirectGrant::statement)
             .collect();
-        match run(session, CONTEXT, &sql).await {
+        match run_alone(session, CONTEXT, &sql).await {
             Err(fault) if !fault.is_retryable() => {}
             granted => granted?,
         }
@@ -192,7 +231,7 @@ async fn give_directly(
             quote(database),
             setting.assignment()
         );
-        match run(session, CONTEXT, &sql).await {
+        match run_alone(session, CONTEXT, &sql).await {
             Ok(()) => reporter.warning(&format!(
                 "role {} lacked its setting {}, and gets it for this database",
                 role.escape_debug(),

@@ -11,7 +11,7 @@
 //! step is repeated or skipped. A job stops once the position names a newer one.
 
 mod access;
-pub(crate) mod cutover;
+pub mod cutover;
 mod definitions;
 mod large_objects;
 mod opening;
@@ -120,13 +120,14 @@ impl Restorer {
         else {
             return Ok(StandbyStep::Promoted);
         };
-        let is_awaited = Signal::Hurry.is_raised(&session).await?;
+        let is_held = Signal::Stay.is_raised(&session).await?;
+        let is_awaited = !is_held && Signal::Hurry.is_raised(&session).await?;
         drop(session);
         if old.job != restore.job {
             return Ok(StandbyStep::TakenOver(old.job));
         }
         let offered = find_offered(restore, layer_reader);
-        if old.is_outdated || offered <= old.offered {
+        if old.is_outdated || is_held || offered <= old.offered {
             return Ok(StandbyStep::Kept(old.describe(is_awaited)));
         }
 

@@ -173,15 +173,20 @@ pub async fn of_constraint(session: &Session, constraint: Oid) -> Result<BTreeSe
 }
 
 /// Returns the operators and functions used by the expressions that the open transaction created.
-/// Leaves the search path empty.
+/// `writer` is an expression for the id of the savepoint that created them, if there may be one. Leaves
+/// the search path empty.
 ///
 /// # Errors
 /// The query fails.
-pub async fn uses_in_current_transaction(session: &Session) -> Result<BTreeSet<String>, Fault> {
-    let own = "AND xmin = pg_catalog.pg_current_xact_id()::pg_catalog.xid";
+pub async fn uses_in_current_transaction(
+    session: &Session,
+    writer: Option<&str>,
+) -> Result<BTreeSet<String>, Fault> {
+    let writer = writer.unwrap_or("pg_catalog.pg_current_xact_id()::pg_catalog.xid");
+    let own = format!("AND xmin = {writer}");
     let sql = format!(
         "SET LOCAL search_path = ''; {}",
-        statement(session.info().major(), "u.uses", own)
+        statement(session.info().major(), "u.uses", &own)
     );
     all_uses(session, &sql).await
 }

@@ -5,7 +5,7 @@ use crate::pg_dump::text;
 use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_postgres_server::text_row::{query_rows, run_alone};
 use holdfast_types::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 
@@ -300,7 +300,7 @@ pub async fn restore(session: &Session, values: &[SequenceValue]) -> Result<Vec<
 
 /// Runs statements, and returns the error if the server refuses them for good.
 async fn try_to_run(session: &Session, sql: &str) -> Result<Option<Fault>, Fault> {
-    match run(session, "cannot set sequences", sql).await {
+    match run_alone(session, "cannot set sequences", sql).await {
         Err(fault) if fault.is_retryable() => Err(fault),
         other => Ok(other.err()),
     }

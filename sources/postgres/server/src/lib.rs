@@ -5,6 +5,7 @@ pub mod copy;
 pub mod database_lock;
 pub mod dsn;
 pub mod event_triggers;
+pub mod hurry;
 pub mod identifier;
 pub mod layout;
 pub mod lock_capacity;

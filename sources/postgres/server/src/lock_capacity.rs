@@ -71,7 +71,7 @@ impl LockCapacity {
 
 /// Whether the lock table was full. The same SQLSTATE also covers a backend that ran out of its own
 /// memory. pg_dump reports only text, with the setting in the server's hint.
-fn is_lock_table_full(fault: &Fault) -> bool {
+pub fn is_lock_table_full(fault: &Fault) -> bool {
     match fault.cause.get::<ServerError>() {
         Some(error) => {
             let is_of_locks = error.routine.as_ref().is_some_and(|it| it.contains("Lock"));

@@ -10,10 +10,12 @@
 //! * The server ends a session whose process is gone (`liveness`), and so does the next lease of its
 //!   task (`lease_mark`).
 
+mod admin_console;
 mod block_queue;
 mod cancel;
 mod connection;
 mod copy_out;
+mod enclosure;
 mod error;
 mod lease_mark;
 mod liveness;
@@ -26,11 +28,14 @@ mod server_info;
 mod tls;
 mod transport;
 
+pub use admin_console::{AdminConsole, ConsoleRow};
 pub use cancel::Canceller;
 pub use copy_out::CopyOut;
+pub use enclosure::UnitStatements;
 pub(crate) use error::{ServerError, server_fault};
 pub use error::{
-    describe, fault, is_password_missing, is_permanent_read_error, is_undefined_function, sql_state,
+    describe, fault, is_password_missing, is_past_login, is_permanent_read_error,
+    is_undefined_function, sql_state,
 };
 pub(crate) use lease_mark::LeaseMark;
 pub(crate) use liveness::IDLE_TIMEOUT;
@@ -90,6 +95,8 @@ pub struct Session {
     loan: Option<Opaque<OwnedMutexGuard<()>>>,
     /// Whether `standard_conforming_strings` may be off. [`crate::text_row`] then escapes literals.
     pub escapes_literals: bool,
+    /// See [`Self::enclose`].
+    is_enclosed: bool,
 }
 
 impl Session {
@@ -138,6 +145,7 @@ impl Session {
             lease_mark: None,
             loan: None,
             escapes_literals: false,
+            is_enclosed: false,
         };
         session.info = server_info::read_server_info(&session)
             .await
@@ -154,6 +162,7 @@ impl Session {
             lease_mark: self.lease_mark,
             loan: None,
             escapes_literals: self.escapes_literals,
+            is_enclosed: self.is_enclosed,
         }
     }
 

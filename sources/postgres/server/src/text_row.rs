@@ -112,6 +112,24 @@ pub async fn run(session: &Session, context: &str, sql: &str) -> Result<(), Faul
         .map_err(|fault| fault.context(context))
 }
 
+/// Like [`run`], but the session stays usable after an error even if it is
+/// [enclosed](Session::enclose) in a transaction.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_alone(session: &Session, context: &str, sql: &str) -> Result<(), Fault> {
+    if !session.is_enclosed() {
+        return run(session, context, sql).await;
+    }
+    run(session, context, "SAVEPOINT alone").await?;
+    let outcome = run(session, context, sql).await;
+    if outcome.is_err() {
+        run(session, context, "ROLLBACK TO SAVEPOINT alone").await?;
+    }
+    run(session, context, "RELEASE SAVEPOINT alone").await?;
+    outcome
+}
+
 fn as_sent<'a>(session: &Session, sql: &'a str) -> Cow<'a, str> {
     if session.escapes_literals {
         Cow::Owned(backslashes::to_escaped(sql))

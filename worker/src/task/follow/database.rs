@@ -49,6 +49,9 @@ const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
 /// How long a follower waits for the store before it looks after its connection.
 const MAX_UNATTENDED: Duration = Duration::from_millis(500);
 
+/// The interval between two rounds while an application waits for them.
+const HURRIED_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The first wait after an error. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
@@ -295,6 +298,9 @@ impl<'a> DatabaseFollower<'a> {
     /// Returns when the next round begins, unless a point calls for it sooner.
     fn time_next_round(&self, began: Duration, last: &LogRound, is_stalled: bool) -> Duration {
         let cadence = self.member.cadence;
+        if last.is_hurried && !is_stalled {
+            return began + HURRIED_INTERVAL;
+        }
         if last.is_idle {
             return next_tick(began, cadence.between_idle_rounds());
         }

@@ -22,6 +22,9 @@ use crate::task::logged::point_objects::encode_name;
 /// The number of attempts per recovery point after one has failed.
 const RETRIES: u32 = 5;
 
+/// The rest between two points while an application waits for them.
+const HURRIED_REST: Duration = Duration::from_millis(20);
+
 /// The bytes that points may add to the spool in one outage. The rest of it is for the log.
 const SPOOLED_BYTES: u64 = 256 << 20;
 
@@ -56,6 +59,8 @@ struct PointState {
     hindrance: Option<String>,
     /// Whether points are made without a request.
     is_wanted: bool,
+    /// Whether an application waits for the next point, so that neither the cadence nor the budget applies.
+    is_hurried: bool,
 }
 
 /// The complete points of one database, on their way from their maker into segments.
@@ -80,6 +85,7 @@ impl Points {
             extended_until: None,
             hindrance: None,
             is_wanted: false,
+            is_hurried: false,
         });
         Self { state }
     }
@@ -112,6 +118,8 @@ impl Points {
         let mut update = PointUpdate::None;
         self.state.send_modify(|state| {
             state.is_wanted = !round.is_costly || !round.gaps.is_empty();
+            // Without gaps, the log alone restores the present.
+            state.is_hurried = round.is_hurried && !round.gaps.is_empty();
             state
                 .waiting
                 .take_if(|it| Some(it.point.time) <= round.spoilt_until);
@@ -237,7 +245,16 @@ impl Points {
             // The sender lives as long as this loop.
             let _ = state.wait_for(|state| state.waiting.is_none()).await;
             let left: Duration = next.saturating_sub(clock.monotonic());
-            let _ = tokio::time::timeout(left, requests.changed()).await;
+            let hurrying = async {
+                tokio::time::sleep(HURRIED_REST).await;
+                drop(state.wait_for(|state| state.is_hurried).await);
+            };
+            tokio::select! {
+                biased;
+                _ = requests.changed() => {}
+                () = hurrying => {}
+                () = tokio::time::sleep(left) => {}
+            }
         }
     }
 }

@@ -168,6 +168,7 @@ impl LogFollower for VersionFollower {
             gaps,
             dropped: Vec::new(),
             is_costly: false,
+            is_hurried: false,
             is_idle: false,
             lacks_database: false,
             large_changes: Vec::new(),

@@ -4,6 +4,7 @@ use futures::future::BoxFuture;
 use holdfast_postgres_layer::point::PointDetails;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::database_lock::CHECK_INTERVAL;
+use holdfast_postgres_server::hurry::is_hurried;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::LogRound;
@@ -16,7 +17,7 @@ use super::{Follower, waiting_backup};
 /// How often a seated follower looks whether a shutdown waits for it, and renews its lock.
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How often a resting follower looks whether a backup waits for its next segment.
+/// How often a resting follower looks whether a backup or a cutover waits for its next segment.
 const BACKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often an idle follower reads the last look at the server, which another may have made.
@@ -136,6 +137,7 @@ impl Follower {
                 let waiting = tokio::time::timeout(BACKUP_INTERVAL, &mut pause);
                 self.feed.rest(session, waiting).await?.is_ok()
                     || waiting_backup::is_awaited(session).await?
+                    || is_hurried(session).await?
             };
             if is_over {
                 return Ok(());

@@ -17,7 +17,7 @@ use holdfast_postgres_schema::{MaterializedView, Plan, application_path};
 use holdfast_postgres_server::event_triggers;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::{Purpose, Session};
-use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_postgres_server::text_row::{query_rows, run, run_alone};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,6 +68,7 @@ impl DatabaseRestore {
                 joins_live_tables: false,
                 validates: true,
                 spare_sessions: Arc::default(),
+                transaction: None,
             },
             facts,
             name,
@@ -176,7 +177,7 @@ impl DatabaseRestore {
         let database = quote(self.hidden());
         let owner = quote(owner);
         let sql = format!("ALTER DATABASE {database} OWNER TO {owner}");
-        match run(session, context, &sql).await {
+        match run_alone(session, context, &sql).await {
             // This is retried at the end, where a failure is reported as a problem.
             Err(fault) if !fault.is_retryable() => Ok(()),
             other => other,
@@ -328,6 +329,28 @@ impl DatabaseRestore {
         self.work_db.after(&plan.after, limits, progress).await
     }
 
+    /// Applies comments and privileges, and returns the session that has done that.
+    pub(crate) async fn give_rights(
+        &self,
+        steps: &[holdfast_postgres_schema::Step],
+        progress: &dyn RestoreProgress,
+    ) -> Result<Session, Fault> {
+        let session = self.work_db.open().await?;
+        // The event triggers of extensions exist already, and may guard privileges.
+        if let Some(setting) = event_triggers::off_setting(&session).await? {
+            run(
+                &session,
+                "cannot set up a session",
+                &format!("SET {setting}"),
+            )
+            .await?;
+        }
+        self.work_db
+            .in_order(&session, "rights", steps, StepFallback::Partial, progress)
+            .await?;
+        Ok(session)
+    }
+
     /// Applies comments and privileges, then refreshes materialised views, whose queries need the
     /// privileges. Finally collects planner statistics.
     ///
@@ -340,25 +363,7 @@ impl DatabaseRestore {
         limits: IndexLimits,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
-        let session = self.work_db.open().await?;
-        // The event triggers of extensions exist already, and may guard privileges.
-        if let Some(setting) = event_triggers::off_setting(&session).await? {
-            run(
-                &session,
-                "cannot set up a session",
-                &format!("SET {setting}"),
-            )
-            .await?;
-        }
-        self.work_db
-            .in_order(
-                &session,
-                "rights",
-                &plan.rights,
-                StepFallback::Partial,
-                progress,
-            )
-            .await?;
+        let session = self.give_rights(&plan.rights, progress).await?;
         let has_timescale = !split_after_extension(&plan.before).0.is_empty();
         if has_timescale {
             self.work_db.leave_timescale_mode(&session).await?;

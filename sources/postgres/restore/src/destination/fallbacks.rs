@@ -355,7 +355,7 @@ impl WorkDatabase {
         let context = format!("cannot restore {}", step.name);
         let is_unique = session.info().superuser;
         if let Err(fault) = build(session, &context, index, is_unique).await {
-            run(session, &context, "ROLLBACK").await?;
+            run(session, &context, session.unit().rollback).await?;
             return if fault.is_retryable() {
                 Err(fault)
             } else {
@@ -390,7 +390,12 @@ impl WorkDatabase {
         };
         let kind = if is_unique { AS_IT_WAS } else { LEFT_OUT };
         let problem = self.problem(kind, &step.mark, &what, &remedy, progress)?;
-        run(session, &context, &format!("{problem}\nCOMMIT")).await?;
+        run(
+            session,
+            &context,
+            &format!("{problem}\n{}", session.unit().commit),
+        )
+        .await?;
         Ok(true)
     }
 
@@ -428,7 +433,12 @@ impl WorkDatabase {
             let mark = format!("{}/{number}", step.mark);
             problems += &self.problem(REPLACED, &mark, &what, statement, progress)?;
         }
-        run(session, &context, &format!("{problems}\nCOMMIT")).await
+        run(
+            session,
+            &context,
+            &format!("{problems}\n{}", session.unit().commit),
+        )
+        .await
     }
 
     /// Creates each event trigger separately, inside the transaction that has dropped the marks.

@@ -206,6 +206,15 @@ impl Marks {
         begin_in(session, &self.fleeting_table(), mark).await
     }
 
+    /// Builds the expression for the transaction or savepoint that has recorded a mark.
+    pub(crate) fn select_writer(&self, mark: &str) -> String {
+        format!(
+            "(SELECT m.xmin FROM {} AS m WHERE m.mark = {})",
+            self.table(),
+            literal(mark)
+        )
+    }
+
     /// Makes the earlier commits of all sessions durable, and this session's later ones.
     ///
     /// # Errors
@@ -244,7 +253,7 @@ pub(crate) async fn commit_asynchronously(session: &Session) -> Result<(), Fault
 /// Rolls back a transaction that a cancelled call left open. Sends nothing if there is none, to
 /// avoid a warning in the server's log.
 pub(crate) async fn leave_transaction(session: &Session) -> Result<(), Fault> {
-    if session.may_be_in_transaction() {
+    if session.may_be_in_transaction() && !session.is_enclosed() {
         run(session, "cannot end a transaction", "ROLLBACK").await
     } else {
         Ok(())
@@ -254,12 +263,14 @@ pub(crate) async fn leave_transaction(session: &Session) -> Result<(), Fault> {
 async fn begin_in(session: &Session, table: &str, mark: &str) -> Result<bool, Fault> {
     let context = "cannot mark a part as loaded";
     leave_transaction(session).await?;
+    let unit = session.unit();
     let sql = format!(
-        "BEGIN; INSERT INTO {table} VALUES ({}) ON CONFLICT DO NOTHING RETURNING mark",
+        "{}; INSERT INTO {table} VALUES ({}) ON CONFLICT DO NOTHING RETURNING mark",
+        unit.begin,
         literal(mark)
     );
     if query_rows(session, context, &sql).await?.is_empty() {
-        run(session, context, "ROLLBACK").await?;
+        run(session, context, unit.rollback).await?;
         return Ok(false);
     }
     Ok(true)

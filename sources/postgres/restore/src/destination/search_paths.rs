@@ -31,7 +31,7 @@ pub(crate) async fn make(
         if !begin(session, marks, step, context).await? {
             return Ok(());
         }
-        let Err(fault) = make_under(session, step, context, path).await else {
+        let Err(fault) = make_under(session, marks, step, context, path).await else {
             return Ok(());
         };
         let fault = if step.reads_rows {
@@ -40,7 +40,7 @@ pub(crate) async fn make(
             fault
         };
         // Make the session usable again. If it is lost, so is the transaction.
-        let _ = run(session, context, "ROLLBACK").await;
+        let _ = run(session, context, session.unit().rollback).await;
         if !is_of_names(&fault) {
             return Err(refusal.unwrap_or(fault));
         }
@@ -62,7 +62,9 @@ async fn begin(
 ) -> Result<bool, Fault> {
     match marks {
         Some(marks) => marks.begin(session, &step.mark).await,
-        None => run(session, context, "BEGIN").await.map(|()| true),
+        None => run(session, context, session.unit().begin)
+            .await
+            .map(|()| true),
     }
 }
 
@@ -101,28 +103,32 @@ async fn make_through_functions(
         sql += &format!("ALTER FUNCTION {name} SET search_path = {path};\n");
         after += &format!("\nALTER FUNCTION {name} RESET search_path;");
     }
-    sql += &format!("{}{after}\nCOMMIT", step.sql);
+    sql += &format!("{}{after}\n{}", step.sql, session.unit().commit);
     let made = run(session, context, &sql).await;
     if made.is_err() {
-        let _ = run(session, context, "ROLLBACK").await;
+        let _ = run(session, context, session.unit().rollback).await;
     }
     Ok(made.is_ok())
 }
 
 async fn make_under(
     session: &Session,
+    marks: Option<&Marks>,
     step: &Step,
     context: &str,
     path: Option<&str>,
 ) -> Result<(), Fault> {
+    let commit = session.unit().commit;
     let mut sql = path.map_or(String::new(), set_path);
     sql += &step.sql;
     let Some(uses) = &step.lookup.uses else {
-        return run(session, context, &format!("{sql}\nCOMMIT")).await;
+        return run(session, context, &format!("{sql}\n{commit}")).await;
     };
     run(session, context, &sql).await?;
-    if uses.is_met_by(&uses_in_current_transaction(session).await?) {
-        return run(session, context, "COMMIT").await;
+    // Only the mark shows the id of a savepoint.
+    let writer = marks.map(|marks| marks.select_writer(&step.mark));
+    if uses.is_met_by(&uses_in_current_transaction(session, writer.as_deref()).await?) {
+        return run(session, context, commit).await;
     }
     let why = "no search path resolves its definition to the operators that it used on the source";
     Err(Fault::precondition(format!("{context}: {why}"))

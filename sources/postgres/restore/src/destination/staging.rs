@@ -119,6 +119,7 @@ impl TableRestore {
                     .any(|table| table.to_schema == table.schema && table.to_name == table.name),
                 validates: true,
                 spare_sessions: Arc::default(),
+                transaction: None,
             },
             hidden,
             facts,

@@ -91,12 +91,15 @@ impl WorkDatabase {
             }
         });
         let sql: Vec<String> = marks.chain(statements).collect();
-        let sql = format!("BEGIN;\n{path}{}\nCOMMIT", sql.join("\n"));
+        let unit = session.unit();
+        // A syntax error would keep all statements of its message from running.
+        run(session, context, unit.begin).await?;
+        let sql = format!("{path}{}\n{}", sql.join("\n"), unit.commit);
         match run(session, context, &sql).await {
             Ok(()) => Ok(true),
             Err(fault) => {
                 tracing::debug!(%fault, "objects are restored one by one");
-                run(session, context, "ROLLBACK").await.map(|()| false)
+                run(session, context, unit.rollback).await.map(|()| false)
             }
         }
     }

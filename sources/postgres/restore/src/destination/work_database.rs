@@ -11,7 +11,7 @@ use holdfast_postgres_schema::{OrderedStep, Step};
 use holdfast_postgres_server::backslashes::STANDARD_STRINGS;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::{Purpose, Session};
-use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_postgres_server::text_row::{query_rows, run_alone};
 use holdfast_types::{Fault, ScratchMark};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +44,9 @@ pub struct WorkDatabase {
     pub(crate) validates: bool,
     /// The sessions that earlier phases left for later ones.
     pub(crate) spare_sessions: Arc<Mutex<Vec<Session>>>,
+    /// The session whose open transaction encloses all work. Opening a session then returns a handle of this
+    /// one, with the settings that are asked for. So only one may be in use at a time.
+    pub(crate) transaction: Option<Arc<Session>>,
 }
 
 /// Properties of a table before its indexes are built.
@@ -83,6 +86,9 @@ impl WorkDatabase {
     /// Returns a session that has only the pinned settings: a spare one that still works, or else a
     /// new one.
     pub(crate) async fn open_pinned(&self, purpose: Purpose) -> Result<Session, Fault> {
+        if let Some(transaction) = &self.transaction {
+            return transaction.enclose().await;
+        }
         let next_spare = || self.spare_sessions().pop();
         while let Some(mut session) = next_spare() {
             if session.reset(purpose).await.is_ok() {
@@ -135,12 +141,15 @@ impl WorkDatabase {
                 "SELECT pg_catalog.set_config({name}, {value}, false);"
             ));
         }
-        if run(&session, context, &statements.concat()).await.is_ok() {
+        if run_alone(&session, context, &statements.concat())
+            .await
+            .is_ok()
+        {
             return Ok(session);
         }
         for statement in &statements {
             // The plan reports the values that the server lacks.
-            match run(&session, context, statement).await {
+            match run_alone(&session, context, statement).await {
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 _ => {}
             }

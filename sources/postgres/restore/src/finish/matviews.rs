@@ -12,6 +12,7 @@ use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Selects the dependencies between views and materialised views.
 const EDGES: &str = "SELECT DISTINCT r.ev_class, d.refobjid FROM pg_catalog.pg_rewrite AS r \
@@ -47,18 +48,27 @@ fn runs(view: &str) -> String {
     )
 }
 
+/// Returns the mark that keeps a view from being refreshed again.
+pub(crate) fn mark_filled(view: &MaterializedView) -> String {
+    format!("filled/{}", qualified(&view.schema, &view.name))
+}
+
 impl WorkDatabase {
     /// Refreshes materialised views. A failed view is retried after the others, because no catalog
     /// records what its functions read. If it still fails, it stays empty and is reported.
+    ///
+    /// Returns how long each filled view has taken.
     pub async fn fill(
         &self,
         plan: &Plan,
         views: &[MaterializedView],
         progress: &dyn RestoreProgress,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<(MaterializedView, Duration)>, Fault> {
+        let mut filled = Vec::new();
         if views.is_empty() {
-            return Ok(());
+            return Ok(filled);
         }
+        let clock = &self.target.env().clock;
         let mut settings = self.settings.for_tables();
         let mut session = self.open_to_compute(&settings).await?;
         let mut waiting = in_order(&session, views).await?;
@@ -77,8 +87,12 @@ impl WorkDatabase {
                     session = self.open_to_compute(&own).await?;
                     settings = own;
                 }
+                let began = clock.monotonic();
                 match self.refresh(&session, plan, &view, may_rename).await {
-                    Ok(()) => progress.ended(&name, 0),
+                    Ok(()) => {
+                        progress.ended(&name, 0);
+                        filled.push((view, clock.monotonic().saturating_sub(began)));
+                    }
                     Err(fault) if !is_final(&session, &fault).await => return Err(fault),
                     Err(fault) => {
                         progress.given_up(&name);
@@ -98,7 +112,7 @@ impl WorkDatabase {
             }
             waiting = failed.into_iter().map(|(view, _)| view).collect();
         }
-        Ok(())
+        Ok(filled)
     }
 
     /// Whether the database may take its final name for a moment. A scratch database leaves a
@@ -124,7 +138,7 @@ impl WorkDatabase {
         // The view's query may use the database's name.
         let renamed = self.under_final_name(session, &refresh);
         let step = Step {
-            mark: format!("filled/{name}"),
+            mark: mark_filled(view),
             name: format!(
                 "materialized view {}.{}",
                 view.schema.escape_debug(),

@@ -8,7 +8,7 @@ use crate::standby::is_standby;
 use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_postgres_server::text_row::{query_rows, run, run_alone};
 use holdfast_types::{ErrorCode, Fault};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -208,6 +208,9 @@ impl DatabaseRestore {
     ) -> Result<(), Fault> {
         let roles = roles(session).await?;
         let statements = self.facts.settings_statements(name, &roles, rights, owners);
+        if session.is_enclosed() {
+            return self.set_all(session, &statements, progress).await;
+        }
         let texts = self.facts.inside_statements(name, &roles);
         let (inside, outside): (Vec<_>, Vec<_>) =
             (statements.into_iter()).partition(|it| name.is_ascii() && texts.contains(&it.sql));
@@ -236,14 +239,16 @@ impl DatabaseRestore {
             .iter()
             .map(|statement| statement.sql.as_str())
             .collect();
-        let sql = format!("BEGIN; {}; COMMIT", sql.join("; "));
+        let unit = session.unit();
+        run(session, &context, unit.begin).await?;
+        let sql = format!("{}; {}", sql.join("; "), unit.commit);
         match run(session, &context, &sql).await {
             Err(fault) if !fault.is_retryable() => {}
             other => return other,
         }
-        run(session, &context, "ROLLBACK").await?;
+        run(session, &context, unit.rollback).await?;
         for GlobalStatement { sql, .. } in statements {
-            let Err(fault) = run(session, "", sql).await else {
+            let Err(fault) = run_alone(session, "", sql).await else {
                 continue;
             };
             if fault.is_retryable() {

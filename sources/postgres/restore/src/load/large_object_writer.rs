@@ -72,10 +72,10 @@ async fn write_once(
         return Ok(());
     }
     if let Err(fault) = writing.await {
-        let _ = run(session, CONTEXT, "ROLLBACK").await;
+        let _ = run(session, CONTEXT, session.unit().rollback).await;
         return Err(fault);
     }
-    run(session, CONTEXT, "COMMIT").await
+    run(session, CONTEXT, session.unit().commit).await
 }
 
 /// Gives large objects their owners, privileges and comments.

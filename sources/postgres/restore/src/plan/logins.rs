@@ -3,7 +3,7 @@
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_server::identifier::quote;
-use holdfast_postgres_server::session::{Purpose, Session, is_password_missing, sql_state};
+use holdfast_postgres_server::session::{Purpose, Session, is_past_login};
 use holdfast_source::Notes;
 use holdfast_types::{ACCESS, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,9 +137,6 @@ async fn needs_password(server: &RestoreServer, role: &str) -> bool {
     dsn.password_file = None;
     match Session::connect(server.env(), &dsn, Purpose::Control).await {
         Ok(_) => false,
-        // The server checks the database and the privilege on it only after it has let the role in.
-        Err(fault) => {
-            is_password_missing(&fault) || !matches!(sql_state(&fault), Some("3D000" | "42501"))
-        }
+        Err(fault) => !is_past_login(&fault),
     }
 }

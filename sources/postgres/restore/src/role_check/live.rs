@@ -54,9 +54,13 @@ pub(super) struct LiveDatabase {
 }
 
 impl LiveDatabase {
+    pub(super) async fn list_expired_roles(session: &Session) -> Result<BTreeSet<String>, Fault> {
+        let rows = query_rows(session, CONTEXT, EXPIRED_ROLES).await?;
+        Ok(rows.iter().map(|row| row.text(0)).collect())
+    }
+
     pub(super) async fn read(session: &Session) -> Result<Self, Fault> {
         let facts = DatabaseFacts::capture(session).await?;
-        let expired = query_rows(session, CONTEXT, EXPIRED_ROLES).await?;
         let mut live = Self {
             access: Access {
                 roles: RoleGraph::new(&Globals::capture(session).await?),
@@ -64,7 +68,7 @@ impl LiveDatabase {
                 database_owner: facts.owner,
             },
             references: [(ObjectName::of_database(), quote(&facts.name))].into(),
-            expired_roles: expired.iter().map(|row| row.text(0)).collect(),
+            expired_roles: Self::list_expired_roles(session).await?,
             settings: facts.settings,
         };
         // pg_dump names the argument types of a routine under this setting.

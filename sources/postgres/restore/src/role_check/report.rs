@@ -45,6 +45,27 @@ pub(super) fn report(
     Ok(())
 }
 
+/// One cause for which some roles can do less or more than at the source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RoleProblem {
+    pub(crate) roles: BTreeSet<String>,
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+/// Lists all causes, the most serious first.
+pub(super) fn list_problems(differences: &Differences) -> Vec<RoleProblem> {
+    let problems = differences.problems.iter().map(|((cause, _), effect)| {
+        let (what, remedy) = describe(cause, effect);
+        RoleProblem {
+            roles: effect.roles.clone(),
+            what,
+            remedy,
+        }
+    });
+    problems.collect()
+}
+
 /// Returns the sentence for a cause, and its remedy.
 fn describe(cause: &Cause, effect: &Effect) -> (String, String) {
     let names: Vec<&String> = effect.roles.iter().collect();
@@ -58,7 +79,9 @@ fn describe(cause: &Cause, effect: &Effect) -> (String, String) {
     match cause {
         Cause::Missing => (
             format!("{roles} cannot log in, because the server has no such role"),
-            "restore the roles with --globals-only".to_owned(),
+            format!(
+                "CREATE ROLE {first} LOGIN PASSWORD '…'; or restore the roles with --globals-only"
+            ),
         ),
         Cause::NoLogin => (
             format!("{roles} cannot log in, because of NOLOGIN or a connection limit of 0"),

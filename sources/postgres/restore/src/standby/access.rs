@@ -90,6 +90,21 @@ pub(super) async fn release_functions(session: &Session) -> Result<(), Fault> {
     .await
 }
 
+/// Keeps others from writing any table until the session's transaction ends. The setting of [`restrict`] does not
+/// stop a client that begins with `BEGIN READ WRITE`.
+pub(super) async fn lock_out_writers(session: &Session) -> Result<(), Fault> {
+    const TABLES: &str = "SELECT c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c
+        JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+        WHERE c.relkind = 'r' AND c.oid >= 16384 AND n.nspname !~ '^(pg_|holdfast_standby$)'
+          AND pg_catalog.pg_has_role(c.relowner, 'USAGE')";
+    // A table with pending checks cannot be altered.
+    change(session, "SET CONSTRAINTS ALL IMMEDIATE").await?;
+    change_each(session, TABLES, |table| {
+        format!("LOCK ONLY {table} IN SHARE ROW EXCLUSIVE MODE;")
+    })
+    .await
+}
+
 /// Undoes the setting of [`restrict`].
 pub(super) async fn allow_writes(session: &Session, name: &str) -> Result<(), Fault> {
     change(

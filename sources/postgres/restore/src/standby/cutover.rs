@@ -1,284 +1,366 @@
-//! Prepares the promotion of a standby whose source is live, so that no commit is lost.
+//! Moves live databases to their standbys, so that no commit is lost and the application only waits.
 //!
-//! 1. A [`fence`] makes the application's writes wait.
-//! 2. The standby's job brings it past that moment, and a [`comparison`] confirms that.
-//! 3. The [`old_database`] is closed, and its sessions end.
+//! The command has a [`Cutover`], and a job has an [`OrderedPromotion`] for each database. They talk through
+//! [`orders`].
+//!
+//! 1. The [`plan`] compares both servers.
+//! 2. Each promotion is [`prepared`]: it does its slow work in a transaction that stays open.
+//! 3. The [`pause`] begins. A [`fence`] makes the writes wait, each promotion takes the last commits, and a
+//!    [`comparison`] confirms that.
+//! 4. Each [`old_database`] is closed, and its sessions end.
+//! 5. The promotions commit.
 //!
 //! # Crash consistency
-//! The fence is a transaction, so it ends with the process. Closing does not, so the standby first gets a
-//! [`record`], from which the next attempt goes on or goes back. The two databases are never both open.
+//! The fences and the prepared promotions are transactions, so they end with their processes. Closing does not, so
+//! each standby first gets a [`record`], from which the next attempt's [`recovery`] goes on or goes back. No promotion
+//! commits before all old databases are closed, and none is opened again afterwards.
 
+mod borrowed_rights;
 mod comparison;
+mod database_move;
+mod dependents;
 mod fence;
+mod findings;
+mod logins;
 mod old_database;
+mod ordered_promotion;
+mod orders;
+mod pairing;
+mod pause;
+mod plan;
+mod prepared;
 pub(super) mod record;
+mod recovery;
+mod settings;
 pub(super) mod signal;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, LocalBoxFuture, try_join_all};
 use holdfast_env::Env;
-use holdfast_postgres_schema::sequences;
 use holdfast_postgres_server::dsn::Dsn;
-use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::{ByteCount, Fault, JobId, Timestamp};
 use std::time::Duration;
 
-use self::comparison::Comparison;
-use self::fence::Fence;
-use self::old_database::OldDatabase;
+use self::database_move::{DatabaseMove, refuse_non_standby};
+use self::orders::Task;
+use self::pairing::ServerPair;
+use self::pause::{ArmedDatabase, check_estimate};
 use self::record::CutoverRecord;
-use self::signal::Signal;
-use super::change;
-use super::position::StandbyPosition;
-use super::readers::check_unlocked;
-use crate::destination::fallbacks::list_problems;
-use crate::{Marks, RestoreServer, TableReads};
+use self::recovery::{Course, Obstacle, choose_recovery};
+use crate::RestoreServer;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub use self::findings::{Difference, Findings};
+pub(crate) use self::ordered_promotion::OrderedPromotion;
+pub use self::plan::DatabasePlan;
+pub use self::recovery::Recovery;
 
-#[derive(Debug, Clone, Copy)]
-pub struct CutoverLimits {
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// What the user has chosen.
+#[derive(Debug, Clone)]
+pub struct CutoverOptions {
     /// How long writes may wait before the cutover gives up.
     pub pause: Duration,
     /// The size of the tables that are compared meanwhile.
     pub compared: ByteCount,
+    /// Whether objects get their owners.
+    pub owners: bool,
+    /// Whether objects get their privileges.
+    pub grants: bool,
+    /// Whether the roles that the new server lacks are created.
+    pub creates_roles: bool,
+    /// Logins of the application that work on the old server.
+    pub logins: Vec<Dsn>,
+    /// The names of the [differences](Difference) that stop nothing.
+    pub accepted: Vec<String>,
 }
 
-/// What the checks have found.
+/// The two names of a database that moves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MovedNames {
+    pub old: String,
+    pub new: String,
+}
+
+/// A cutover whose promotions are prepared and have caught up. The follower hurries while it exists.
 #[derive(Debug)]
-pub struct CutoverPlan {
-    /// The job that keeps the standby.
-    pub job: JobId,
-    /// The standby's time.
-    pub time: Timestamp,
-    /// How long a commit has taken to reach the standby.
-    pub lag: Duration,
-    pub sessions: usize,
-    pub tables: usize,
-    pub compared_tables: usize,
-    /// The objects that the standby's server rejects, and the columns that it computes again.
-    pub problems: Vec<String>,
+pub struct ArmedCutover {
+    databases: Vec<ArmedDatabase>,
+    /// How long the pause will take.
+    pub estimate: Duration,
+    /// What the promotions have found.
+    pub findings: Findings,
 }
 
-/// An old database whose writes wait, and whose standby has all its commits. Dropping it lets them go on.
-#[derive(Debug)]
-pub struct FencedDatabase {
-    fence: Fence,
-    /// The standby's time.
-    time: Timestamp,
-}
-
+/// The command's side of a cutover. Its methods are in the order of their use. Each list has the order of
+/// [`Self::list_names`].
 #[derive(Debug)]
 pub struct Cutover {
-    old: OldDatabase,
-    server: RestoreServer,
-    name: String,
-    /// It is in the standby, and has the signals.
-    session: Session,
-    limits: CutoverLimits,
-}
-
-fn require(position: Option<StandbyPosition>, name: &str) -> Result<StandbyPosition, Fault> {
-    let message = || format!("database {} is not a standby", name.escape_debug());
-    position.ok_or_else(|| Fault::precondition(message()).hint("it may be promoted already"))
+    moves: Vec<DatabaseMove>,
+    /// The databases of the old server that have no standby, if all are to move.
+    pub left_behind: Vec<Difference>,
+    pub options: CutoverOptions,
 }
 
 impl Cutover {
-    /// Finds a standby and its source. The addresses name other databases on their servers.
+    /// Finds one standby and its source, or all standbys of the old server. The addresses name other databases on
+    /// their servers.
     ///
     /// # Errors
     /// One of them is missing, or another cutover is running.
-    pub async fn open(
-        env: &Env,
+    pub fn open<'a>(
+        env: &'a Env,
         [old, new]: [Dsn; 2],
-        name: &str,
-        limits: CutoverLimits,
-    ) -> Result<Self, Fault> {
-        let server = RestoreServer::new(env.clone(), new).keeping_role();
-        let session = server.hidden_session(name, None).await?;
-        let position = require(StandbyPosition::read(&session).await?, name)?;
-        Signal::Hurry.raise(&session).await?;
-        Ok(Self {
-            old: OldDatabase::find(
-                RestoreServer::new(env.clone(), old).keeping_role(),
-                &position,
-            )
-            .await?,
-            server,
-            name: name.to_owned(),
-            session,
-            limits,
-        })
+        standby: Option<&'a str>,
+        options: CutoverOptions,
+    ) -> BoxFuture<'a, Result<Self, Fault>> {
+        let servers = ServerPair {
+            old: RestoreServer::new(env.clone(), old).keeping_role(),
+            new: RestoreServer::new(env.clone(), new).keeping_role(),
+        };
+        let opening = async move {
+            let (moves, left_behind) = match standby {
+                Some(name) => (vec![servers.find_one(name).await?], Vec::new()),
+                None => servers.find_all().await?,
+            };
+            Ok(Self {
+                moves,
+                left_behind,
+                options,
+            })
+        };
+        opening.boxed()
     }
 
-    /// Returns the statement that opens the old database again.
+    pub fn list_names(&self) -> Vec<MovedNames> {
+        let names = self.moves.iter().map(|database| MovedNames {
+            old: database.old.name.clone(),
+            new: database.name.clone(),
+        });
+        names.collect()
+    }
+
+    /// Returns the statements that open the old databases again.
     pub fn write_reopening(&self) -> String {
-        self.old.write_access(true)
+        let statements: Vec<String> = self
+            .moves
+            .iter()
+            .map(|database| database.old.write_access(true))
+            .collect();
+        statements.join(" ")
     }
 
-    /// Returns the time to promote, if an earlier attempt has left nothing else to do. Otherwise it undoes that,
-    /// except in a dry run.
+    async fn find_courses(&self) -> Result<Vec<Course>, Fault> {
+        try_join_all(self.moves.iter().map(DatabaseMove::find_course)).await
+    }
+
+    /// Finds out what an earlier cutover has left. Unless that must be completed, the databases that have moved
+    /// already are no part of this one.
     ///
     /// # Errors
-    /// Somebody else has closed the old database, or promoted the standby.
-    pub async fn resume(&self, is_dry: bool) -> Result<Option<Timestamp>, Fault> {
-        let record = CutoverRecord::read(&self.session).await?;
-        let closing = self.old.read_closing().await?;
-        match (record, closing) {
-            (Some(CutoverRecord::Closed { time, version, .. }), Some(now)) if version == now => {
-                Ok(Some(time))
-            }
-            (_, None) if is_dry => Ok(None),
-            (Some(CutoverRecord::Closing), _) | (_, None) if !is_dry && self.give_up().await? => {
-                Ok(None)
-            }
-            (_, None) => Err(Fault::precondition(
-                "the standby's promotion has begun, and the old database is open",
+    /// Somebody else has closed an old database, or promoted a standby.
+    pub async fn find_recovery(&mut self) -> Result<Recovery, Fault> {
+        let courses = self.find_courses().await?;
+        let recovery = choose_recovery(&courses).map_err(|obstacle| {
+            let mut pairs = self.moves.iter().zip(&courses);
+            let culprit = pairs.find(|(_, course)| **course == Course::Refuse(obstacle));
+            explain_obstacle(
+                obstacle,
+                culprit.map_or(&self.moves[0], |(database, _)| database),
             )
-            .hint("it may lack later commits; `standby promote` completes it")),
-            (_, Some(_)) => Err(
-                Fault::precondition("the old database accepts no connections")
-                    .hint(self.write_reopening()),
-            ),
+        })?;
+        if recovery != Recovery::Complete {
+            let mut courses = courses.into_iter();
+            self.moves.retain(|_| courses.next() != Some(Course::Moved));
         }
+        Ok(recovery)
     }
 
-    /// Checks all that can be checked while the application runs.
+    /// Checks all that can be checked while the application runs. `announce` gets a line before each slow part.
     ///
     /// # Errors
     /// What would make the cutover fail.
-    pub async fn check(&self) -> Result<CutoverPlan, Fault> {
-        if self.read_position().await?.is_delayed {
-            return Err(Fault::precondition("the standby is delayed")
-                .hint("run `standby add` again, without its delay"));
-        }
-        let sessions = self.old.check().await?;
-        let inside = self.old.enter(Purpose::Data).await?;
-        Fence::check(&self.old, self.limits.pause).await?;
-        let clock = &self.server.env().clock;
-        let began = clock.monotonic();
-        let position = self.within_pause(self.wait_for_present()).await?;
-        let lag = clock.monotonic() - began;
-        self.check_ready(&position).await?;
-        let comparison = Comparison::plan(&inside, self.limits.compared).await?;
-        comparison.check_tables(&self.session).await?;
-        let mut problems = list_problems(&Marks::of_standby(), &self.session).await?;
-        problems.extend(TableReads::find(&self.session).await?.list_notes());
-        Ok(CutoverPlan {
-            job: position.job,
-            time: position.time,
-            lag,
-            sessions,
-            tables: comparison.count_all(),
-            compared_tables: comparison.count_compared(),
-            problems,
-        })
+    pub fn make_plans<'a>(
+        &'a self,
+        announce: &'a dyn Fn(&str),
+    ) -> LocalBoxFuture<'a, Result<Vec<DatabasePlan>, Fault>> {
+        let plans = self
+            .moves
+            .iter()
+            .map(move |database| database.make_plan(&self.options, announce));
+        try_join_all(plans).boxed_local()
     }
 
-    /// Makes writes wait, until the standby has the last commit and is compared. It may be cancelled.
+    /// Tells the promotions' jobs to prepare.
     ///
     /// # Errors
-    /// After any error, the writes go on.
-    pub async fn fence(&self) -> Result<FencedDatabase, Fault> {
-        let old = self.old.enter(Purpose::Data).await?;
-        let new = self.server.connect(&self.name, Purpose::Data).await?;
-        let fencing = async {
-            let fence = Fence::raise(&self.old, self.limits.pause).await?;
-            let comparison = Comparison::plan(&old, self.limits.compared).await?;
-            let (_, expected) = tokio::try_join!(self.wait_for_present(), comparison.sum(&old))?;
-            // A later state may be that of a closed database.
-            Signal::Stay.raise(&self.session).await?;
-            let position = StandbyPosition::lock(&self.session).await?;
-            change(&self.session, "COMMIT").await?;
-            fence.check_quickly().await?;
-            comparison.check_tables(&self.session).await?;
-            comparison.check_rows(&expected, &new).await?;
-            let position = require(position.filter(|it| !it.is_promoted), &self.name)?;
-            self.check_ready(&position).await?;
-            Ok(FencedDatabase {
-                fence,
-                time: position.time,
+    /// The new server does not answer.
+    pub async fn order_preparation(&mut self, jobs: &[JobId]) -> Result<(), Fault> {
+        for (database, job) in self.moves.iter_mut().zip(jobs) {
+            let time = Timestamp::default();
+            database
+                .give_order(Some(*job), Task::Reach { time })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all promotions are prepared, however long that takes. Then times a commit's way to each of them.
+    ///
+    /// # Errors
+    /// The pause would be too long, or a server does not answer.
+    pub fn arm(&mut self) -> LocalBoxFuture<'_, Result<ArmedCutover, Fault>> {
+        let arming = async move {
+            let options = &self.options;
+            let mut findings = Findings::default();
+            for database in &self.moves {
+                database.wait_for_answer().await?;
+                findings.merge(database.compare_roles(options, true).await?);
+            }
+            let databases =
+                try_join_all(self.moves.iter_mut().map(|database| database.arm(options))).await?;
+            for database in &databases {
+                findings.merge(database.findings.clone());
+            }
+            let estimate = databases
+                .iter()
+                .map(|database| database.estimate)
+                .max()
+                .unwrap_or_default();
+            check_estimate(estimate, options.pause)?;
+            Ok(ArmedCutover {
+                databases,
+                estimate,
+                findings,
             })
         };
-        self.within_pause(Box::pin(fencing)).await
+        arming.boxed_local()
     }
 
-    /// Closes the old database, and returns the time to promote.
+    /// Records that the traffic may be paused from now on, so that a later attempt resumes it.
     ///
     /// # Errors
-    /// After any error, the caller must [reopen](Self::reopen) it.
-    pub async fn close(
-        &self,
-        FencedDatabase { fence, time }: FencedDatabase,
-    ) -> Result<Timestamp, Fault> {
-        CutoverRecord::Closing.store(&self.session).await?;
-        let version = self.old.close(fence.pid).await?;
-        self.within_pause(fence.check_held()).await?;
-        let sequences = sequences::capture(&fence.session, &|_| true).await?;
-        CutoverRecord::Closed {
-            time,
-            version,
-            sequences,
+    /// The new server does not answer.
+    pub async fn announce_pause(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            CutoverRecord::Closing.store(&database.session).await?;
         }
-        .store(&self.session)
-        .await?;
-        Ok(time)
+        Ok(())
     }
 
-    /// Opens the old database again, unless the standby is promoted. Returns whether it is open. No promotion may be
-    /// running.
+    /// Makes the writes wait, gives the promotions the last commits, and closes the old databases. It may be
+    /// cancelled.
+    ///
+    /// # Errors
+    /// After any error, the caller must [reopen](Self::reopen) the old databases.
+    pub fn close(
+        &mut self,
+        armed: ArmedCutover,
+    ) -> LocalBoxFuture<'_, Result<ClosedDatabases, Fault>> {
+        let closing = async move {
+            let pairs = self.moves.iter_mut().zip(armed.databases);
+            let fenced = try_join_all(pairs.map(|(database, armed)| database.fence(armed))).await?;
+            let mut records = Vec::new();
+            for (database, fenced) in self.moves.iter().zip(&fenced) {
+                records.push(database.close(fenced, &self.options).await?);
+            }
+            Ok(ClosedDatabases(records))
+        };
+        closing.boxed_local()
+    }
+
+    /// Records the closing, so that a later attempt can go on from it.
+    ///
+    /// # Errors
+    /// After any error, the caller must [reopen](Self::reopen) the old databases.
+    pub async fn record(&self, closed: ClosedDatabases) -> Result<(), Fault> {
+        for (database, record) in self.moves.iter().zip(closed.0) {
+            record.store(&database.session).await?;
+        }
+        Ok(())
+    }
+
+    /// Decides the move, and orders the promotions to commit. There is no way back from here.
+    ///
+    /// # Errors
+    /// The new server does not answer. A later attempt goes on.
+    pub async fn commit(&mut self) -> Result<(), Fault> {
+        for database in &mut self.moves {
+            database.give_order(None, Task::Open).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns for each database the time as of which it must still be promoted, after [`Recovery::Complete`].
     ///
     /// # Errors
     /// A server does not answer.
-    pub async fn give_up(&self) -> Result<bool, Fault> {
-        let session = self.server.hidden_session(&self.name, None).await?;
-        if StandbyPosition::read(&session)
+    pub async fn list_unfinished(&self) -> Result<Vec<Option<Timestamp>>, Fault> {
+        let times = self
+            .find_courses()
             .await?
-            .is_none_or(|it| it.is_promoted)
-        {
-            return Ok(false);
-        }
-        self.reopen().await?;
-        CutoverRecord::remove(&session).await.map(|()| true)
+            .into_iter()
+            .map(|course| match course {
+                Course::Promote { time, .. } => Some(time),
+                _ => None,
+            });
+        Ok(times.collect())
     }
 
-    /// Opens the old database again. No promotion may have begun.
+    /// Waits until the application can use all new databases.
     ///
     /// # Errors
-    /// Its server does not answer.
-    pub async fn reopen(&self) -> Result<(), Fault> {
-        self.old.reopen().await
-    }
-
-    async fn check_ready(&self, position: &StandbyPosition) -> Result<(), Fault> {
-        match position.describe(false).blocker {
-            Some(blocker) => Err(Fault::precondition(format!(
-                "the standby is not ready for a promotion: {blocker}"
-            ))),
-            None => check_unlocked(&self.session).await,
-        }
-    }
-
-    async fn read_position(&self) -> Result<StandbyPosition, Fault> {
-        require(StandbyPosition::read(&self.session).await?, &self.name)
-    }
-
-    async fn wait_for_present(&self) -> Result<StandbyPosition, Fault> {
-        let present = self.old.mark_present().await?;
-        loop {
-            let position = self.read_position().await?;
-            if position.time >= present {
-                return Ok(position);
+    /// The new server does not answer.
+    pub async fn wait_until_open(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            while !database.is_open().await? {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
         }
+        Ok(())
     }
 
-    async fn within_pause<T>(
-        &self,
-        work: impl Future<Output = Result<T, Fault>>,
-    ) -> Result<T, Fault> {
-        tokio::time::timeout(self.limits.pause, work).await.unwrap_or_else(|_| {
-            let message = format!("the standby was not shown to have the last commit within {} s", self.limits.pause.as_secs());
-            Err(Fault::precondition(message).hint("check that the source's follower and the standby's job run, or raise --max-pause"))
-        })
+    /// Opens the old databases again. [`Self::commit`] must not have been called.
+    ///
+    /// # Errors
+    /// The old server does not answer.
+    pub async fn reopen(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.old.reopen().await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the records of an attempt that has gone back, once the traffic flows again.
+    ///
+    /// # Errors
+    /// The new server does not answer.
+    pub async fn forget_attempt(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.forget_attempt().await?;
+        }
+        Ok(())
+    }
+}
+
+/// The old databases of a cutover, closed with their last commits.
+#[derive(Debug)]
+pub struct ClosedDatabases(Vec<CutoverRecord>);
+
+fn explain_obstacle(obstacle: Obstacle, database: &DatabaseMove) -> Fault {
+    let name = database.old.name.escape_debug();
+    match obstacle {
+        Obstacle::NoStandby => refuse_non_standby(&database.name),
+        Obstacle::BothOpen => Fault::precondition(format!(
+            "the standby's promotion has begun, and the old database {name} is open"
+        ))
+        .hint("the standby may lack later commits; `standby promote` completes it"),
+        Obstacle::ClosedByOthers => Fault::precondition(format!(
+            "the old database {name} accepts no connections"
+        ))
+        .hint(format!(
+            "if it has not moved elsewhere: {}",
+            database.old.write_access(true)
+        )),
     }
 }

@@ -79,6 +79,12 @@ pub fn is_password_missing(fault: &Fault) -> bool {
     fault.cause.get::<PasswordMissing>().is_some()
 }
 
+/// Returns whether a connection has failed only after the server has let its role in: the database is missing, or
+/// closed to all or to that role.
+pub fn is_past_login(fault: &Fault) -> bool {
+    matches!(sql_state(fault), Some("3D000" | "42501" | "55000"))
+}
+
 /// Builds a `Fault` from a server's error and its message.
 pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
     let state = &error.state;

@@ -95,9 +95,14 @@ pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), F
 
 /// Returns the statements that give a replication connection the output of a data session.
 pub fn data_settings(server: &ServerInfo) -> String {
-    let mut wanted: Vec<(&str, &str)> = SETTINGS.to_vec();
+    let encoding = Purpose::Data.encoding(server);
+    write_common_settings() + &write_settings(&[("client_encoding", encoding)])
+}
+
+/// Returns the statements that pin the settings that every role may change.
+pub(super) fn write_common_settings() -> String {
+    let mut wanted = SETTINGS.to_vec();
     wanted.retain(|(name, _)| !PRIVILEGED.contains(name));
-    wanted.push(("client_encoding", Purpose::Data.encoding(server)));
     write_settings(&wanted)
 }
 

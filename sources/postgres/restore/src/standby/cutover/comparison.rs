@@ -5,42 +5,53 @@ use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::layout::{Handling, Layout, WholeReason};
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::qualified_name::QualifiedName;
-use holdfast_postgres_server::session::{Session, is_lock_timeout};
+use holdfast_postgres_server::session::{Purpose, Session, is_lock_timeout};
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::{ByteCount, Fault};
 use std::collections::BTreeSet;
 
+use super::old_database::OldDatabase;
 use crate::finish::comparison::is_xml;
 use crate::standby::rejected_rows::read_mixed_names;
 
 const TABLES: &str = "SELECT schemaname, tablename FROM pg_catalog.pg_tables";
 
+#[derive(Debug)]
 pub(super) struct Comparison {
     all: Vec<QualifiedName>,
-    compared: Vec<Layout>,
+    pub(super) compared: Vec<Layout>,
 }
 
 impl Comparison {
-    /// Chooses the smallest tables that the role can read, up to a total size.
-    pub(super) async fn plan(old: &Session, limit: ByteCount) -> Result<Self, Fault> {
+    /// Chooses the smallest tables that the role can read, up to a total size. `old` is a data session.
+    pub(super) async fn plan(
+        old: &Session,
+        database: &OldDatabase,
+        limit: ByteCount,
+    ) -> Result<Self, Fault> {
         let mut tables = system_catalog::read(old, Plugin::TestDecoding).await?;
-        tables.retain(|it| it.layout.handling.has_rows());
-        tables.sort_by_key(|it| it.total_bytes);
-        let all = tables.iter().map(|it| it.layout.qualified_name()).collect();
-        // Another version of an extension has other rows.
-        tables.retain(|it| {
-            it.access.select
-                && !it.access.row_security
-                && it.layout.handling != Handling::Whole(WholeReason::ExtensionConfiguration)
+        tables.retain(|table| {
+            let layout = &table.layout;
+            layout.handling.has_rows() && !database.is_providers(&layout.schema, &layout.name)
         });
+        // An extension may only come with the promotion, and another version of it has other rows.
+        tables.retain(|table| {
+            table.layout.handling != Handling::Whole(WholeReason::ExtensionConfiguration)
+        });
+        tables.sort_by_key(|table| table.total_bytes);
+        let all = tables
+            .iter()
+            .map(|table| table.layout.qualified_name())
+            .collect();
+        tables.retain(|table| table.access.select && !table.access.row_security);
         let mut bytes = 0;
-        let small = tables.into_iter().take_while(|it| {
-            bytes += it.total_bytes;
+        let small = tables.into_iter().take_while(|table| {
+            bytes += table.total_bytes;
             bytes <= limit.0
         });
         Ok(Self {
             all,
-            compared: small.map(|it| it.layout).collect(),
+            compared: small.map(|table| table.layout).collect(),
         })
     }
 
@@ -54,11 +65,11 @@ impl Comparison {
 
     pub(super) async fn check_tables(&self, standby: &Session) -> Result<(), Fault> {
         let rows = query_rows(standby, "cannot list the standby's tables", TABLES).await?;
-        let present = BTreeSet::from_iter(
-            rows.iter()
-                .map(|row| QualifiedName::new(&row.text(0), &row.text(1))),
-        );
-        match self.all.iter().find(|it| !present.contains(it)) {
+        let present = rows
+            .iter()
+            .map(|row| QualifiedName::new(&row.text(0), &row.text(1)))
+            .collect::<BTreeSet<_>>();
+        match self.all.iter().find(|name| !present.contains(name)) {
             Some(name) => Err(Fault::precondition(format!(
                 "the standby lacks table {}",
                 name.to_string().escape_debug()
@@ -88,25 +99,22 @@ impl Comparison {
         Ok(sums)
     }
 
-    pub(super) async fn check_rows(
+    pub(super) fn check_rows(
         &self,
-        expected: &[TableSum],
-        standby: &Session,
+        old: &[TableSum],
+        new: &[Option<TableSum>],
     ) -> Result<(), Fault> {
-        let mixed = read_mixed_names(standby).await?;
-        for ((table, old), new) in self
-            .compared
-            .iter()
-            .zip(expected)
-            .zip(self.sum(standby).await?)
-        {
+        for ((table, old), new) in self.compared.iter().zip(old).zip(new) {
+            let Some(new) = new else {
+                continue;
+            };
             // Two servers may print such values differently.
             let is_equal = if table.has_text_columns() || table.columns.iter().any(is_xml) {
                 old.stored.rows == new.stored.rows
             } else {
                 old.canonical() == new.canonical()
             };
-            if !is_equal && !mixed.contains(&(table.schema.clone(), table.name.clone())) {
+            if !is_equal {
                 let message = format!(
                     "table {} differs: the old database has {} rows, and the standby {}",
                     table.display_name().escape_debug(),
@@ -119,4 +127,26 @@ impl Comparison {
         }
         Ok(())
     }
+}
+
+/// Sums tables in the promotion's transaction, as a data session would.
+pub(super) async fn sum_standby(
+    transaction: &Session,
+    tables: &[Layout],
+) -> Result<Vec<Option<TableSum>>, Fault> {
+    let mut session = transaction.enclose().await?;
+    let mixed = read_mixed_names(&session).await?;
+    session.switch_encoding(Purpose::Data).await?;
+    let mut sums = Vec::new();
+    for table in tables {
+        if mixed.contains(&(table.schema.clone(), table.name.clone())) {
+            sums.push(None);
+        } else {
+            sums.push(Some(
+                sum_table(&session, table, &table.schema, &table.name).await?,
+            ));
+        }
+    }
+    session.switch_encoding(Purpose::Control).await?;
+    Ok(sums)
 }

@@ -1,7 +1,7 @@
 //! A transaction that locks all tables of the old database against writes. Readers go on.
 //!
-//! Definitions and large objects have no such lock, and the role may not get that of an extension's table. A
-//! change of those makes the cutover give up.
+//! Definitions and large objects have no such lock, and the role may not get that of a table that an extension
+//! or the provider has made. A change of those makes the cutover give up.
 
 use holdfast_postgres_schema::definition_marks::{self, DefinitionMark, ObjectKey};
 use holdfast_postgres_server::layout::Oid;
@@ -16,7 +16,6 @@ use tokio_postgres::error::SqlState;
 
 use super::POLL_INTERVAL;
 use super::old_database::{OldDatabase, ask};
-use crate::standby::readers::read_pid;
 
 /// How long a table's open writes may take. Later ones wait meanwhile.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,17 +28,7 @@ const GRACE: Duration = Duration::from_secs(15);
 
 const PG_DATABASE: Oid = Oid(1262);
 
-/// Selects the tables, each with whether the role may lock it. Those of extensions may be a superuser's.
-const TABLES: &str = "SELECT c.oid, c.oid::regclass, may_lock FROM pg_class c,
-    LATERAL (SELECT has_table_privilege(c.oid, 'UPDATE, DELETE, TRUNCATE') AND has_schema_privilege(relnamespace, 'USAGE')) AS p (may_lock)
-WHERE relkind = 'r' AND relpersistence <> 't' AND c.oid >= 16384
-  AND (may_lock OR NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e')))
-ORDER BY c.oid";
-
-/// Selects a query for each table that is backed up although it is left out there.
-const SUM_EXTENSION_ROWS: &str = "SELECT format('SELECT sum(hashtextextended(concat(ctid, xmin), 0)) FROM ONLY %s;', c.oid::regclass)
-FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) AND relkind = 'r'
-WHERE NOT (has_table_privilege(c.oid, 'UPDATE, DELETE, TRUNCATE') AND has_schema_privilege(relnamespace, 'USAGE')) ORDER BY c.oid";
+const TABLES: &str = include_str!("fence_tables.sql");
 
 const LARGE_OBJECTS: &str = "SELECT concat(oid, ' ', xmin) FROM pg_largeobject_metadata";
 
@@ -59,24 +48,78 @@ struct Table {
     name: String,
 }
 
-async fn list_tables(session: &Session) -> Result<Vec<Table>, Fault> {
-    let rows = ask(session, TABLES).await?;
-    if let Some(row) = rows.iter().find(|row| !row.flag(2)) {
-        let message = format!(
-            "the role may not lock table {} of the old database",
-            row.text(1).escape_debug()
-        );
-        return Err(Fault::precondition(message)
-            .hint("make it a member of that table's owner, or of pg_write_all_data"));
+/// What a role can do with a table, and whose table that is.
+#[derive(Debug, Clone, Copy)]
+struct TableTraits {
+    may_lock: bool,
+    may_read: bool,
+    /// Whether its rows move.
+    has_customers_rows: bool,
+    /// Whether an extension or the provider has made it, so that the user cannot get more rights on it.
+    is_given: bool,
+}
+
+/// How a fence makes sure that a table does not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Guard {
+    Lock,
+    /// The versions of its rows are compared.
+    Watch,
+    None,
+    Impossible,
+}
+
+fn choose_guard(table: TableTraits) -> Guard {
+    if !table.has_customers_rows {
+        Guard::None
+    } else if table.may_lock {
+        Guard::Lock
+    } else if !table.is_given {
+        Guard::Impossible
+    } else if table.may_read {
+        Guard::Watch
+    } else {
+        Guard::None
     }
-    rows.iter()
-        .map(|row| {
-            Ok(Table {
-                oid: row.oid(0)?,
-                name: row.text(1),
-            })
-        })
-        .collect()
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct GuardedTables {
+    locked: Vec<Table>,
+    watched: Vec<Table>,
+}
+
+async fn list_tables(session: &Session, database: &OldDatabase) -> Result<GuardedTables, Fault> {
+    let mut tables = GuardedTables::default();
+    for row in ask(session, TABLES).await? {
+        let table = Table {
+            oid: row.oid(0)?,
+            name: row.text(1),
+        };
+        let (schema, name, owner) = (row.text(2), row.text(3), row.text(4));
+        let (is_of_extension, is_configuration) = (row.flag(7), row.flag(8));
+        let traits = TableTraits {
+            may_lock: row.flag(5),
+            may_read: row.flag(6),
+            has_customers_rows: !database.is_providers(&schema, &name)
+                && (!is_of_extension || is_configuration),
+            is_given: is_of_extension || database.is_providers_role(&owner),
+        };
+        match choose_guard(traits) {
+            Guard::Lock => tables.locked.push(table),
+            Guard::Watch => tables.watched.push(table),
+            Guard::None => {}
+            Guard::Impossible => {
+                let message = format!(
+                    "the role may not lock table {} of the old database",
+                    table.name.escape_debug()
+                );
+                return Err(Fault::precondition(message)
+                    .hint("make it a member of that table's owner, or of pg_write_all_data"));
+            }
+        }
+    }
+    Ok(tables)
 }
 
 async fn sum_texts(session: &Session, query: &str) -> Result<String, Fault> {
@@ -104,19 +147,20 @@ struct UnlockedObjects {
 }
 
 impl UnlockedObjects {
-    async fn read(session: &Session) -> Result<Self, Fault> {
+    async fn read(session: &Session, watched: &[Table]) -> Result<Self, Fault> {
         let mut definitions = definition_marks::read(session).await?;
         // Closing the database changes this.
         definitions.retain(|key, _| {
             key.parts()
                 .is_none_or(|(catalog, _)| catalog != PG_DATABASE)
         });
-        let queries = String::from_iter(
-            ask(session, SUM_EXTENSION_ROWS)
-                .await?
-                .iter()
-                .map(|row| row.text(0)),
-        );
+        let queries = watched.iter().map(|table| {
+            format!(
+                "SELECT sum(hashtextextended(concat(ctid, xmin), 0)) FROM ONLY {};",
+                table.name
+            )
+        });
+        let queries: String = queries.collect();
         Ok(Self {
             definitions,
             extension_rows: ask(session, &queries)
@@ -136,21 +180,24 @@ fn explain_change(what: &str) -> Fault {
     .hint("stop what does that, and try again")
 }
 
+/// The sessions of a fence. They are opened before the pause.
 #[derive(Debug)]
-pub(super) struct Fence {
-    pub(super) session: Session,
-    pub(super) pid: i32,
-    unlocked: UnlockedObjects,
-    /// The sum of the large objects' contents.
-    contents: String,
+pub(super) struct FencePosts {
+    session: Session,
+    watcher: Session,
+    tables: GuardedTables,
+    /// How long the fence's own looks at the database take together.
+    pub(super) cost: Duration,
 }
 
-impl Fence {
+impl FencePosts {
     /// Checks the role's privileges, and that the pause suffices to read the large objects twice.
-    pub(super) async fn check(database: &OldDatabase, pause: Duration) -> Result<(), Fault> {
+    pub(super) async fn open(database: &OldDatabase, pause: Duration) -> Result<Self, Fault> {
         let session = database.enter(Purpose::Control).await?;
-        list_tables(&session).await?;
-        UnlockedObjects::read(&session).await?;
+        let clock = &database.server.env().clock;
+        let began = clock.monotonic();
+        let tables = list_tables(&session, database).await?;
+        UnlockedObjects::read(&session, &tables.watched).await?;
         let Ok(summed) = tokio::time::timeout(pause / 2, sum_contents(&session)).await else {
             let message = format!(
                 "the old database's large objects cannot be read twice within {} s",
@@ -158,34 +205,55 @@ impl Fence {
             );
             return Err(Fault::precondition(message).hint("raise --max-pause"));
         };
-        summed.map(drop)
-    }
-
-    pub(super) async fn raise(database: &OldDatabase, pause: Duration) -> Result<Self, Fault> {
-        let session = database.enter(Purpose::Control).await?;
-        let watcher = database.enter(Purpose::Control).await?;
-        let pid = read_pid(&session).await?;
+        summed?;
+        let cost = clock.monotonic().saturating_sub(began) * 2;
         let settings = format!(
             "SET lock_timeout = {}; SET idle_in_transaction_session_timeout = {}",
             LOCK_TIMEOUT.as_millis(),
             (pause + GRACE).as_millis()
         );
         session.execute(&settings).await?;
-        let tables = list_tables(&session).await?;
-        lock_tables(&session, pid, &watcher, tables.clone()).await?;
-        let unlocked = UnlockedObjects::read(&session).await?;
-        let contents = sum_contents(&session).await?;
-        if list_tables(&session).await? != tables {
-            return Err(explain_change("a definition"));
-        }
         Ok(Self {
             session,
-            pid,
+            watcher: database.enter(Purpose::Control).await?,
+            tables,
+            cost,
+        })
+    }
+
+    pub(super) async fn raise(self, database: &OldDatabase) -> Result<Fence, Fault> {
+        let Self {
+            session,
+            watcher,
+            tables,
+            ..
+        } = self;
+        let pid = session.info().pid;
+        lock_tables(&session, pid, &watcher, tables.locked.clone()).await?;
+        let unlocked = UnlockedObjects::read(&session, &tables.watched).await?;
+        let contents = sum_contents(&session).await?;
+        if list_tables(&session, database).await? != tables {
+            return Err(explain_change("a definition"));
+        }
+        Ok(Fence {
+            session,
+            watched: tables.watched,
             unlocked,
             contents,
         })
     }
+}
 
+#[derive(Debug)]
+pub(super) struct Fence {
+    pub(super) session: Session,
+    watched: Vec<Table>,
+    unlocked: UnlockedObjects,
+    /// The sum of the large objects' contents.
+    contents: String,
+}
+
+impl Fence {
     /// Checks that nothing has changed since it was raised. Its session would have ended with its locks.
     pub(super) async fn check_held(&self) -> Result<(), Fault> {
         self.check_quickly().await?;
@@ -198,7 +266,7 @@ impl Fence {
     /// Like [`Self::check_held`], but misses a write into an existing large object.
     pub(super) async fn check_quickly(&self) -> Result<(), Fault> {
         let then = &self.unlocked;
-        let now = UnlockedObjects::read(&self.session).await?;
+        let now = UnlockedObjects::read(&self.session, &self.watched).await?;
         let mut marks = now.definitions.values().zip(then.definitions.values());
         if !now.definitions.keys().eq(then.definitions.keys())
             || !marks.all(|(now, then)| now.is_same(*then))
@@ -206,7 +274,7 @@ impl Fence {
             return Err(explain_change("a definition"));
         }
         if now.extension_rows != then.extension_rows {
-            return Err(explain_change("an extension's table"));
+            return Err(explain_change("an extension's table or a provider's table"));
         }
         if now.large_objects != then.large_objects {
             return Err(explain_change("a large object"));
@@ -237,11 +305,10 @@ async fn lock_tables(
              SELECT relation, (SELECT {victim} FROM behind w WHERE w.pid = ANY (l.blockers) LIMIT 1) \
              FROM waits l WHERE pid = {pid} AND relation IS NOT NULL"
         );
-        let locks = String::from_iter(
-            tables
-                .iter()
-                .map(|it| format!("LOCK ONLY {} IN SHARE ROW EXCLUSIVE MODE;", it.name)),
-        );
+        let locks = tables
+            .iter()
+            .map(|table| format!("LOCK ONLY {} IN SHARE ROW EXCLUSIVE MODE;", table.name));
+        let locks: String = locks.collect();
         let sql = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {locks}");
         let mut locking = std::pin::pin!(session.execute(&sql));
         let mut awaited = Oid(0);
@@ -266,10 +333,35 @@ async fn lock_tables(
         }
         if ![SqlState::QUERY_CANCELED, SqlState::T_R_DEADLOCK_DETECTED]
             .iter()
-            .any(|it| sql_state(&fault) == Some(it.code()))
+            .any(|state| sql_state(&fault) == Some(state.code()))
         {
             return Err(fault);
         }
-        tables.sort_by_key(|it| it.oid != awaited);
+        tables.sort_by_key(|table| table.oid != awaited);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_locked_if_possible_and_only_a_given_one_is_excused() {
+        for (may_lock, may_read, has_customers_rows, is_given, expected) in [
+            (true, true, true, false, Guard::Lock),
+            (true, true, true, true, Guard::Lock),
+            (true, true, false, true, Guard::None),
+            (false, true, true, false, Guard::Impossible),
+            (false, true, true, true, Guard::Watch),
+            (false, false, true, true, Guard::None),
+        ] {
+            let traits = TableTraits {
+                may_lock,
+                may_read,
+                has_customers_rows,
+                is_given,
+            };
+            assert_eq!(choose_guard(traits), expected, "{traits:?}");
+        }
     }
 }

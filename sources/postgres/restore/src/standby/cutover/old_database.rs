@@ -1,16 +1,18 @@
 //! The database that a cutover leaves. Its name is that of today, whatever the backup calls it.
 
 use holdfast_postgres_log::hold::PREFIX;
-use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::moved;
+use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::{TextRow, query_rows};
 use holdfast_types::{Fault, Timestamp};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::POLL_INTERVAL;
 use crate::RestoreServer;
-use crate::standby::position::StandbyPosition;
 use crate::standby::readers::{MAY_END, wait_for_entering};
 
 /// How long its sessions may take to end.
@@ -18,11 +20,31 @@ const END_DEADLINE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct OldDatabase {
-    server: RestoreServer,
+    pub(super) server: RestoreServer,
     /// It is in another database, because none can close itself.
-    outside: Session,
-    oid: Oid,
-    name: String,
+    pub(super) outside: Session,
+    pub(super) oid: Oid,
+    pub(super) name: String,
+    provider: Provider,
+}
+
+/// A session in the old database that may write.
+#[derive(Debug)]
+pub(super) struct OldSession {
+    pid: i32,
+    pub(super) role: String,
+    pub(super) may_end: bool,
+    pub(super) is_superuser: bool,
+    pub(super) is_holdfast: bool,
+}
+
+/// How the old database was closed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Closing {
+    /// The transaction that has last altered the database.
+    pub(super) version: String,
+    /// Where a cutover has moved it.
+    pub(super) new_place: Option<String>,
 }
 
 pub(super) async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
@@ -30,27 +52,14 @@ pub(super) async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fa
 }
 
 impl OldDatabase {
-    pub(super) async fn find(
-        server: RestoreServer,
-        position: &StandbyPosition,
-    ) -> Result<Self, Fault> {
+    pub(super) async fn open(server: &RestoreServer, oid: Oid, name: &str) -> Result<Self, Fault> {
         let outside = server.maintenance().await?;
-        let oid = position.database;
-        let sql = format!(
-            "SELECT datname FROM pg_database, pg_control_system() WHERE oid = {oid} AND system_identifier = {}",
-            position.system_id.cast_signed()
-        );
-        let Some(row) = ask(&outside, &sql).await?.pop() else {
-            return Err(Fault::precondition(
-                "the old server does not have the database that the standby follows",
-            )
-            .hint("check the address after --old"));
-        };
         Ok(Self {
-            server,
+            provider: Provider::find(&outside).await?,
+            server: server.clone(),
             outside,
             oid,
-            name: row.text(0),
+            name: name.to_owned(),
         })
     }
 
@@ -58,8 +67,17 @@ impl OldDatabase {
         self.server.connect(&self.name, purpose).await
     }
 
-    /// Checks that the role can close it, and returns the number of the application's sessions.
-    pub(super) async fn check(&self) -> Result<usize, Fault> {
+    /// Returns whether a table holds nothing of the customer's, and so does not move.
+    pub(super) fn is_providers(&self, schema: &str, table: &str) -> bool {
+        self.provider.profile().has_table(&self.name, schema, table)
+    }
+
+    pub(super) fn is_providers_role(&self, role: &str) -> bool {
+        self.provider.profile().roles.has(role)
+    }
+
+    /// Checks that the role can close it, and that its log is followed.
+    pub(super) async fn check(&self) -> Result<(), Fault> {
         let role = quote(&self.outside.info().user);
         // A clone of the server has its identifier, but no follower.
         let sql = format!(
@@ -68,59 +86,54 @@ impl OldDatabase {
             self.oid
         );
         for row in ask(&self.outside, &sql).await? {
-            if !row.flag(2) {
+            let (is_owner, owner, is_followed) = (row.flag(0), row.text(1), row.flag(2));
+            if !is_followed {
                 return Err(Fault::precondition(
                     "the old server is not a primary whose own log is followed",
                 )
                 .hint("name the primary after --old, and back it up with a recovery point"));
             }
-            if !row.flag(0) {
-                return Err(Fault::precondition(format!(
-                    "role {role} does not own the old database"
-                ))
-                .hint(format!(
-                    "log in as its owner, or GRANT {} TO {role}",
-                    row.text(1)
-                )));
+            if !is_owner {
+                let message = format!(
+                    "role {role} does not own the old database {}",
+                    self.name.escape_debug()
+                );
+                let hint = format!("log in as its owner, or GRANT {owner} TO {role}");
+                return Err(Fault::precondition(message).hint(hint));
             }
         }
-        let sql = format!(
-            "SELECT r.rolname, {MAY_END}, r.rolsuper {} AND application_name !~ '^holdfast'",
-            self.select_sessions()
-        );
-        let sessions = ask(&self.outside, &sql).await?;
-        let Some(other) = sessions.iter().find(|it| !it.flag(1)) else {
-            return Ok(sessions.len());
-        };
-        let message = format!(
-            "role {role} may not end the sessions of {} in the old database",
-            other.text(0).escape_debug()
-        );
-        Err(Fault::precondition(message).hint(if other.flag(2) {
-            "end them, or log in as a superuser".to_owned()
-        } else {
-            format!("GRANT pg_signal_backend TO {role}")
-        }))
+        Ok(())
     }
 
-    /// WAL senders stay, so that subscribers get the last commits.
-    fn select_sessions(&self) -> String {
-        format!(
-            "FROM pg_stat_activity a JOIN pg_roles r ON r.oid = usesysid WHERE datid = {} \
-             AND pid NOT IN (SELECT pid FROM pg_stat_replication) AND ({MAY_END} OR application_name !~ '^holdfast')",
+    /// Lists the sessions that the closing must end. WAL senders stay, so that subscribers get the last commits.
+    /// The scheduler of pg_cron stays too: it may serve other databases, and its jobs cannot enter a closed one.
+    pub(super) async fn list_sessions(&self) -> Result<Vec<OldSession>, Fault> {
+        let sql = format!(
+            "SELECT pid, r.rolname, {MAY_END}, r.rolsuper, application_name ~ '^holdfast' \
+             FROM pg_stat_activity a JOIN pg_roles r ON r.oid = usesysid WHERE datid = {} \
+             AND pid NOT IN (SELECT pid FROM pg_stat_replication) AND application_name <> 'pg_cron scheduler'",
             self.oid
-        )
+        );
+        let mut sessions = Vec::new();
+        for row in ask(&self.outside, &sql).await? {
+            let session = OldSession {
+                pid: row.number(0)?,
+                role: row.text(1),
+                may_end: row.flag(2),
+                is_superuser: row.flag(3),
+                is_holdfast: row.flag(4),
+            };
+            if session.may_end || !(session.is_holdfast || self.is_providers_role(&session.role)) {
+                sessions.push(session);
+            }
+        }
+        Ok(sessions)
     }
 
     /// Returns the server's time. The commit wakes a follower for which the server was idle.
-    pub(super) async fn mark_present(&self) -> Result<Timestamp, Fault> {
+    pub(super) async fn mark_present(inside: &Session) -> Result<Timestamp, Fault> {
         let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8, pg_current_xact_id()::text";
-        let micros: i64 = self
-            .enter(Purpose::Control)
-            .await?
-            .query_one(sql, &[])
-            .await?
-            .get(0);
+        let micros: i64 = inside.query_one(sql, &[]).await?.get(0);
         Ok(Timestamp::from_micros(micros.unsigned_abs()))
     }
 
@@ -131,42 +144,98 @@ impl OldDatabase {
         )
     }
 
-    /// If it is closed, returns the transaction that has last altered it.
-    pub(super) async fn read_closing(&self) -> Result<Option<String>, Fault> {
-        let sql = format!(
-            "SELECT xmin FROM pg_database WHERE oid = {} AND NOT datallowconn",
-            self.oid
-        );
-        Ok(ask(&self.server.maintenance().await?, &sql)
-            .await?
-            .pop()
-            .map(|row| row.text(0)))
+    /// Returns the statement that changes the comment. A comment that cannot be read is left alone.
+    async fn write_comment(
+        &self,
+        session: &Session,
+        change: impl FnOnce(Option<&str>) -> Option<String>,
+    ) -> Result<String, Fault> {
+        let Ok(old) = session.attempt(read_comment(session, self.oid)).await? else {
+            return Ok(String::new());
+        };
+        let new = change(old.as_deref()).map_or("NULL".to_owned(), |text| literal(&text));
+        Ok(format!(
+            "COMMENT ON DATABASE {} IS {new};",
+            quote(&self.name)
+        ))
     }
 
-    /// Closes it, and ends all sessions but one. Returns the transaction that has closed it.
-    pub(super) async fn close(&self, spared: i32) -> Result<String, Fault> {
-        ask(&self.outside, &self.write_access(false)).await?;
+    /// Opens a session of its own, because the cutover's may be lost.
+    pub(super) async fn read_closing(&self) -> Result<Option<Closing>, Fault> {
+        read_closing(&self.server.maintenance().await?, self.oid).await
+    }
+
+    /// Closes it with the mark of its new place, and ends its sessions. The fence's session stays, and so do those
+    /// of `spared_roles` that this role may not end. Returns the transaction that has closed it.
+    pub(super) async fn close(
+        &self,
+        new_place: &str,
+        fence: i32,
+        spared_roles: &BTreeSet<String>,
+    ) -> Result<String, Fault> {
+        let mark = |comment: Option<&str>| Some(moved::add_mark(comment, new_place));
+        let marking = self.write_comment(&self.outside, mark).await?;
+        ask(&self.outside, &(self.write_access(false) + &marking)).await?;
         let ending = async {
             wait_for_entering(&self.outside, &self.name).await?;
-            let sql = format!(
-                "SELECT pg_terminate_backend(pid) {} AND pid <> {spared}",
-                self.select_sessions()
-            );
-            while !ask(&self.outside, &sql).await?.is_empty() {
+            loop {
+                let mut sessions = self.list_sessions().await?;
+                sessions.retain(|session| {
+                    session.pid != fence
+                        && (session.may_end || !spared_roles.contains(&session.role))
+                });
+                if sessions.is_empty() {
+                    return read_closing(&self.outside, self.oid).await;
+                }
+                let ends = sessions
+                    .iter()
+                    .map(|session| format!("SELECT pg_terminate_backend({});", session.pid));
+                ask(&self.outside, &ends.collect::<String>()).await?;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            self.read_closing().await
         };
         let ended = tokio::time::timeout(END_DEADLINE, ending).await;
-        ended
+        let closing = ended
             .map_err(|_| Fault::precondition("a session in the old database does not end"))??
-            .ok_or_else(|| Fault::precondition("somebody has opened the old database again"))
+            .ok_or_else(|| Fault::precondition("somebody has opened the old database again"))?;
+        Ok(closing.version)
     }
 
     pub(super) async fn reopen(&self) -> Result<(), Fault> {
-        if self.read_closing().await?.is_some() {
-            ask(&self.server.maintenance().await?, &self.write_access(true)).await?;
+        // A closing whose caller has stopped waiting may still be under way. This query waits behind it.
+        let _ = ask(&self.outside, "SELECT").await;
+        let session = self.server.maintenance().await?;
+        if read_closing(&session, self.oid).await?.is_some() {
+            let unmark =
+                |comment: Option<&str>| comment.and_then(moved::remove_mark).map(str::to_owned);
+            let unmarking = self.write_comment(&session, unmark).await?;
+            ask(&session, &(self.write_access(true) + &unmarking)).await?;
         }
         Ok(())
     }
+}
+
+async fn read_comment(session: &Session, database: Oid) -> Result<Option<String>, Fault> {
+    let rows = ask(
+        session,
+        &format!("SELECT shobj_description({database}, 'pg_database')"),
+    )
+    .await?;
+    Ok(rows.first().and_then(|row| row.maybe(0)).map(str::to_owned))
+}
+
+pub(super) async fn read_closing(
+    session: &Session,
+    database: Oid,
+) -> Result<Option<Closing>, Fault> {
+    let sql = format!("SELECT xmin FROM pg_database WHERE oid = {database} AND NOT datallowconn");
+    let Some(row) = ask(session, &sql).await?.pop() else {
+        return Ok(None);
+    };
+    let comment = session.attempt(read_comment(session, database)).await?;
+    let comment = comment.ok().flatten().unwrap_or_default();
+    Ok(Some(Closing {
+        version: row.text(0),
+        new_place: moved::find_new_place(&comment).map(str::to_owned),
+    }))
 }

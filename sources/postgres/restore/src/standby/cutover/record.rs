@@ -9,14 +9,13 @@ use std::collections::BTreeMap;
 
 use crate::Marks;
 use crate::standby::change;
-use crate::standby::position::StandbyPosition;
 
 const MARK: &str = "cutover";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::standby) enum CutoverRecord {
-    /// The old database may be closed, but its sessions may have gone on.
+    /// The traffic may be paused. The old database may be closed, but its sessions may have gone on.
     Closing,
     Closed {
         /// The state of this time has all its commits.
@@ -72,24 +71,28 @@ impl CutoverRecord {
         }
     }
 
+    /// Returns whether a cutover has closed the old database with the state of `time`.
+    pub(in crate::standby) async fn is_closed_at(
+        session: &Session,
+        time: Timestamp,
+    ) -> Result<bool, Fault> {
+        let record = Self::read(session).await?;
+        Ok(matches!(record, Some(Self::Closed { time: closed, .. }) if closed == time))
+    }
+
     /// Gives sequences their last values, if the standby is promoted to the state of a cutover.
     pub(in crate::standby) async fn update_sequences(
         session: &Session,
+        state_time: Timestamp,
         values: &mut [SequenceValue],
     ) -> Result<(), Fault> {
         if let Some(Self::Closed {
             time, sequences, ..
         }) = Self::read(session).await?
-            && StandbyPosition::read(session)
-                .await?
-                .is_some_and(|it| it.offered == Some(time))
+            && time == state_time
         {
-            let mut last = BTreeMap::from_iter(
-                sequences
-                    .into_iter()
-                    .filter(|it| !it.is_unknown)
-                    .map(|it| (it.oid, it)),
-            );
+            let known = sequences.into_iter().filter(|value| !value.is_unknown);
+            let mut last: BTreeMap<_, _> = known.map(|value| (value.oid, value)).collect();
             for value in values {
                 if let Some(last) = last.remove(&value.oid) {
                     *value = last;

@@ -1,4 +1,4 @@
-//! What a cutover asks of the standby's job. A signal is an advisory lock, so it ends with its process.
+//! What a cutover, its promotion and the standby's job tell each other. A signal is an advisory lock, so it ends with its process.
 
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
@@ -8,10 +8,12 @@ const CLASS: u32 = u32::from_be_bytes(*b"Hold");
 
 #[derive(Clone, Copy)]
 pub(in crate::standby) enum Signal {
-    /// Look for new states more often.
+    /// A cutover is running, so the standby's job looks for new states more often.
     Hurry = 1,
-    /// Take no step.
+    /// The cutover's promotion has the standby, so its job takes no step.
     Stay = 2,
+    /// The transaction of that promotion is prepared, and still open.
+    Prepared = 3,
 }
 
 impl Signal {
@@ -23,9 +25,12 @@ impl Signal {
         if session.query_one(&sql, &[]).await?.get(0) {
             return Ok(());
         }
-        Err(Fault::precondition(
-            "another cutover to this standby is running",
-        ))
+        let message = "another cutover to this standby is running";
+        match self {
+            Self::Hurry => Err(Fault::precondition(message)),
+            // The promotion of a command that has died is about to notice that.
+            Self::Stay | Self::Prepared => Err(Fault::unavailable(message)),
+        }
     }
 
     pub(in crate::standby) async fn is_raised(self, session: &Session) -> Result<bool, Fault> {

@@ -7,8 +7,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{Fault, JobState, printable};
 
-use super::destination::TO_CONNECT;
-use super::{RestoreInvocation, read_invocation};
+use super::restore::{RestoreInvocation, TO_CONNECT, read_invocation};
 use crate::args::{RestoreArgs, StandbyCommand};
 use crate::commands::backup::announce;
 use crate::commands::place_of;
@@ -48,7 +47,7 @@ pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Ex
     let (action, arguments) = match command {
         StandbyCommand::List => return list(context).await,
         StandbyCommand::Cutover { cutover, standby } => {
-            return Box::pin(cutover::run(context, cutover, standby.into_restore(None))).await;
+            return Box::pin(cutover::run(context, *cutover, standby)).await;
         }
         StandbyCommand::Promote { as_of, standby } => {
             (StandbyAction::Promote, standby.into_restore(as_of))

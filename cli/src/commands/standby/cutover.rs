@@ -1,0 +1,176 @@
+//! `holdfast standby cutover`. This process stops the old databases' writes and carries the traffic over. A job
+//! promotes each standby.
+
+mod plan;
+mod promotions;
+mod run;
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::OpenServer;
+use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, Recovery};
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
+use holdfast_types::{ByteCount, Fault};
+
+use self::promotions::Promotions;
+use self::run::CutoverRun;
+use super::split_address;
+use crate::args::{CutoverArgs, RestoreArgs, StandbyArgs};
+use crate::commands::restore::{RestoreInvocation, read_invocation};
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::one_shot::{OneShot, open_server, read_server};
+
+/// Returns the address of another database on the same server.
+fn step_outside(server: ServerAddress, database: &str) -> ServerAddress {
+    match server.database.as_deref() {
+        Some(other) if other != database => server,
+        _ if database == MAINTENANCE => server.with_database("template1"),
+        _ => server.with_database(MAINTENANCE),
+    }
+}
+
+pub(super) async fn run(
+    context: &Context,
+    arguments: CutoverArgs,
+    standby: StandbyArgs,
+) -> Result<Exit, Fault> {
+    let mut typed = standby.clone().into_restore(None);
+    let to = typed
+        .to
+        .as_ref()
+        .ok_or_else(|| Fault::invalid("name the standby's server with --to"))?;
+    let new = read_server(context, to, typed.one_shot.password.as_ref()).await?;
+    let new = open_server(context, &mut split_address(&mut typed, new)).await?;
+    let database = typed.target.database.concat();
+    let old = read_server(context, &arguments.old, None).await?;
+    let old = open_server(context, &mut step_outside(old, &database))
+        .await?
+        .dsn;
+
+    let name = typed.new_db_name.as_ref().unwrap_or(&database);
+    let one = (!arguments.all).then_some(name.as_str());
+    let options = read_options(context, &arguments, &typed).await?;
+    let mut cutover =
+        Cutover::open(&context.env, [old.clone(), new.dsn.clone()], one, options).await?;
+    let recovery = cutover.find_recovery().await?;
+    let route = Route {
+        old,
+        new: new.dsn.clone(),
+        databases: cutover.list_names(),
+    };
+    let traffic = Traffic::plan(
+        &context.env,
+        read_traffic(context, &arguments).await?,
+        route.clone(),
+    )
+    .await?;
+
+    let mut invocations = Vec::new();
+    for names in &route.databases {
+        let mut restore = if arguments.all {
+            standby
+                .for_database(&names.old, &names.new)
+                .into_restore(None)
+        } else {
+            standby.clone().into_restore(None)
+        };
+        restore.new_db_name =
+            Some(names.new.clone()).filter(|name| restore.target.database != [name.as_str()]);
+        if restore.into_source.is_some() {
+            restore.to = None;
+        }
+        invocations.push(Box::pin(read_invocation(context, restore)).await?.0);
+    }
+    let mut run = CutoverRun {
+        context,
+        arguments: &arguments,
+        cutover,
+        traffic,
+        route,
+    };
+    if typed.into_source.is_none() {
+        return Box::pin(run_here(&mut run, recovery, typed, invocations, new)).await;
+    }
+    let requests = invocations.into_iter().map(RestoreInvocation::wire);
+    let api = context.client()?;
+    let promotions = Promotions::new(context, &api, requests.collect::<Result<_, _>>()?, true);
+    Box::pin(run.perform(recovery, promotions)).await
+}
+
+/// Runs the promotions in this process. All of them are prepared at once, so each needs a slot.
+async fn run_here(
+    run: &mut CutoverRun<'_>,
+    recovery: Recovery,
+    typed: RestoreArgs,
+    invocations: Vec<RestoreInvocation>,
+    new: OpenServer,
+) -> Result<Exit, Fault> {
+    let context = run.context;
+    let mut arguments = typed.one_shot;
+    arguments.streams = arguments
+        .streams
+        .max(u32::try_from(invocations.len()).unwrap_or(u32::MAX));
+    let one_shot = OneShot::start_anew(context, &arguments).await?;
+    let performing = async {
+        let api: &dyn ControlApi = one_shot.cluster().api();
+        let first = invocations
+            .first()
+            .ok_or_else(|| Fault::internal("a cutover has no database"))?;
+        let source = one_shot
+            .resume(context, first.member(api).await?.parse()?, new)
+            .await?;
+        let requests = invocations
+            .into_iter()
+            .map(|invocation| invocation.onto(source.clone()));
+        let requests: Vec<v1::SubmitRestoreRequest> = requests.collect::<Result<_, _>>()?;
+        run.perform(recovery, Promotions::new(context, api, requests, false))
+            .await
+    };
+    let done = Box::pin(performing).await;
+    one_shot.abandon(context).await;
+    done
+}
+
+async fn read_options(
+    context: &Context,
+    arguments: &CutoverArgs,
+    typed: &RestoreArgs,
+) -> Result<CutoverOptions, Fault> {
+    let mut logins = Vec::new();
+    for login in &arguments.login {
+        let mut server = read_server(context, login, None).await?;
+        // A wrong password must not be taken for a fault of the new server. A closed database has checked it too.
+        match open_server(context, &mut server).await {
+            Ok(opened) => logins.push(opened.dsn),
+            Err(fault) if holdfast_postgres_local::is_past_login(&fault) => {
+                logins.push(server.dsn()?)
+            }
+            Err(fault) => return Err(fault.context("--login")),
+        }
+    }
+    Ok(CutoverOptions {
+        pause: arguments.max_pause,
+        compared: ByteCount(u64::from(arguments.compare_mib) << 20),
+        owners: !typed.no_owner,
+        grants: !typed.no_grants,
+        creates_roles: !typed.no_owner && !typed.skip_missing_roles,
+        logins,
+        accepted: arguments.accept.clone(),
+    })
+}
+
+async fn read_traffic(context: &Context, arguments: &CutoverArgs) -> Result<TrafficOptions, Fault> {
+    let mut poolers = Vec::new();
+    for address in &arguments.pgbouncer {
+        let pooler = read_server(context, address, None).await?;
+        poolers.push(pooler.with_database("pgbouncer").dsn()?);
+    }
+    Ok(TrafficOptions {
+        poolers,
+        pooler_file: arguments.pgbouncer_file.clone(),
+        pause_command: arguments.pause_command.clone(),
+        switch_command: arguments.switch_command.clone(),
+        resume_command: arguments.resume_command.clone(),
+    })
+}

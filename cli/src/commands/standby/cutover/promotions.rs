@@ -1,0 +1,161 @@
+//! The jobs that promote the standbys of a cutover.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::cutover::DatabasePlan;
+use holdfast_proto::wire_to_fault;
+use holdfast_types::{Fault, JobId, JobState, Timestamp};
+use std::time::Duration;
+
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::follow::follow_to_end;
+use crate::output::ProgressDisplay;
+use crate::views::DryRunView;
+
+/// The name under which a restore is planned. The standby's own is taken.
+const TRIAL_NAME: &str = "holdfast_cutover";
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Promotions<'a> {
+    context: &'a Context,
+    api: &'a dyn ControlApi,
+    /// One for each database.
+    requests: Vec<v1::SubmitRestoreRequest>,
+    is_by_cluster: bool,
+    jobs: Vec<u64>,
+}
+
+impl<'a> Promotions<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        api: &'a dyn ControlApi,
+        requests: Vec<v1::SubmitRestoreRequest>,
+        is_by_cluster: bool,
+    ) -> Self {
+        Self {
+            context,
+            api,
+            requests,
+            is_by_cluster,
+            jobs: Vec::new(),
+        }
+    }
+
+    /// Plans the restore that a promotion equals. Returns what will differ, and the number of things that block it.
+    pub(super) async fn try_out(
+        &self,
+        index: usize,
+        plan: &DatabasePlan,
+        name: &str,
+    ) -> Result<(Vec<String>, usize), Fault> {
+        let request = &self.requests[index];
+        if self.is_by_cluster {
+            let keeper = self.api.get_job(plan.job.0).await;
+            if !keeper.is_ok_and(|job| job.source == request.into_source) {
+                let message = format!(
+                    "the cluster does not keep this standby on source {}",
+                    request.into_source
+                );
+                return Err(Fault::precondition(message)
+                    .hint("--to and --into-source must name the same server"));
+            }
+        }
+        let trial = v1::SubmitRestoreRequest {
+            new_db_name: TRIAL_NAME.to_owned(),
+            as_of: plan.time.to_string(),
+            ..request.clone()
+        };
+        let (restore, fault) = DryRunView::new(self.api.check_restore(trial).await?);
+        fault.map_or(Ok(()), Err)?;
+        let lines = restore.list_differences();
+        Ok((
+            lines
+                .iter()
+                .map(|line| line.replace(TRIAL_NAME, name))
+                .collect(),
+            restore.refused(),
+        ))
+    }
+
+    /// Starts the jobs that wait for the cutover's orders.
+    pub(super) async fn submit(&mut self) -> Result<Vec<JobId>, Fault> {
+        for request in &self.requests {
+            self.jobs
+                .push(self.api.prepare_cutover(request.clone()).await?.job);
+        }
+        Ok(self.jobs.iter().copied().map(JobId).collect())
+    }
+
+    /// Starts an ordinary promotion for each database that has a time. Those take the place of the earlier jobs.
+    pub(super) async fn submit_as_of(&mut self, times: &[Option<Timestamp>]) -> Result<(), Fault> {
+        self.jobs.clear();
+        for (request, time) in self.requests.iter().zip(times) {
+            if let Some(time) = time {
+                let request = v1::SubmitRestoreRequest {
+                    as_of: time.to_string(),
+                    ..request.clone()
+                };
+                self.jobs.push(self.api.promote_standby(request).await?.job);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the error of the first job that fails. Until then it shows the progress of one that is at work.
+    pub(super) async fn wait_for_failure(&self, shows_progress: bool) -> Fault {
+        let mut progress = ProgressDisplay::new(self.context.output);
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let mut jobs = Vec::new();
+            for id in &self.jobs {
+                // The jobs go on while no coordinator answers.
+                jobs.extend(self.api.get_job(*id).await.ok());
+            }
+            if let Some(fault) = jobs.iter().find_map(explain_failure) {
+                return fault;
+            }
+            let is_idle = |job: &&v1::Job| job.running_status.contains("waiting for the cutover");
+            if let (true, Some(job)) = (shows_progress, jobs.iter().min_by_key(is_idle)) {
+                progress.show(job);
+            }
+        }
+    }
+
+    /// Cancels the jobs, so that giving up is no failure of theirs. They would also end by themselves.
+    pub(super) async fn cancel(&mut self) {
+        for job in std::mem::take(&mut self.jobs) {
+            let request = v1::ControlJobRequest {
+                job,
+                verb: "cancel".to_owned(),
+                reason: "the cutover has given up".to_owned(),
+            };
+            // A job may have ended already.
+            let _ = self.api.control_job(request).await;
+        }
+    }
+
+    /// Follows each job to its end and reports it. Returns the first exit code that is not 0.
+    pub(super) async fn report(&self) -> Result<Exit, Fault> {
+        let mut exit = Exit::Ok;
+        for job in &self.jobs {
+            let own = follow_to_end(self.context, self.api, *job).await?;
+            if own == Exit::Interrupted {
+                return Ok(own);
+            }
+            if exit == Exit::Ok {
+                exit = own;
+            }
+        }
+        Ok(exit)
+    }
+}
+
+fn explain_failure(job: &v1::Job) -> Option<Fault> {
+    if !job.has_ended() || job.is_in(JobState::Succeeded) {
+        return None;
+    }
+    let fault = job.error.clone().map(wire_to_fault);
+    let fault = fault.unwrap_or_else(|| Fault::precondition("it was cancelled"));
+    Some(fault.context(format!("job {}", job.id)))
+}

@@ -1,0 +1,365 @@
+//! The order of a cutover's steps, and what happens when one of them fails.
+//!
+//! Until the move is decided, every failure goes back: the old databases open, and the traffic resumes. Afterwards
+//! every failure goes on, or leaves that to the same command.
+
+use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, Recovery};
+use holdfast_postgres_local::traffic::{Route, Traffic};
+use holdfast_types::{Fault, fail_point, printable};
+use std::time::Duration;
+use tokio::time::Instant;
+
+use super::plan::{PlanView, check_differences, describe_places, list_lines};
+use super::promotions::Promotions;
+use crate::args::CutoverArgs;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::roles::interrupted;
+
+const STILL_OPEN: &str = "the old database is open, and the standby is not promoted";
+
+pub(super) struct CutoverRun<'a> {
+    pub(super) context: &'a Context,
+    pub(super) arguments: &'a CutoverArgs,
+    pub(super) cutover: Cutover,
+    pub(super) traffic: Traffic,
+    pub(super) route: Route,
+}
+
+/// Why a cutover ends before the move is decided.
+enum Setback {
+    Failed(Fault),
+    Interrupted,
+}
+
+impl From<Fault> for Setback {
+    fn from(fault: Fault) -> Self {
+        Self::Failed(fault)
+    }
+}
+
+impl Setback {
+    fn into_exit(self) -> Result<Exit, Fault> {
+        match self {
+            Self::Failed(fault) => Err(fault),
+            Self::Interrupted => Ok(Exit::Interrupted),
+        }
+    }
+}
+
+/// Runs work until it ends, a promotion fails, or the user interrupts it.
+async fn attend<T>(
+    work: impl Future<Output = Result<T, Fault>>,
+    failure: impl Future<Output = Fault>,
+) -> Result<T, Setback> {
+    tokio::select! {
+        biased;
+        () = interrupted() => Err(Setback::Interrupted),
+        done = work => Ok(done?),
+        fault = failure => Err(Setback::Failed(fault)),
+    }
+}
+
+/// Lets a test end this process between two steps, as a kill would.
+fn die_if_asked(step: &str) {
+    if fail_point::is_active(step) {
+        std::process::exit(137);
+    }
+}
+
+fn explain_overrun(limit: Duration) -> Fault {
+    let message = format!(
+        "the standby was not shown to have the last commit within {} s",
+        limit.as_secs()
+    );
+    Fault::precondition(message)
+        .hint("check that the source's follower and the promotion's job run, or raise --max-pause")
+}
+
+impl CutoverRun<'_> {
+    pub(super) async fn perform(
+        &mut self,
+        recovery: Recovery,
+        mut promotions: Promotions<'_>,
+    ) -> Result<Exit, Fault> {
+        let output = self.context.output;
+        match recovery {
+            Recovery::Start => {}
+            Recovery::Complete => {
+                output.note("an earlier cutover has closed the old database, so only the promotion is left, or the traffic");
+                if self.arguments.dry_run {
+                    return Ok(Exit::Ok);
+                }
+                let opened = self.complete(&mut promotions).await;
+                return self.carry_over(opened, None, &promotions).await;
+            }
+            Recovery::GoBack if self.arguments.dry_run => {
+                return Err(Fault::precondition("an earlier cutover has stopped in its pause, and the application may still wait")
+                    .hint("run this command without --dry-run and --yes: it first lets the application go on, and then asks"));
+            }
+            Recovery::GoBack => {
+                output.note("an earlier cutover has stopped in its pause");
+                self.go_back().await?;
+            }
+        }
+        let Some(planned) = Box::pin(self.agree(&promotions)).await? else {
+            return Ok(Exit::Ok);
+        };
+        let armed = match Box::pin(self.prepare(&mut promotions, &planned)).await {
+            Ok(armed) => armed,
+            Err(setback) => {
+                promotions.cancel().await;
+                output.note(STILL_OPEN);
+                return setback.into_exit();
+            }
+        };
+
+        output.note(format!(
+            "writes wait from now on, for about {:.1} s",
+            armed.estimate.as_secs_f64()
+        ));
+        let began = Instant::now();
+        if let Err(setback) = Box::pin(self.stop_writes(armed, &promotions)).await {
+            if let Err(fault) = self.go_back_from_pause(&mut promotions).await {
+                output.error(&fault);
+            }
+            return setback.into_exit();
+        }
+        output.note("the standby has the last commit, and the compared tables are equal");
+        output.note("the old database is closed, and the promotion begins");
+        let opened = Box::pin(self.open(&mut promotions)).await;
+        self.carry_over(opened, Some(began), &promotions).await
+    }
+
+    /// Checks, shows the plan, and asks. Returns the plan's findings, or `None` after a dry run.
+    async fn agree(&self, promotions: &Promotions<'_>) -> Result<Option<Findings>, Fault> {
+        let output = self.context.output;
+        let plans = self.cutover.make_plans(&|line| output.note(line)).await?;
+        let mut findings = self.traffic.list_findings();
+        findings
+            .differences
+            .extend(self.cutover.left_behind.iter().cloned());
+        let mut blockers = 0;
+        for (index, (plan, names)) in plans.iter().zip(&self.route.databases).enumerate() {
+            output.note(format!(
+                "checking the promotion of {}",
+                printable(&names.new)
+            ));
+            let (remarks, refused) = promotions.try_out(index, plan, &names.new).await?;
+            blockers += refused;
+            findings.merge(Findings {
+                remarks,
+                differences: Vec::new(),
+            });
+            findings.merge(plan.findings.clone());
+        }
+        let view = PlanView::new(
+            &self.route,
+            &plans,
+            &self.traffic,
+            &findings,
+            self.arguments,
+        );
+        if self.arguments.dry_run {
+            output.result(&view.document(), || view.text());
+        } else {
+            output.note(view.text());
+        }
+        if blockers > 0 {
+            return Err(Fault::precondition(
+                "the promotion would be refused; nothing was changed",
+            ));
+        }
+        check_differences(&findings, &self.arguments.accept)?;
+        if self.arguments.dry_run {
+            return Ok(None);
+        }
+        if self.arguments.yes || self.context.confirm("Move it?".to_owned()).await {
+            return Ok(Some(findings));
+        }
+        Err(Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes"))
+    }
+
+    /// Has the promotions do their slow work, while the application runs.
+    async fn prepare(
+        &mut self,
+        promotions: &mut Promotions<'_>,
+        planned: &Findings,
+    ) -> Result<ArmedCutover, Setback> {
+        let output = self.context.output;
+        output.note(
+            "preparing the new database: roles, owners, rights, materialised views and statistics",
+        );
+        let jobs = promotions.submit().await?;
+        self.cutover.order_preparation(&jobs).await?;
+        let armed = attend(self.cutover.arm(), promotions.wait_for_failure(true)).await?;
+        let mut news = armed.findings.clone();
+        news.remarks
+            .retain(|remark| !planned.remarks.contains(remark));
+        news.differences
+            .retain(|difference| !planned.differences.contains(difference));
+        for line in list_lines(&news, &self.arguments.accept) {
+            output.note(line);
+        }
+        check_differences(&news, &self.arguments.accept)?;
+        if let Some(way) = self.traffic.describe_way_out() {
+            output.note(format!(
+                "if this command is killed, run it again at once. To let the traffic go on by hand: {}",
+                printable(&way)
+            ));
+        }
+        Ok(armed)
+    }
+
+    /// Holds the traffic, and closes the old databases with their last commits.
+    async fn stop_writes(
+        &mut self,
+        armed: ArmedCutover,
+        promotions: &Promotions<'_>,
+    ) -> Result<(), Setback> {
+        let limit = self.arguments.max_pause;
+        let stopping = async {
+            self.cutover.announce_pause().await?;
+            self.traffic.pause().await?;
+            die_if_asked("cutover-paused");
+            let closed = self.cutover.close(armed).await?;
+            die_if_asked("cutover-closed");
+            self.cutover.record(closed).await?;
+            die_if_asked("cutover-recorded");
+            Ok(())
+        };
+        let bounded = async {
+            tokio::time::timeout(limit, stopping)
+                .await
+                .unwrap_or_else(|_| Err(explain_overrun(limit)))
+        };
+        attend(bounded, promotions.wait_for_failure(false)).await
+    }
+
+    async fn go_back_from_pause(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        let resumed = self.resume_on_old().await;
+        promotions.cancel().await;
+        resumed?;
+        self.cutover.forget_attempt().await
+    }
+
+    async fn go_back(&self) -> Result<(), Fault> {
+        self.resume_on_old().await?;
+        self.cutover.forget_attempt().await
+    }
+
+    /// Opens the old databases, and resumes the traffic even if that fails: they may never have been closed.
+    async fn resume_on_old(&self) -> Result<(), Fault> {
+        let reopened = self.cutover.reopen().await;
+        let resumed = self.traffic.resume().await;
+        reopened.map_err(|fault| {
+            fault
+                .context("the old database may be closed")
+                .hint(format!(
+                    "run this command again, or on the old server: {}",
+                    self.cutover.write_reopening()
+                ))
+        })?;
+        self.context.output.note(STILL_OPEN);
+        resumed.map_err(|fault| self.explain_paused(fault))
+    }
+
+    /// Decides the move, and waits until the new databases are open. A promotion that was lost is done again.
+    async fn open(&mut self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        self.cutover.commit().await?;
+        die_if_asked("cutover-decided");
+        let Err(fault) = self.wait_until_open(promotions).await else {
+            return Ok(());
+        };
+        self.context
+            .output
+            .warning(&format!("{}; the promotion is done again", fault.message));
+        self.complete(promotions).await
+    }
+
+    /// Promotes the standbys whose old databases are closed with their last commits.
+    async fn complete(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        promotions
+            .submit_as_of(&self.cutover.list_unfinished().await?)
+            .await?;
+        self.wait_until_open(promotions).await
+    }
+
+    async fn wait_until_open(&self, promotions: &Promotions<'_>) -> Result<(), Fault> {
+        match attend(
+            self.cutover.wait_until_open(),
+            promotions.wait_for_failure(false),
+        )
+        .await
+        {
+            Ok(()) => Ok(()),
+            Err(Setback::Failed(fault)) => Err(fault),
+            Err(Setback::Interrupted) => Err(Fault::precondition(
+                "the wait for the promotion was interrupted",
+            )),
+        }
+    }
+
+    /// Sends the traffic to the new databases if they have `opened`. Then waits for the rest of the promotions.
+    async fn carry_over(
+        &self,
+        opened: Result<(), Fault>,
+        paused_at: Option<Instant>,
+        promotions: &Promotions<'_>,
+    ) -> Result<Exit, Fault> {
+        let output = self.context.output;
+        let [_, new_place] = describe_places(&self.route);
+        if let Err(fault) = opened {
+            output.warning(&format!(
+                "the old database stays closed, and the same command completes the cutover. To stay there instead, \
+                 make sure that no promotion runs and that nothing has used the new one, and run: {}",
+                self.cutover.write_reopening()
+            ));
+            return Err(self.explain_paused(fault));
+        }
+        die_if_asked("cutover-opened");
+        let switching = async {
+            self.traffic.switch().await?;
+            die_if_asked("cutover-switched");
+            self.traffic.resume().await
+        };
+        if let Err(fault) = switching.await {
+            output.warning(&format!(
+                "{new_place} is open, and the old database must stay closed"
+            ));
+            return Err(self.explain_paused(fault));
+        }
+        if let Some(began) = paused_at {
+            output.note(format!(
+                "the pause took {:.1} s",
+                began.elapsed().as_secs_f64()
+            ));
+        }
+        let exit = promotions.report().await?;
+        let pointing = if self.traffic.is_switched() {
+            format!("the application uses {new_place}")
+        } else {
+            format!("point the application at {new_place}")
+        };
+        output.note(format!(
+            "next: {pointing}; stop the backups of the old database, whose slot keeps WAL"
+        ));
+        Ok(exit)
+    }
+
+    /// Adds the way out to an error after which the traffic may still wait.
+    fn explain_paused(&self, fault: Fault) -> Fault {
+        let mut hint = fault
+            .hint
+            .clone()
+            .map_or(String::new(), |hint| format!("{hint}; then "));
+        hint += "run this command again";
+        if let Some(way) = self.traffic.describe_way_out() {
+            hint += &format!(
+                ". The traffic may wait until then; to let it go on by hand: {}",
+                printable(&way)
+            );
+        }
+        fault.hint(hint)
+    }
+}

@@ -1,0 +1,193 @@
+//! Compares what the roles can do in a live database with what they could do after its move. It changes nothing.
+
+use holdfast_postgres_schema::globals::{Globals, StoredSetting};
+use holdfast_postgres_server::provider::Provider;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use std::collections::BTreeSet;
+
+use super::comparison::{Cause, Comparison, Differences};
+use super::live::LiveDatabase;
+use super::report::{RoleProblem, list_problems};
+use super::rights::{Access, ObjectKind, Rights};
+use super::roles::RoleGraph;
+use crate::plan::needed_roles::add_members;
+use crate::provider_share::ProviderShare;
+
+/// What a promotion takes over from the source.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RoleTransfer {
+    pub(crate) owners: bool,
+    pub(crate) grants: bool,
+    /// Whether the roles that the new server lacks are created.
+    pub(crate) creates_roles: bool,
+}
+
+impl RoleTransfer {
+    /// Returns whether the promotion checks the roles, and gives them the settings that they lack.
+    pub(crate) fn mends_roles(self) -> bool {
+        self.owners && self.grants
+    }
+}
+
+/// The roles of both servers, and what the move would change for them.
+#[derive(Debug)]
+pub(crate) struct RoleForecast {
+    pub(crate) old: Globals,
+    pub(crate) new: Globals,
+    /// The roles that the promotion will create.
+    pub(crate) created: BTreeSet<String>,
+    /// The customer's roles that log in, and that the database names or that are connected to it.
+    pub(crate) logins: BTreeSet<String>,
+    pub(crate) connected: BTreeSet<String>,
+    /// The settings of the old database, for one role or for all.
+    pub(crate) settings: Vec<(Option<String>, StoredSetting)>,
+    pub(crate) problems: Vec<RoleProblem>,
+}
+
+impl RoleForecast {
+    /// `old` is in the old database, and `new` has the standby's role. `connected` are the roles with a session
+    /// in the old database.
+    pub(crate) async fn make(
+        old: &Session,
+        new: &Session,
+        connected: &BTreeSet<String>,
+        transfer: RoleTransfer,
+    ) -> Result<Self, Fault> {
+        let present = LiveDatabase::read(old).await?;
+        let old_globals = Globals::capture(old).await?;
+        let new_globals = Globals::capture(new).await?;
+        let share = ProviderShare::of(
+            Provider::find(old).await?,
+            &old_globals,
+            &list_table_owners(&present.access),
+        );
+        let mut users = list_named_roles(&present);
+        add_members(&old_globals, &mut users);
+        let mut created = BTreeSet::new();
+        if transfer.creates_roles {
+            created = users.clone();
+            created.retain(|name| !new_globals.roles.iter().any(|role| role.name == *name));
+        }
+        users.extend(connected.iter().cloned());
+
+        let moved = LiveDatabase {
+            access: foresee_access(
+                &present.access,
+                RoleGraph::new(&add_created(&new_globals, &old_globals, &created)),
+                &new.info().user,
+                transfer,
+            ),
+            references: present.references.clone(),
+            expired_roles: LiveDatabase::list_expired_roles(new).await?,
+            settings: present.settings.clone(),
+        };
+        let comparison = Comparison {
+            backup: &present.access,
+            live: &moved,
+            users: &users,
+            share: &share,
+            may_lack_roles: false,
+            roles_have_moved_on: false,
+        };
+        let differences = keep_lasting(comparison.compare(), transfer);
+        let mut logins = BTreeSet::new();
+        for role in &old_globals.roles {
+            let is_user = users.contains(&role.name) && share.may_serve_application(&role.name);
+            // A superuser that owns no table still serves the application, if that logs in as one.
+            let is_connected =
+                connected.contains(&role.name) && !share.profile().roles.has(&role.name);
+            if role.login && (is_user || is_connected) {
+                logins.insert(role.name.clone());
+            }
+        }
+        Ok(Self {
+            old: old_globals,
+            new: new_globals,
+            created,
+            logins,
+            connected: connected.clone(),
+            settings: present.settings,
+            problems: list_problems(&differences),
+        })
+    }
+}
+
+fn list_table_owners(access: &Access) -> BTreeSet<String> {
+    let objects = access.objects.iter();
+    let tables = objects.filter(|(name, _)| name.kind == ObjectKind::Table);
+    tables.map(|(_, rights)| rights.owner.clone()).collect()
+}
+
+fn list_named_roles(database: &LiveDatabase) -> BTreeSet<String> {
+    let mut roles = BTreeSet::new();
+    for rights in database.access.objects.values() {
+        roles.insert(rights.owner.clone());
+        roles.extend(rights.grants.iter().filter_map(|(role, _)| role.clone()));
+    }
+    roles.extend(
+        database
+            .settings
+            .iter()
+            .filter_map(|(role, _)| role.clone()),
+    );
+    roles
+}
+
+/// Returns the new server's roles, with those that the promotion creates and their groups.
+fn add_created(new: &Globals, old: &Globals, created: &BTreeSet<String>) -> Globals {
+    let mut all = new.clone();
+    let roles = old.roles.iter().filter(|role| created.contains(&role.name));
+    all.roles.extend(roles.cloned());
+    for grant in &old.memberships {
+        if created.contains(&grant.member) || created.contains(&grant.group) {
+            all.memberships.push(grant.clone());
+        }
+    }
+    all
+}
+
+fn foresee_access(old: &Access, roles: RoleGraph, keeper: &str, transfer: RoleTransfer) -> Access {
+    let choose_owner = |owner: &str| {
+        let stays = owner.starts_with("pg_") || transfer.owners && roles.role(owner).is_some();
+        if stays { owner } else { keeper }.to_owned()
+    };
+    let mut objects = old.objects.clone();
+    for (name, rights) in &mut objects {
+        let owner = choose_owner(&rights.owner);
+        let mut grants = Rights::new(name.kind, &owner).grants;
+        if transfer.grants && owner == rights.owner {
+            continue;
+        }
+        if transfer.grants || name.is_public_schema() {
+            // A dump leaves out what an owner has by default.
+            let of_others = rights.grants.iter();
+            grants.extend(
+                of_others
+                    .filter(|(role, _)| role.as_ref() != Some(&rights.owner))
+                    .cloned(),
+            );
+        }
+        rights.grants = grants;
+        rights.owner = owner;
+    }
+    Access {
+        database_owner: choose_owner(&old.database_owner),
+        roles,
+        objects,
+    }
+}
+
+/// Leaves the differences that the promotion will not mend. Settings are compared elsewhere, with those of the
+/// servers.
+fn keep_lasting(mut differences: Differences, transfer: RoleTransfer) -> Differences {
+    let problems = &mut differences.problems;
+    problems.retain(|(cause, _), _| !matches!(cause, Cause::Setting(..)));
+    if !transfer.mends_roles() {
+        for grant in std::mem::take(&mut differences.direct_grants) {
+            let objects = [(&grant.object, &grant.reference)];
+            differences.add(Cause::NotGranted, &grant.role, grant.privilege, &objects);
+        }
+    }
+    differences
+}

@@ -1,0 +1,73 @@
+//! What the application would notice after a move.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+use crate::role_check::RoleProblem;
+
+/// Something that would break the application. It stops a cutover unless the user accepts it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// What the user types to accept it, such as `password:app`. One cause may concern several roles.
+    pub names: BTreeSet<String>,
+    pub what: String,
+    /// The way to mend it. It may be empty.
+    pub remedy: String,
+}
+
+impl Difference {
+    pub fn new(
+        name: impl Into<String>,
+        what: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            names: BTreeSet::from([name.into()]),
+            what: what.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// Returns whether the user has typed all its names.
+    pub fn is_accepted(&self, accepted: &[String]) -> bool {
+        self.names.iter().all(|name| accepted.contains(name))
+    }
+}
+
+impl From<RoleProblem> for Difference {
+    fn from(problem: RoleProblem) -> Self {
+        Self {
+            names: problem
+                .roles
+                .iter()
+                .map(|role| format!("rights:{role}"))
+                .collect(),
+            what: problem.what,
+            remedy: problem.remedy,
+        }
+    }
+}
+
+/// The result of comparing the old database with the new one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    pub differences: Vec<Difference>,
+    /// What the user should know, and what stops nothing.
+    pub remarks: Vec<String>,
+}
+
+impl Findings {
+    /// Adds the findings that are new. Several databases of a server share those about its roles.
+    pub fn merge(&mut self, other: Self) {
+        for difference in other.differences {
+            if !self.differences.contains(&difference) {
+                self.differences.push(difference);
+            }
+        }
+        for remark in other.remarks {
+            if !self.remarks.contains(&remark) {
+                self.remarks.push(remark);
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Finds out whether each role of the application can log in on the new server.
+
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_schema::globals::{Globals, ServerRole};
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::provider::Provider;
+use holdfast_postgres_server::session::{
+    Purpose, Session, is_password_missing, is_past_login, sql_state,
+};
+use holdfast_types::Fault;
+
+use super::database_move::DatabaseMove;
+use super::{Difference, Findings};
+use crate::RestoreServer;
+use crate::role_check::RoleForecast;
+
+/// What the new server does when a role knocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reception {
+    Admitted,
+    /// It asks for a password, and the cutover has none.
+    Asked,
+    WrongPassword,
+    /// It refuses the role for another reason, such as its rules for this machine.
+    Refused,
+}
+
+/// What the catalogs show of a role's password on the new server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StoredPassword {
+    /// It has the hash that the old server has.
+    Same,
+    Missing,
+    /// It is hidden, or has another salt.
+    Unknown,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Exists,
+    WillBeCreated,
+    Absent,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Works,
+    Unproved,
+    NoRole,
+    NoPassword,
+    OtherPassword,
+}
+
+fn judge(presence: Presence, reception: Reception, stored: StoredPassword) -> Verdict {
+    match (presence, reception, stored) {
+        (Presence::Absent, ..) => Verdict::NoRole,
+        (_, Reception::Admitted, _) => Verdict::Works,
+        // A server that trusts this machine only says that the role does not exist yet.
+        (Presence::WillBeCreated, Reception::Refused, _) => Verdict::Works,
+        (_, Reception::Refused, _) => Verdict::Unproved,
+        (_, _, StoredPassword::Missing) => Verdict::NoPassword,
+        (Presence::Exists, Reception::WrongPassword, _) => Verdict::OtherPassword,
+        (_, _, StoredPassword::Same) => Verdict::Works,
+        (_, _, StoredPassword::Unknown) => Verdict::Unproved,
+    }
+}
+
+fn find_role<'a>(globals: &'a Globals, name: &str) -> Option<&'a ServerRole> {
+    globals.roles.iter().find(|role| role.name == name)
+}
+
+fn compare_passwords(forecast: &RoleForecast, name: &str, takes_hashes: bool) -> StoredPassword {
+    let old = find_role(&forecast.old, name).and_then(|role| role.password.as_ref());
+    match find_role(&forecast.new, name) {
+        None if !takes_hashes => StoredPassword::Missing,
+        // The backup's role may see hashes that the cutover's does not. The check after the preparation is exact.
+        None => StoredPassword::Unknown,
+        Some(_) if !forecast.new.passwords => StoredPassword::Unknown,
+        Some(new) if new.password.is_none() => StoredPassword::Missing,
+        Some(new) if new.password.as_ref() == old => StoredPassword::Same,
+        Some(_) => StoredPassword::Unknown,
+    }
+}
+
+/// Logs in as a role, with a password only if the user has given one.
+async fn knock(server: &RestoreServer, role: &str, login: Option<&Dsn>) -> Reception {
+    let mut dsn = server.dsn().clone();
+    role.clone_into(&mut dsn.user);
+    dsn.password = login.and_then(|login| login.password.clone());
+    dsn.password_file = login.and_then(|login| login.password_file.clone());
+    let Err(fault) = Session::connect(server.env(), &dsn, Purpose::Control).await else {
+        return Reception::Admitted;
+    };
+    match sql_state(&fault) {
+        _ if is_password_missing(&fault) => Reception::Asked,
+        _ if is_past_login(&fault) => Reception::Admitted,
+        Some("28P01") => Reception::WrongPassword,
+        _ => Reception::Refused,
+    }
+}
+
+/// `logins` have the passwords that work on the old server. `roles_exist` says that the promotion has created the
+/// missing roles.
+pub(super) async fn check(
+    database: &DatabaseMove,
+    forecast: &RoleForecast,
+    logins: &[Dsn],
+    roles_exist: bool,
+) -> Result<Findings, Fault> {
+    let takes_hashes = Provider::find(&database.session)
+        .await?
+        .profile()
+        .takes_password_hashes;
+    let mut findings = Findings::default();
+    let mut unproved = Vec::new();
+    for name in &forecast.logins {
+        // The new server's admin has a password of its own, which the user has just used.
+        if *name == database.server.dsn().user && !forecast.connected.contains(name) {
+            continue;
+        }
+        let presence = match find_role(&forecast.new, name) {
+            Some(_) => Presence::Exists,
+            None if forecast.created.contains(name) && !roles_exist => Presence::WillBeCreated,
+            None => Presence::Absent,
+        };
+        let login = logins.iter().find(|login| login.user == *name);
+        let reception = knock(&database.server, name, login).await;
+        let stored = compare_passwords(forecast, name, takes_hashes);
+        let (role, shown) = (quote(name), name.escape_debug());
+        let setting = format!("on the new server, ALTER ROLE {role} PASSWORD '…';");
+        let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
+        let (what, remedy) = match judge(presence, reception, stored) {
+            Verdict::Works => continue,
+            Verdict::Unproved => {
+                unproved.push(name);
+                continue;
+            }
+            // The comparison of rights names it too.
+            Verdict::NoRole
+                if forecast
+                    .problems
+                    .iter()
+                    .any(|problem| problem.roles.contains(name)) =>
+            {
+                continue;
+            }
+            Verdict::NoRole => ("the new server has no such role", creating),
+            Verdict::NoPassword if presence == Presence::Exists => {
+                ("it has no password on the new server", setting)
+            }
+            Verdict::NoPassword => ("its password cannot be copied to the new server", creating),
+            Verdict::OtherPassword => ("the new server rejects its password", setting),
+        };
+        findings.differences.push(Difference::new(
+            format!("login:{name}"),
+            format!("role {shown} cannot log in, because {what}"),
+            remedy,
+        ));
+    }
+    if !unproved.is_empty() {
+        findings.remarks.push(format!(
+            "the passwords of these roles are not tried on the new server; give each with --login: {}",
+            list(&unproved)
+        ));
+    }
+    Ok(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Presence::*, Reception::*, StoredPassword::*, *};
+
+    #[test]
+    fn only_a_login_that_is_known_to_fail_stops_a_cutover() {
+        for (presence, reception, stored, expected) in [
+            (Absent, Asked, Unknown, Verdict::NoRole),
+            (Exists, Admitted, Missing, Verdict::Works),
+            (Exists, WrongPassword, Unknown, Verdict::OtherPassword),
+            (Exists, WrongPassword, Missing, Verdict::NoPassword),
+            (Exists, Asked, Missing, Verdict::NoPassword),
+            (Exists, Asked, Same, Verdict::Works),
+            (Exists, Asked, Unknown, Verdict::Unproved),
+            (Exists, Refused, Same, Verdict::Unproved),
+            (WillBeCreated, Refused, Unknown, Verdict::Works),
+            (WillBeCreated, WrongPassword, Unknown, Verdict::Unproved),
+            (WillBeCreated, WrongPassword, Missing, Verdict::NoPassword),
+        ] {
+            assert_eq!(
+                judge(presence, reception, stored),
+                expected,
+                "{presence:?} {reception:?} {stored:?}"
+            );
+        }
+    }
+}

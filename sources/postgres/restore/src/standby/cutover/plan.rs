@@ -1,0 +1,153 @@
+//! Checks all that can be checked while the application runs. It changes nothing.
+
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::hurry::ask_to_hurry;
+use holdfast_postgres_server::session::Purpose;
+use holdfast_types::{Fault, JobId, Timestamp};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::comparison::Comparison;
+use super::database_move::DatabaseMove;
+use super::fence::FencePosts;
+use super::old_database::OldDatabase;
+use super::pause::{check_estimate, explain_silence, find_patience};
+use super::{CutoverOptions, Difference, Findings, POLL_INTERVAL, dependents, logins, settings};
+use crate::destination::fallbacks::list_problems;
+use crate::role_check::{RoleForecast, RoleTransfer};
+use crate::standby::position::StandbyPosition;
+use crate::standby::readers::check_unlocked;
+use crate::{Marks, TableReads};
+
+/// What the checks have found of one database.
+#[derive(Debug)]
+pub struct DatabasePlan {
+    /// The job that keeps the standby.
+    pub job: JobId,
+    /// The standby's time.
+    pub time: Timestamp,
+    /// How long a commit has taken to reach the standby.
+    pub lag: Duration,
+    pub sessions: usize,
+    pub tables: usize,
+    pub compared_tables: usize,
+    pub findings: Findings,
+}
+
+impl DatabaseMove {
+    pub(super) async fn make_plan(
+        &self,
+        options: &CutoverOptions,
+        announce: &dyn Fn(&str),
+    ) -> Result<DatabasePlan, Fault> {
+        let name = self.old.name.escape_debug();
+        if self.read_position().await?.is_delayed {
+            return Err(
+                Fault::precondition(format!("the standby of {name} is delayed"))
+                    .hint("run `standby add` again, without its delay"),
+            );
+        }
+        announce(&format!("checking database {name} on the old server"));
+        self.old.check().await?;
+        let posts = FencePosts::open(&self.old, options.pause).await?;
+        let inside = self.old.enter(Purpose::Data).await?;
+        let comparison = Comparison::plan(&inside, &self.old, options.compared).await?;
+
+        announce(&format!(
+            "waiting for a commit of {name} to reach the standby"
+        ));
+        let (position, lag) = self.measure_lag(options.pause).await?;
+        check_estimate(lag + posts.cost, options.pause)?;
+        if let Some(blocker) = position.describe(false).blocker {
+            let message = format!("the standby of {name} is not ready for a promotion: {blocker}");
+            return Err(Fault::precondition(message));
+        }
+        check_unlocked(&self.session).await?;
+        comparison.check_tables(&self.session).await?;
+
+        announce(&format!(
+            "comparing what the roles of {name} can do on both servers"
+        ));
+        let mut sessions = self.old.list_sessions().await?;
+        sessions.retain(|session| !session.is_holdfast);
+        let mut findings = self.compare_roles(options, false).await?;
+        let own_role = &self.old.outside.info().user;
+        findings
+            .differences
+            .extend(dependents::find_staying_sessions(&sessions, own_role));
+        findings.merge(dependents::find(&self.old).await?);
+        findings
+            .remarks
+            .extend(list_problems(&Marks::of_standby(), &self.session).await?);
+        findings
+            .remarks
+            .extend(TableReads::find(&self.session).await?.list_notes());
+        Ok(DatabasePlan {
+            job: position.job,
+            time: position.time,
+            lag,
+            sessions: sessions.len(),
+            tables: comparison.count_all(),
+            compared_tables: comparison.count_compared(),
+            findings,
+        })
+    }
+
+    /// Compares the logins, rights and settings. Once the promotion `is_prepared`, it has checked the rights itself,
+    /// and has created the missing roles.
+    pub(super) async fn compare_roles(
+        &self,
+        options: &CutoverOptions,
+        is_prepared: bool,
+    ) -> Result<Findings, Fault> {
+        let sessions = self.old.list_sessions().await?;
+        let of_application = sessions.into_iter().filter(|session| !session.is_holdfast);
+        let mut connected: BTreeSet<String> = of_application.map(|session| session.role).collect();
+        connected.extend(options.logins.iter().map(|login| login.user.clone()));
+        let transfer = RoleTransfer {
+            owners: options.owners,
+            grants: options.grants,
+            creates_roles: options.creates_roles,
+        };
+        let old = self.old.enter(Purpose::Control).await?;
+        let new = self.server.maintenance().await?;
+        let forecast = RoleForecast::make(&old, &new, &connected, transfer).await?;
+        let mut known: Vec<Dsn> = options.logins.clone();
+        known.push(self.old.server.dsn().clone());
+        let mut findings = logins::check(self, &forecast, &known, is_prepared).await?;
+        if !is_prepared {
+            findings
+                .differences
+                .extend(forecast.problems.iter().cloned().map(Difference::from));
+            findings.merge(
+                settings::compare(&old, &self.session, &forecast, transfer.mends_roles()).await?,
+            );
+        }
+        Ok(findings)
+    }
+
+    /// Times a commit on its way to the standby. The first commit only shows that the follower has begun to hurry.
+    async fn measure_lag(&self, pause: Duration) -> Result<(StandbyPosition, Duration), Fault> {
+        let inside = self.old.enter(Purpose::Control).await?;
+        ask_to_hurry(&inside).await?;
+        let clock = &self.server.env().clock;
+        let patience = find_patience(pause);
+        let time_commit = async || {
+            let began = clock.monotonic();
+            let present = OldDatabase::mark_present(&inside).await?;
+            loop {
+                let position = self.read_position().await?;
+                let waited = clock.monotonic().saturating_sub(began);
+                if position.time >= present {
+                    return Ok((position, waited));
+                }
+                if waited > patience {
+                    return Err(explain_silence(patience));
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        time_commit().await?;
+        time_commit().await
+    }
+}

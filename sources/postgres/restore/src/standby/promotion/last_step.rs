@@ -1,0 +1,265 @@
+//! Decides whether a standby may be promoted to a state, and moves it there.
+
+use futures::FutureExt;
+use holdfast_postgres_server::session::Session;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::standby::Promotion;
+use holdfast_types::{ErrorCode, Fault, Lsn, Position, Timestamp};
+
+use crate::Restorer;
+use crate::standby::cutover::record::CutoverRecord;
+use crate::standby::position::StandbyPosition;
+use crate::standby::readers::{self, OldSnapshots};
+use crate::standby::schema_change::{NeedsRebuild, drop_leftovers};
+use crate::standby::write_order::rebuild_reading_indexes;
+use crate::standby::{NextState, access, find_name, find_offered, promoters, silence};
+
+/// A standby that a promotion has claimed, and the state that it is to get.
+pub(in crate::standby) struct ClaimedStandby {
+    pub(in crate::standby) position: StandbyPosition,
+    pub(in crate::standby) next: NextState,
+    /// It holds the position's lock, so that the standby does not move past that state.
+    guard: Option<Session>,
+}
+
+/// A state as a promotion names it.
+#[derive(Debug, Clone, Copy)]
+struct NamedState {
+    time: Timestamp,
+    lsn: Option<Lsn>,
+}
+
+fn find_lsn(restore: &LoggedRestore) -> Option<Lsn> {
+    match restore.as_of? {
+        Position::Lsn(lsn) => Some(lsn),
+        _ => None,
+    }
+}
+
+/// Refuses to complete a promotion with the definitions and sequences of another state than its rows.
+fn check_same_state(begun: NamedState, asked: NamedState) -> Result<(), Fault> {
+    let begun = match (begun.lsn, asked.lsn) {
+        (Some(begun), Some(asked)) if begun == asked => return Ok(()),
+        (None, None) if begun.time == asked.time => return Ok(()),
+        (Some(lsn), _) => lsn.to_string(),
+        (None, _) => begun.time.to_string(),
+    };
+    let message = "an earlier promotion of this standby has begun with another state";
+    Err(Fault::precondition(message).hint(format!("complete it: promote as of {begun}")))
+}
+
+/// Refuses to move a standby back, unless the user has named that time.
+fn check_direction(
+    present: Timestamp,
+    next: Timestamp,
+    promotion: Option<Promotion>,
+) -> Result<(), Fault> {
+    if next >= present || promotion == Some(Promotion::Named) {
+        return Ok(());
+    }
+    let message = format!("the standby is as of {present}, and this collection ends at {next}");
+    let hint = "give the collection that it follows, or name a time to go back to";
+    Err(Fault::new(ErrorCode::NotCovered, message).hint(hint))
+}
+
+fn advise_rebuild(fault: Fault, position: &StandbyPosition, next: &NextState) -> Fault {
+    if fault.cause.get::<NeedsRebuild>().is_none() {
+        return fault;
+    }
+    let rebuild = if next.time < position.time {
+        ""
+    } else {
+        " let `standby add` rebuild it first,"
+    };
+    fault.hint(format!(
+        "promote it as of {},{rebuild} or restore the database",
+        position.time
+    ))
+}
+
+/// Makes the standby an ordinary database in the session's transaction. Its rows must be those of `next`.
+pub(in crate::standby) async fn end_standby(
+    session: &Session,
+    restore: &LoggedRestore,
+    next: &NextState,
+    position: &mut StandbyPosition,
+    layer_reader: &dyn LayerReader,
+) -> Result<(), Fault> {
+    rebuild_reading_indexes(session, restore, &next.database().newest()?.catalog.facts).await?;
+    position.is_promoted = true;
+    position.promoted_lsn = find_lsn(restore);
+    position.offered = find_offered(restore, layer_reader);
+    Ok(())
+}
+
+impl Restorer {
+    /// Refuses a promotion before it has changed anything.
+    pub(in crate::standby) async fn check_promotable(
+        &self,
+        restore: &LoggedRestore,
+    ) -> Result<(), Fault> {
+        let name = find_name(restore)?;
+        let shown = name.escape_debug();
+        if !self
+            .target
+            .has_database(&self.target.maintenance().await?, name)
+            .await?
+        {
+            let message = format!("the server has no standby {shown}");
+            return Err(Fault::not_found(message)
+                .hint("if the standby has another name than its source, give that with --new-db-name; or restore the database"));
+        }
+        let Some(position) = StandbyPosition::read(&self.enter_standby(name).await?).await? else {
+            let message = format!("database {shown} is not a standby");
+            return Err(Fault::precondition(message).hint("it may be promoted already"));
+        };
+        if position.is_delayed && restore.job_options.promotion == Some(Promotion::Unnamed) {
+            let message = format!("standby {shown} is delayed, so its promotion needs a time");
+            let hint = format!(
+                "promote it as of {}, which it has now, as of a later time or point, or as of latest",
+                position.time
+            );
+            return Err(Fault::invalid(message).hint(hint));
+        }
+        Ok(())
+    }
+
+    /// Takes the standby from its job and from earlier promotions. Returns `None` after a whole promotion.
+    pub(in crate::standby) async fn claim_standby(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<ClaimedStandby>, Fault> {
+        let guard = self.enter_standby(find_name(restore)?).await?;
+        if StandbyPosition::read(&guard).await?.is_none() {
+            return Ok(None);
+        }
+        promoters::claim(&guard, restore.job).await?;
+        if let Err(fault) = readers::check_unlocked(&guard).await {
+            restore.notes.add(format!("{}: end it", fault.message));
+        }
+        let position = StandbyPosition::seize(&guard).await?;
+        let quiet = silence(restore);
+        let next = self
+            .select_next(&quiet, Some(position.known()), layer_reader)
+            .await?;
+        position.check_origin(next.database())?;
+        if position.is_promoted {
+            let begun = NamedState {
+                time: position.time,
+                lsn: position.promoted_lsn,
+            };
+            let asked = NamedState {
+                time: next.time,
+                lsn: find_lsn(restore),
+            };
+            check_same_state(begun, asked)?;
+            return Ok(Some(ClaimedStandby {
+                position,
+                next,
+                guard: None,
+            }));
+        }
+        CutoverRecord::check_reached(&guard, find_offered(restore, layer_reader), next.time)
+            .await?;
+        check_direction(position.time, next.time, restore.job_options.promotion)?;
+        for note in quiet.notes.take_all() {
+            if note.is_problem {
+                restore.notes.problem(note.text, None)?;
+            }
+        }
+        Ok(Some(ClaimedStandby {
+            position,
+            next,
+            guard: Some(guard),
+        }))
+    }
+
+    /// Refuses a state that the server cannot have, and creates the roles that the server lacks.
+    pub(in crate::standby) async fn prepare_server(
+        &self,
+        restore: &LoggedRestore,
+        next: &NextState,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let maintenance = self.target.maintenance().await?;
+        let plan =
+            Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
+        plan.refuse()?;
+        plan.note(restore)?;
+        Box::pin(self.make_globals(restore, &maintenance, plan.globals)).await
+    }
+
+    /// Begins the promotion's transaction. It moves the standby to the claimed state, and takes away what only a
+    /// standby has.
+    pub(in crate::standby) async fn begin_promotion(
+        &self,
+        restore: &LoggedRestore,
+        claimed: &mut ClaimedStandby,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(Session, StandbyPosition, OldSnapshots), Fault> {
+        let next = &claimed.next;
+        let session = self.enter_for_step(restore, next.database()).await?;
+        let mut position = StandbyPosition::seize(&session).await?;
+        claimed.guard = None;
+        if position != claimed.position {
+            return Err(Fault::unavailable(
+                "another process has changed the standby",
+            ));
+        }
+        drop_leftovers(&self.target, &session).await?;
+        let stepping = self.take_step(restore, &session, next, &mut position, layer_reader);
+        let snapshots = stepping
+            .boxed()
+            .await
+            .map_err(|fault| advise_rebuild(fault, &claimed.position, next))?;
+        access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
+        access::release(&session).await?;
+        Ok((session, position, snapshots))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Timestamp {
+        Timestamp::from_millis(second * 1000)
+    }
+
+    #[test]
+    fn only_the_state_that_a_promotion_has_begun_with_completes_it() {
+        let state = |second, lsn: Option<u64>| NamedState {
+            time: at(second),
+            lsn: lsn.map(Lsn),
+        };
+        for (begun, asked, is_same) in [
+            (state(5, None), state(5, None), true),
+            (state(5, None), state(6, None), false),
+            (state(5, Some(70)), state(6, Some(70)), true),
+            (state(5, Some(70)), state(5, Some(71)), false),
+            (state(5, Some(70)), state(5, None), false),
+            (state(5, None), state(5, Some(70)), false),
+        ] {
+            assert_eq!(
+                check_same_state(begun, asked).is_ok(),
+                is_same,
+                "{begun:?} {asked:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_named_time_moves_a_standby_back() {
+        for (next, promotion, is_allowed) in [
+            (5, Promotion::Unnamed, true),
+            (4, Promotion::Unnamed, false),
+            (4, Promotion::Latest, false),
+            (4, Promotion::Cutover, false),
+            (4, Promotion::Named, true),
+        ] {
+            let checked = check_direction(at(5), at(next), Some(promotion));
+            assert_eq!(checked.is_ok(), is_allowed, "{next} {promotion:?}");
+        }
+    }
+}
