@@ -18,6 +18,7 @@ mod point_rules;
 mod points;
 mod scripts;
 mod stories;
+mod temporary_tables;
 mod truth;
 // Reuse the writers of the in-process exactness tests.
 #[path = "../../sources/postgres/tests/postgres/exactness/workload.rs"]

@@ -53,7 +53,8 @@ use visibility::{OpenWriters, wait_for_logged};
 use window_writer::RoundSummary;
 
 /// The number of times that one round reads the log at most. It reads again after it finds a table
-/// gone, because that table's last changes may follow the end that it chose before.
+/// gone, because that table's last changes may follow the end that it chose before. It also does if a
+/// partition may have gone since that end.
 const MAX_READS: u32 = 3;
 
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
@@ -273,11 +274,13 @@ impl Follower {
         let mut reads = 0;
         read.alerts.rule = self.request.job_options.alert_rows;
         let read_end = loop {
+            Box::pin(self.observer.partitions.begin_read(session)).await?;
             let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;
             let describing = Box::pin(self.observer.describe(session));
             let has_lost_table = self.feed.keep_alive_during(describing).await??;
             reads += 1;
-            if !has_lost_table || read_end.is_behind || reads == MAX_READS {
+            let is_unsteady = Box::pin(self.observer.partitions.poll(session)).await?;
+            if !(has_lost_table || is_unsteady) || read_end.is_behind || reads == MAX_READS {
                 break read_end;
             }
         };

@@ -82,6 +82,9 @@ pub struct Details {
     pub dropped: BTreeMap<Oid, DroppedTable>,
     #[serde(default, skip_serializing_if = "PartitionState::is_unwatched")]
     pub partitions: PartitionState,
+    /// If they are unsteady, a time from which on no partition came or went.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steady_since: Option<Timestamp>,
     /// The segment's changes. `None` in segments from releases that did not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,

@@ -78,7 +78,7 @@ pub(super) struct Observer {
     is_new: bool,
     /// The tables that have left the description in this round, as it had them.
     lost: BTreeMap<Oid, (DefinitionMark, RelationState)>,
-    partitions: PartitionWatch,
+    pub(super) partitions: PartitionWatch,
     /// The server's databases that the role cannot enter, by name.
     closed_databases: BTreeMap<String, Closure>,
 }
@@ -204,10 +204,11 @@ impl Observer {
             .filter(|oid| known.get(*oid) != values.get(*oid))
             .map(|oid| (*oid, values.get(oid).copied()));
         let sequences: BTreeMap<_, _> = moved.collect();
-        let partitions = self
+        let report = self
             .partitions
-            .check(session, &self.description.schema)
+            .end_round(session, &self.description.schema)
             .await?;
+        let partitions = report.state;
         let is_unchanged = !is_new
             && !has_restart
             && sequences == self.details.sequences
@@ -220,6 +221,7 @@ impl Observer {
             sequences,
             dropped: dropped.collect(),
             partitions,
+            steady_since: (report.has_steady_end && !end.is_behind).then_some(end.now),
             summary: None,
             rollup: None,
             quiet_since: None,

@@ -341,8 +341,8 @@ impl LogRestore<'_> {
         let findings = short_lived_partitions::check_log(
             selected,
             self.log,
-            &selection.segments,
-            &selection.state,
+            &selection,
+            log.reached.or(selection.as_of.time()),
             std::mem::take(&mut log.unplanned),
             unknown,
         )

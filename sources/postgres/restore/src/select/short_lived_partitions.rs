@@ -5,16 +5,17 @@
 //! from the publication. But it does not say which table the parent is.
 
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, Partitions};
-use holdfast_postgres_layer::description::PartitionState;
+use holdfast_postgres_layer::description::{Details, PartitionState};
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_log::changes::UnplannedRelation;
 use holdfast_postgres_schema::PG_CLASS;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_server::layout::{DefinitionReason, Handling, Layout, Oid};
 use holdfast_postgres_state::instant::before;
+use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_source::LogReader;
-use holdfast_types::{Fault, SegmentId};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::SelectedDatabase;
@@ -47,17 +48,48 @@ pub(super) fn check_layer(
     )
 }
 
-/// Adds the partitions that may have existed at a restore point in the last of `segments`. `state`
-/// describes that segment, and `changed` comes from the log up to the point. Returns the findings
-/// for what the follower could not see.
+/// What the follower has seen of the partitions during one segment.
+#[derive(Debug, Clone, Copy)]
+struct PartitionRecord {
+    state: PartitionState,
+    steady_since: Option<Timestamp>,
+}
+
+impl PartitionRecord {
+    fn of(details: &Details) -> Self {
+        Self {
+            state: details.partitions,
+            steady_since: details.steady_since,
+        }
+    }
+}
+
+/// Whether a partition may have gone after a restore point, whose time is unknown for an LSN. The newest record
+/// comes first.
+fn may_have_lost_partition(records: &[PartitionRecord], time: Option<Timestamp>) -> bool {
+    let mut records = records.iter();
+    let Some(last) = records.find(|record| record.state == PartitionState::Unsteady) else {
+        return false;
+    };
+    last.steady_since
+        .zip(time)
+        .is_none_or(|(since, time)| time < since)
+}
+
+/// Adds the partitions that may have existed at a restore point in the last segment of `selection`.
+/// `time` is that of the point, and `changed` comes from the log up to it. Returns the findings for
+/// what the follower could not see.
 pub(super) async fn check_log(
     selected: &SelectedDatabase,
     log: &dyn LogReader,
-    segments: &[SegmentId],
-    state: &SegmentState,
+    selection: &LogSelection,
+    time: Option<Timestamp>,
     changed: Vec<UnplannedRelation>,
     unknown: &mut UnknownObjects,
 ) -> Result<Vec<Finding>, Fault> {
+    let LogSelection {
+        segments, state, ..
+    } = selection;
     let base = &selected.newest()?.catalog;
     let newest_first = || segments.iter().rev();
     // The oldest description that is read below has the partitions that were changed before.
@@ -71,11 +103,11 @@ pub(super) async fn check_log(
         oid => now.relations.contains_key(&oid),
     };
     let mut seen = name_candidates(recent.filter(|it| !exists(it)), base);
-    let mut watched = vec![state.details.partitions];
+    let mut watched = vec![PartitionRecord::of(&state.details)];
     let mut marks = None;
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
         let earlier = SegmentState::read(log, base.relation_id(Oid(0)), *segment).await?;
-        watched.push(earlier.details.partitions);
+        watched.push(PartitionRecord::of(&earlier.details));
         let mut schema = earlier.description.schema;
         for (oid, _) in schema.partitions {
             let table = schema.relations.remove(&oid);
@@ -84,7 +116,7 @@ pub(super) async fn check_log(
         marks = Some(schema.marks);
     }
     add_unrecorded(selected, seen, base, now.partitions.as_slice(), unknown)?;
-    if unknown.is_empty() && watched.contains(&PartitionState::Unsteady) {
+    if unknown.is_empty() && may_have_lost_partition(&watched, time) {
         for table in partitioned_tables(selected)? {
             unknown.add(
                 &base.facts.name,
@@ -95,7 +127,10 @@ pub(super) async fn check_log(
     }
 
     let mut findings = Vec::new();
-    if watched.contains(&PartitionState::Unwatched) {
+    if watched
+        .iter()
+        .any(|record| record.state == PartitionState::Unwatched)
+    {
         findings.extend(find_unseen_partitions(
             selected,
             "while the follower was disconnected",
@@ -190,11 +225,13 @@ fn add_unrecorded(
     Ok(())
 }
 
-/// Returns the findings for short-lived objects and changes that may have left no trace. Only a dry
-/// run shows the one for the database, because such objects do not make others wrong.
+/// Returns the findings for short-lived objects and changes that may have left no trace inside a layer.
+/// Only a dry run shows the one for the database, because such objects do not make others wrong.
 pub fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
     let mut findings = Vec::new();
-    if selected.state.upto.is_none() || selected.state.point().is_some() {
+    // A complete point lacks nothing, and the collected log has findings of its own.
+    let state = &selected.state;
+    if state.upto.is_none() || state.point().is_some() || state.log.is_some() {
         return Ok(findings);
     }
     if selected.chosen().is_none() {
@@ -202,10 +239,6 @@ pub fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
             "objects created and dropped within one layer",
             "no backup contains them",
         ));
-    }
-    // The collected log has findings of its own.
-    if selected.state.log.is_some() {
-        return Ok(findings);
     }
     findings.extend(find_unseen_partitions(selected, "within the last layer")?);
     let then = before(&selected.state.layers)?.catalog.definitions.as_ref();
@@ -271,4 +304,37 @@ fn restored_tables(
             && !selected.without.relations.contains(&layout.oid)
     });
     Ok(restored.map(Layout::display_name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_after_the_restore_point_casts_doubt() {
+        let record = |state, since: Option<u64>| PartitionRecord {
+            state,
+            steady_since: since.map(Timestamp::from_micros),
+        };
+        let steady = record(PartitionState::Steady, None);
+        let unsteady = |since| record(PartitionState::Unsteady, since);
+        for (records, time, expected) in [
+            ([steady, steady], None, false),
+            ([unsteady(None), steady], Some(20), true),
+            ([unsteady(Some(20)), steady], Some(20), false),
+            ([unsteady(Some(20)), steady], Some(19), true),
+            ([unsteady(Some(20)), steady], None, true),
+            ([unsteady(Some(20)), unsteady(None)], Some(20), false),
+            ([unsteady(None), unsteady(Some(10))], Some(20), true),
+            ([steady, unsteady(Some(10))], Some(15), false),
+            ([steady, unsteady(None)], Some(15), true),
+        ] {
+            let time = time.map(Timestamp::from_micros);
+            assert_eq!(
+                may_have_lost_partition(&records, time),
+                expected,
+                "{records:?} {time:?}"
+            );
+        }
+    }
 }
