@@ -4,7 +4,9 @@ mod cutover;
 mod large_objects;
 mod random;
 mod reading_functions;
+mod scheduled_jobs;
 mod schema_changes;
+mod stubborn_changes;
 
 use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
@@ -60,7 +62,12 @@ struct StandbyPair {
 
 impl StandbyPair {
     async fn new() -> Self {
-        let source = ShopServer::new(SHOP);
+        Self::with("").await
+    }
+
+    /// The source runs `more` before its first backup.
+    async fn with(more: &str) -> Self {
+        let source = ShopServer::new(&format!("{SHOP}; {more}"));
         let spare = Server::start(Options::default());
         let roles = "CREATE ROLE app LOGIN; CREATE ROLE analyst LOGIN; CREATE ROLE keeper LOGIN CREATEDB IN ROLE app, analyst";
         spare.psql("postgres", roles);

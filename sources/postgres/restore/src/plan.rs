@@ -34,6 +34,7 @@ use crate::select::skipped_objects::missing_databases;
 use crate::select::{
     SelectedDatabase, Selection, SelectionStage, TargetDatabase, short_lived_partitions,
 };
+use crate::standby::scheduled_jobs::check_job_scheduler;
 use crate::{DatabaseDestination, DatabaseRestore, Restorer, TableRestore};
 
 pub use database::RestoredDatabase;
@@ -253,6 +254,8 @@ impl Restorer {
         merge_findings(&mut findings, lone_partitions(selected, definitions));
         merge_findings(&mut findings, lone_children(selected, &definitions.archive));
         merge_findings(&mut findings, subscriptions(definitions));
+        let scheduler = Box::pin(check_job_scheduler(&self.target, restore, selected)).await?;
+        merge_findings(&mut findings, scheduler);
         let patterns = patterns::findings(restore, selected, definitions)?;
         merge_findings(&mut findings, patterns);
         Ok((contents, findings))

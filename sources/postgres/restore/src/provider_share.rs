@@ -26,6 +26,7 @@ use tokio::sync::OnceCell;
 
 use crate::plan::roles;
 use crate::select::{SelectedDatabase, Selection};
+use crate::standby::scheduled_jobs::set_job_tables_apart;
 use crate::{Restorer, TargetFacts};
 
 pub(crate) use globals::change_owner;
@@ -236,6 +237,9 @@ impl Restorer {
             database.source = Arc::clone(&source);
             if database.chosen().is_none() || database.is_rest() {
                 leave_out_tables(database, source.provider.profile())?;
+            }
+            if restore.job_options.purpose().is_of_standby() {
+                set_job_tables_apart(database)?;
             }
         }
         Ok(selection)

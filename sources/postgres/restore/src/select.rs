@@ -80,6 +80,8 @@ pub struct SelectedDatabase {
     /// The SQL condition that selects the rows to restore.
     pub condition: Option<String>,
     pub without: SkippedObjects,
+    /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
+    pub(crate) job_tables: Vec<SelectedRelation>,
     pub(crate) source: Arc<SourceServer>,
     pub(crate) placement: OnceCell<Placement>,
     /// The restore of tables into an existing database. It is built once, because it holds the list
@@ -101,6 +103,7 @@ impl SelectedDatabase {
             stage: SelectionStage::Only,
             condition: None,
             without: SkippedObjects::default(),
+            job_tables: Vec::new(),
             source: Arc::default(),
             placement: OnceCell::new(),
             existing: OnceLock::new(),

@@ -11,6 +11,7 @@
 //! step is repeated or skipped. A job stops once the position names a newer one.
 
 mod access;
+mod creation;
 pub(crate) mod cutover;
 mod definitions;
 mod large_objects;
@@ -20,6 +21,7 @@ mod promoters;
 mod promotion;
 mod readers;
 mod rejected_rows;
+pub(crate) mod scheduled_jobs;
 mod schema_change;
 mod source_objects;
 mod step;

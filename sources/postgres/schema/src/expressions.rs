@@ -179,6 +179,18 @@ pub async fn of_constraint(session: &Session, constraint: Oid) -> Result<BTreeSe
 /// The query fails.
 pub async fn uses_in_current_transaction(session: &Session) -> Result<BTreeSet<String>, Fault> {
     let own = "AND xmin = pg_catalog.pg_current_xact_id()::pg_catalog.xid";
+    uses_where(session, own).await
+}
+
+/// Like [`uses_in_current_transaction`], for the subtransaction with this ID.
+///
+/// # Errors
+/// The query fails.
+pub async fn uses_in_subtransaction(session: &Session, id: u32) -> Result<BTreeSet<String>, Fault> {
+    uses_where(session, &format!("AND xmin = '{id}'::pg_catalog.xid")).await
+}
+
+async fn uses_where(session: &Session, own: &str) -> Result<BTreeSet<String>, Fault> {
     let sql = format!(
         "SET LOCAL search_path = ''; {}",
         statement(session.info().major(), "u.uses", own)

@@ -146,7 +146,7 @@ impl Marks {
 impl WorkDatabase {
     /// Removes the checks that may reject rows. Call this after creating the tables and before
     /// loading. The checks' functions run under the search paths of their tables and domains.
-    pub(super) async fn remove_risky_checks(
+    pub(crate) async fn remove_risky_checks(
         &self,
         session: &Session,
         running_paths: &BTreeMap<(String, String), String>,
@@ -239,7 +239,7 @@ impl WorkDatabase {
                     format!("{object} ADD CONSTRAINT {name} {definition} NOT VALID;")
                 };
                 let sql = format!(
-                    "BEGIN; {} {} {} {object} DROP CONSTRAINT {name}; COMMIT",
+                    "{} {} {} {object} DROP CONSTRAINT {name}",
                     self.marks
                         .statement(&format!("{LOOKUP}check/{number:06}"), Some(&lookup)),
                     self.marks
@@ -247,10 +247,8 @@ impl WorkDatabase {
                     self.marks
                         .statement(&format!("check/{number:06}/validate"), Some(&validation)),
                 );
-                if let Err(fault) = run(session, context, &sql).await {
-                    run(session, context, "ROLLBACK").await?;
-                    return Err(fault);
-                }
+                // One message is atomic, and may be a part of the caller's transaction.
+                run(session, context, &sql).await?;
                 number += 1;
             }
         }

@@ -13,7 +13,7 @@ use crate::select::{SelectedDatabase, SelectedRelation, broken};
 use crate::{DatabaseRestore, Marks, RestoreProgress, exists};
 
 /// The prefix of the marks for absent tables. The table's OID at the source follows it.
-const ABSENT: &str = "absent/";
+pub(crate) const ABSENT: &str = "absent/";
 
 /// Whether an extension creates the table.
 pub(crate) fn is_of_extension(relation: &SelectedRelation) -> bool {

@@ -14,7 +14,7 @@ const CONTEXT: &str = "cannot list the standby's objects";
 
 /// Selects the functions that would give a reader the rights of the standby's role.
 const DEFINER_FUNCTIONS: &str = "SELECT p.oid::pg_catalog.regprocedure FROM pg_catalog.pg_proc p
-    WHERE p.prosecdef AND p.oid >= 16384 AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
+    WHERE p.prosecdef AND p.oid >= 16384 AND pg_catalog.pg_has_role(p.proowner, 'USAGE') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
         WHERE d.classid = p.tableoid AND d.objid = p.oid AND d.deptype = 'e')";
 
 /// Selects the privileges of a reader. An extension's views may show more than the backup has.
@@ -23,7 +23,7 @@ const READER_PRIVILEGES: &str = "WITH own AS (SELECT * FROM pg_catalog.pg_namesp
     SELECT 'USAGE ON SCHEMA ' || pg_catalog.quote_ident(nspname) FROM own WHERE pg_catalog.pg_has_role(nspowner, 'USAGE')
     UNION ALL
     SELECT 'SELECT ON ' || c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c JOIN own ON own.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'v', 'm') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
+    WHERE c.relkind IN ('r', 'p', 'v', 'm') AND pg_catalog.pg_has_role(c.relowner, 'USAGE') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
         WHERE d.classid = c.tableoid AND d.objid = c.oid AND d.deptype = 'e')
     UNION ALL
     SELECT 'CONNECT ON DATABASE ' || pg_catalog.quote_ident(pg_catalog.current_database())";

@@ -9,11 +9,12 @@ use holdfast_postgres_schema::{Entry, Kind, Ownership, Plan, Step, owner_stateme
 use holdfast_types::Fault;
 
 use super::position::hash;
+use super::scheduled_jobs;
 use super::source_objects::SourceObjects;
 use crate::plan::definitions::DatabaseSchema;
 
-/// The extensions that run jobs in their database.
-const ACTIVE_EXTENSIONS: [&str; 2] = ["pg_cron", "timescaledb"];
+/// The extension that runs jobs in its database, and that its tables cannot do without.
+const TIMESCALE: &str = "timescaledb";
 
 pub(super) fn is_early(entry: &Entry) -> bool {
     match entry.kind() {
@@ -41,16 +42,24 @@ pub(super) fn describe_entry(entry: &Entry) -> String {
 
 impl DatabaseSchema {
     /// Returns the test for early entries. An index that reads a table would be stale, and might reject rows.
-    fn choose_early(&self) -> impl Fn(&Entry) -> bool + use<> {
+    pub(super) fn choose_early(&self) -> impl Fn(&Entry) -> bool + use<> {
         let reading = self
             .archive
             .with_dependents(self.archive.find_reading_indexes());
         move |entry| is_early(entry) && !reading.contains(&entry.id)
     }
 
+    /// Returns the test for the entries that a standby has. Those of [`scheduled_jobs`] come between the early and the
+    /// late ones.
+    fn choose_present(&self) -> impl Fn(&Entry) -> bool + use<> {
+        let is_early = self.choose_early();
+        let of_jobs = scheduled_jobs::find_entries(&self.archive);
+        move |entry| is_early(entry) && !of_jobs.contains(&entry.id)
+    }
+
     /// Leaves out the late definitions, and all owners.
     pub(crate) fn keep_early(&mut self) {
-        let is_early = self.choose_early();
+        let is_early = self.choose_present();
         self.subset.entries.retain(is_early);
         self.options.owners = false;
     }
@@ -61,7 +70,7 @@ impl DatabaseSchema {
 
     /// Returns what is equal for two states if a step between them changes no definition.
     pub(super) fn hash_early(&self, catalog: &DatabaseCatalog) -> Result<String, Fault> {
-        let is_early = self.choose_early();
+        let is_early = self.choose_present();
         let early = self.archive.entries.iter().filter(|it| is_early(it));
         let mut texts = Vec::from_iter(early.map(describe_entry));
         texts.sort();
@@ -75,17 +84,26 @@ impl DatabaseSchema {
 
     /// Refuses a database that would change by itself.
     pub(super) fn check_passive(&self) -> Result<(), Fault> {
-        let is_active = |it: &&Entry| {
-            it.kind() == Kind::Extension && ACTIVE_EXTENSIONS.contains(&it.name.as_str())
-        };
-        let Some(extension) = self.archive.entries.iter().find(is_active) else {
-            return Ok(());
-        };
-        let message = format!(
-            "a standby cannot have the extension {}, whose jobs would run in it",
-            extension.name
-        );
-        Err(Fault::unsupported(message).hint("restore this database when it is needed"))
+        let of_jobs = scheduled_jobs::find_entries(&self.archive);
+        for entry in &self.archive.entries {
+            if entry.kind() == Kind::Extension && entry.name == TIMESCALE {
+                let message = format!(
+                    "a standby cannot have the extension {TIMESCALE}, whose jobs would run in it"
+                );
+                return Err(
+                    Fault::unsupported(message).hint("restore this database when it is needed")
+                );
+            }
+            if entry.kind() == Kind::Table && of_jobs.contains(&entry.id) {
+                let message = format!(
+                    "a standby cannot have {}, which depends on pg_cron",
+                    entry.display_name()
+                );
+                let hint = "move it out of the schema cron, and let it use no function or type of that schema";
+                return Err(Fault::unsupported(message).hint(hint));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the steps that a standby lacks. The owners are the first of the rights.

@@ -10,7 +10,7 @@ use holdfast_types::{Fault, Millis, RowSum};
 use super::large_objects::LargeObjectStep;
 use super::position::{StandbyPosition, mark_unlogged_rows};
 use super::readers::check_reader;
-use super::{access, change, find_name, find_time, is_standby, silence};
+use super::{access, change, find_name, find_time, is_standby, scheduled_jobs, silence};
 use crate::finish::publish::end_sessions;
 use crate::select::{SelectedDatabase, broken};
 use crate::{
@@ -77,11 +77,14 @@ impl Restorer {
             .await?;
         definitions.check_passive()?;
         let hidden = RestoreName::new(restore.job, database.number);
+        if !is_standby(&maintenance, &database.name).await? {
+            scheduled_jobs::check_name_is_free(&maintenance, database).await?;
+            return Ok(true);
+        }
         if self
             .target
             .has_database(&maintenance, hidden.database())
             .await?
-            || !is_standby(&maintenance, &database.name).await?
         {
             return Ok(true);
         }
@@ -203,6 +206,7 @@ impl Restorer {
         set_problems_apart(&session).await?;
         mark_unlogged_rows(&session).await?;
         access::restrict(&session).await?;
+        scheduled_jobs::let_launcher_write(&session, database).await?;
         position.move_to(&database.state, find_time(restore, database)?)?;
         position.compared_at = position.time;
         let catalog = &database.newest()?.catalog;

@@ -317,6 +317,7 @@ impl Restorer {
         rebuild_reading_indexes(&session, restore, &database.newest()?.catalog.facts).await?;
         access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
         access::release(&session).await?;
+        Box::pin(self.add_scheduled_jobs(restore, &session, &next, layer_reader)).await?;
         position.is_promoted = true;
         position.promoted_lsn = find_lsn(restore);
         position.offered = find_offered(restore, layer_reader);

@@ -7,28 +7,34 @@
 //!
 //! The proof precedes the step, because `pg_dump` cannot see an open transaction. So a wrong guess costs time, and
 //! never leaves a wrong definition. Nor does it leave a wrong row, because [`kept_rows`] does not rely on it.
+//!
+//! If no guess works, another job rebuilds the standby. Where none can, the step falls back on a [`replacement`].
 
+mod catalog_facts;
 mod dumped_schema;
 mod guess;
 mod kept_rows;
 mod properties;
 mod rehearsal;
+mod replacement;
 mod scratch_databases;
+mod server_objects;
 mod table_change;
 
 use futures::FutureExt;
 use holdfast_postgres_server::session::{Session, hide_row_values, sql_state};
-use holdfast_postgres_server::text_row::{query_rows, run};
+use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Cause, Fault};
 use std::collections::BTreeSet;
 use tokio_postgres::error::SqlState;
 
+use self::catalog_facts::CatalogFacts;
 use self::guess::Guess;
 use self::kept_rows::OwnTables;
-use self::properties::Property;
 use self::rehearsal::{Rehearsal, RehearsalError, Script};
 use self::scratch_databases::ScratchDatabases;
+use self::server_objects::ServerObjects;
 use self::table_change::TableChange;
 use super::opening::set_problems_apart;
 use super::position::StandbyPosition;
@@ -36,7 +42,7 @@ use super::readers::{self, OldSnapshots};
 use super::rejected_rows::read_mixed_names;
 use super::source_objects::{SourceObjects, SourceTable};
 use super::step::Step;
-use super::{NextState, access, change};
+use super::{NextState, access, change, scheduled_jobs};
 use crate::destination::fallbacks::list_problems;
 use crate::plan::definitions::DatabaseSchema;
 use crate::{Marks, Restorer};
@@ -49,18 +55,8 @@ const MAX_GUESSES: usize = 12;
 /// The prefixes of the marks that describe definitions: the deferred checks, and what the server rejects.
 const DEFINITION_MARKS: [&str; 3] = ["check/", "lookup/", "problem/"];
 
-/// Hashes what dumps do not show: the operators that expressions mean, the keys of extensions, and `public`. Nor
-/// does a twin have the order of columns in a table that inherited some until now.
-const HIDDEN_FACTS: &str = r#"SET LOCAL search_path = '';
-SELECT sha256(convert_to(string_agg(fact, ' ' ORDER BY fact COLLATE "C"), getdatabaseencoding())) FROM (
-    SELECT pg_describe_object(classid, objid, objsubid) || pg_describe_object(refclassid, refobjid, 0)
-    FROM pg_depend WHERE objid >= 16384 AND deptype = 'n' AND refclassid IN ('pg_operator'::regclass, 'pg_proc'::regclass)
-    UNION SELECT pg_describe_object(tableoid, oid, 0) FROM pg_constraint WHERE contype = 'f'
-    UNION SELECT concat(nspname, obj_description(oid, 'pg_namespace')) FROM pg_namespace WHERE oid = 2200
-    UNION SELECT concat(c.oid::regclass, array_agg(attname ORDER BY attnum)) FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-    WHERE relkind = 'r' AND c.oid >= 16384 AND relnamespace::regnamespace::text !~ '^(pg_|holdfast_)' AND NOT attisdropped
-    GROUP BY c.oid HAVING max(attinhcount) = 0
-) AS facts (fact)"#;
+/// Marks the start of what a failed change in place must undo.
+const SAVEPOINT: &str = "SAVEPOINT schema_change";
 
 /// The cause of an error after which only a new standby can have the definitions.
 pub(super) struct NeedsRebuild;
@@ -75,23 +71,6 @@ fn demand_rebuild(fault: Fault) -> Fault {
         fault.message
     );
     Fault::precondition(message).caused_by(Cause::new(NeedsRebuild))
-}
-
-/// What a transaction can find out about the definitions that it has changed.
-#[derive(PartialEq, Eq)]
-struct CatalogFacts {
-    hidden: String,
-    properties: BTreeSet<String>,
-}
-
-impl CatalogFacts {
-    async fn read(session: &Session) -> Result<Self, Fault> {
-        let rows = query_rows(session, "cannot read definitions", HIDDEN_FACTS).await?;
-        Ok(Self {
-            hidden: rows.iter().map(|row| row.text(0)).collect(),
-            properties: Property::list(session).await?.into_keys().collect(),
-        })
-    }
 }
 
 /// A change that has made the twin equal to the model.
@@ -124,17 +103,59 @@ impl SchemaChange<'_> {
         self.definitions.check_passive()?;
         self.definitions.keep_early();
         let catalog = &self.next.database().newest()?.catalog;
-        let old = SourceObjects::read(self.session).await?;
         let new = self.definitions.list_objects(catalog);
+        // A promotion cannot wait for another job, and no database can be swapped under the launcher of pg_cron.
+        let name = &self.next.database().name;
+        let may_rebuild =
+            !self.is_promotion() && !scheduled_jobs::has_launcher(self.session, name).await?;
+        change(self.session, SAVEPOINT).await?;
+        let (mut moved, snapshots) = match self
+            .change_in_place(&new, position, layer_reader)
+            .boxed()
+            .await
+        {
+            Err(fault) if fault.cause.get::<NeedsRebuild>().is_some() && !may_rebuild => {
+                change(self.session, &format!("ROLLBACK TO {SAVEPOINT}")).await?;
+                self.restore.notes.add(format!(
+                    "{}; all its tables are loaded again, which takes as long as a restore",
+                    fault.message
+                ));
+                let mut moved = position.clone();
+                let snapshots = self.replace_all(&mut moved, layer_reader).boxed().await?;
+                (moved, snapshots)
+            }
+            other => other?,
+        };
+        access::restrict_functions(self.session).await?;
+        access::replace_reader(self.session, None, moved.reader.as_deref()).await?;
+        new.store(self.session).await?;
+        change(self.session, &format!("RELEASE {SAVEPOINT}")).await?;
+        moved.early_definitions = self.definitions.hash_early(catalog)?;
+        *position = moved;
+        Ok(snapshots)
+    }
 
+    fn is_promotion(&self) -> bool {
+        self.restore.job_options.promotion.is_some()
+    }
+
+    /// Rehearses the change and makes it. Returns the position that the standby then has, except for its definitions.
+    async fn change_in_place(
+        &self,
+        new: &SourceObjects,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(StandbyPosition, OldSnapshots), Fault> {
+        let old = SourceObjects::read(self.session).await?;
+        let server = ServerObjects::read(self.session, [&old, new]).await?;
         self.restore
             .steps
             .begin("rehearsing a change of definitions", 0, 0);
-        let mut scratch = ScratchDatabases::open(&self)
+        let mut scratch = ScratchDatabases::open(self, &server)
             .await
             .map_err(demand_rebuild)?;
         let rehearsed = self
-            .rehearse(&mut scratch, [&old, &new], position)
+            .rehearse(&mut scratch, [&old, new], position)
             .boxed()
             .await;
         scratch.drop_all().await?;
@@ -171,19 +192,12 @@ impl SchemaChange<'_> {
         .boxed()
         .await?;
         self.run_script(&rehearsed.script.after_rows).await?;
-        if CatalogFacts::read(self.session).await? != rehearsed.facts {
-            return Err(demand_rebuild(Fault::precondition(
-                "they would differ from those of a restore",
-            )));
-        }
-
-        access::restrict_functions(self.session).await?;
-        access::replace_reader(self.session, None, moved.reader.as_deref()).await?;
+        let facts = CatalogFacts::read(self.session, &server).await?;
+        facts
+            .check_equal(&rehearsed.facts)
+            .map_err(demand_rebuild)?;
         self.replace_marks(&rehearsed.marks).await?;
-        new.store(self.session).await?;
-        moved.early_definitions = self.definitions.hash_early(catalog)?;
-        *position = moved;
-        Ok(kept.judge_snapshots(&new).max(snapshots))
+        Ok((moved, kept.judge_snapshots(new).max(snapshots)))
     }
 
     async fn rehearse(
@@ -249,7 +263,7 @@ impl SchemaChange<'_> {
         Ok(RehearsedChange {
             labels,
             script,
-            facts: CatalogFacts::read(&in_model).await?,
+            facts: CatalogFacts::read(&in_model, scratch.server_objects).await?,
             marks,
         })
     }
@@ -264,7 +278,8 @@ impl SchemaChange<'_> {
         position.early_definitions.clear();
         position.checked_schema.clear();
         position.commit(self.session).await?;
-        position.begin_change(self.session).await
+        position.begin_change(self.session).await?;
+        change(self.session, SAVEPOINT).await
     }
 
     async fn run_script(&self, statements: &[rehearsal::Statement]) -> Result<(), Fault> {
@@ -283,10 +298,14 @@ impl SchemaChange<'_> {
             steps.clear();
             Ok(())
         };
-        let is_urgent = self.restore.job_options.promotion.is_some();
-        readers::overrule(&self.restorer.target, self.session, is_urgent, running)
-            .await
-            .map_err(demand_rebuild)
+        readers::overrule(
+            &self.restorer.target,
+            self.session,
+            self.is_promotion(),
+            running,
+        )
+        .await
+        .map_err(demand_rebuild)
     }
 
     /// An index over duplicates keeps its mark, because the model has no rows.
@@ -303,12 +322,17 @@ impl SchemaChange<'_> {
         );
         let known = list_problems(&marks, self.session).await?;
         change(self.session, &sql).await?;
-        for problem in list_problems(&marks, self.session).await? {
-            // A promotion reports all at its end.
-            if !known.contains(&problem) && self.restore.job_options.promotion.is_none() {
+        self.report_problems(&known).await?;
+        set_problems_apart(self.session).await
+    }
+
+    /// Reports the recorded problems that are new. A promotion reports all at its end instead.
+    async fn report_problems(&self, known: &[String]) -> Result<(), Fault> {
+        for problem in list_problems(&Marks::of_standby(), self.session).await? {
+            if !known.contains(&problem) && !self.is_promotion() {
                 self.restore.notes.problem(problem, None)?;
             }
         }
-        set_problems_apart(self.session).await
+        Ok(())
     }
 }

@@ -63,6 +63,10 @@ pub(super) fn write_title(entry: &Entry) -> String {
     )
 }
 
+pub(super) fn write_extension_title(name: &str) -> String {
+    format!("EXTENSION .{name}")
+}
+
 impl SourceObjects {
     pub(super) fn of(entries: &[Entry], catalog: &DatabaseCatalog) -> Self {
         let tables = entries.iter().filter(|it| it.is_table());

@@ -5,7 +5,7 @@
 //! over our own connection, and nothing is ever passed to `psql`.
 
 use super::entry::{Entry, EntryId, Kind, PG_CLASS, Section};
-use super::text;
+use super::{column_options, text};
 use holdfast_postgres_server::backslashes;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_types::Fault;
@@ -178,6 +178,9 @@ impl<'a> ArchiveReader<'a> {
             for entry in &mut entries {
                 entry.definition = backslashes::to_standard(&entry.definition);
             }
+        }
+        for table in entries.iter_mut().filter(|entry| entry.catalog == PG_CLASS) {
+            table.definition = column_options::remove_reserved(&table.definition);
         }
         Ok(Archive {
             database,

@@ -6,6 +6,7 @@ use holdfast_postgres_server::text_row::{TextRow, query_rows};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
+/// A user can only set the two options `n_distinct` of a column. Any other is the server's own.
 const PROPERTIES: &str = "SET LOCAL search_path = '';
 WITH own_schema AS (
     SELECT oid, nspname FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema$|holdfast_standby$|holdfast_restore_)'
@@ -14,11 +15,11 @@ WITH own_schema AS (
         format('ALTER TABLE ONLY %s ', c.oid::regclass) AS alone, format('ALTER TABLE %s ', t.oid::regclass) AS tree
     FROM pg_class c JOIN own_schema n ON n.oid = c.relnamespace LEFT JOIN pg_index i ON i.indexrelid = c.oid
     JOIN pg_class t ON t.oid = coalesce(i.indrelid, c.oid)
-    WHERE c.relkind IN ('r', 'p', 'v', 'f', 'i')
+    WHERE c.relkind IN ('r', 'p', 'v', 'f', 'i') AND pg_has_role(t.relowner, 'USAGE')
       AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (t.tableoid, t.oid, 'e'))
 ), own_domain AS (
     SELECT t.*, n.nspname, format('ALTER DOMAIN %s ', t.oid::regtype) AS start
-    FROM pg_type t JOIN own_schema n ON n.oid = t.typnamespace WHERE t.typtype = 'd'
+    FROM pg_type t JOIN own_schema n ON n.oid = t.typnamespace WHERE t.typtype = 'd' AND pg_has_role(t.typowner, 'USAGE')
 ), options AS (
     SELECT id, part, 'SET (' || string_agg(format('%s%I = %L', prefix, name, value), ', ' ORDER BY prefix, place) || ')' AS apply,
         'RESET (' || string_agg(prefix || quote_ident(name), ', ') || ')' AS undo
@@ -26,6 +27,7 @@ WITH own_schema AS (
         UNION ALL SELECT c.oid, 0, 'toast.', t.reloptions FROM own_relation c JOIN pg_class t ON t.oid = c.reltoastrelid
         UNION ALL SELECT attrelid, attnum, '', attoptions FROM pg_attribute WHERE attoptions IS NOT NULL
     ) AS lists (id, part, prefix, list), pg_options_to_table(list) WITH ORDINALITY AS o (name, value, place)
+    WHERE part = 0 OR name IN ('n_distinct', 'n_distinct_inherited')
     GROUP BY id, part
 )
 SELECT * FROM (
@@ -71,6 +73,22 @@ SELECT * FROM (
     ) AS p (apply, undo)
 ) AS properties WHERE apply IS NOT NULL";
 
+/// The ends of the statements that remove a tuning, other than a list of options.
+const TUNING_ENDS: [&str; 7] = [
+    " SET WITHOUT CLUSTER",
+    " SET STATISTICS -1",
+    " SET COMPRESSION DEFAULT",
+    " SET STORAGE PLAIN",
+    " SET STORAGE EXTERNAL",
+    " SET STORAGE MAIN",
+    " SET STORAGE EXTENDED",
+];
+
+/// Only a list of options ends with a parenthesis, because a name that has one is quoted.
+fn is_tuning(undo: &str) -> bool {
+    undo.ends_with(')') || TUNING_ENDS.iter().any(|end| undo.ends_with(end))
+}
+
 pub(super) struct Property {
     /// Its table, view or domain.
     pub(super) owner: QualifiedName,
@@ -83,6 +101,11 @@ pub(super) struct Property {
 }
 
 impl Property {
+    /// Whether it only affects speed or space. The standby's server or its admin may have changed it in any table.
+    pub(super) fn is_tuning(&self) -> bool {
+        is_tuning(&self.undo)
+    }
+
     /// Returns those of a whole database, by the statements that set them.
     pub(super) async fn list(session: &Session) -> Result<BTreeMap<String, Self>, Fault> {
         let read = |row: &TextRow| Self {
@@ -93,5 +116,31 @@ impl Property {
         };
         let rows = query_rows(session, "cannot read the properties of tables", PROPERTIES).await?;
         Ok(rows.iter().map(|row| (row.text(2), read(row))).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_tuning;
+
+    #[test]
+    fn a_tuning_changes_no_result() {
+        for (action, expected) in [
+            ("RESET (fillfactor, toast.autovacuum_enabled)", true),
+            ("ALTER a RESET (n_distinct)", true),
+            ("ALTER a SET STATISTICS -1", true),
+            ("ALTER a SET STORAGE EXTENDED", true),
+            ("SET WITHOUT CLUSTER", true),
+            ("SET LOGGED", false),
+            ("REPLICA IDENTITY DEFAULT", false),
+            ("ALTER a DROP NOT NULL", false),
+            ("DROP CONSTRAINT \"a RESET (b)\"", false),
+        ] {
+            assert_eq!(
+                is_tuning(&format!("ALTER TABLE ONLY t {action}")),
+                expected,
+                "{action}"
+            );
+        }
     }
 }

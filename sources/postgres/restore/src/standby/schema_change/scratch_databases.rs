@@ -11,6 +11,7 @@ use holdfast_types::Fault;
 
 use super::SchemaChange;
 use super::dumped_schema::DumpedSchema;
+use super::server_objects::ServerObjects;
 use crate::load::absent_tables::{absent, find_absent};
 use crate::standby::definitions::is_early;
 use crate::standby::{change, silence};
@@ -18,6 +19,7 @@ use crate::{DatabaseRestore, Marks, RestoreName, RestoreReporter, RestoreServer,
 
 pub(super) struct ScratchDatabases<'a> {
     step: &'a SchemaChange<'a>,
+    pub(super) server_objects: &'a ServerObjects,
     /// The OID of the standby's database.
     standby: u32,
     tool: DumpTool,
@@ -51,10 +53,14 @@ pub(in crate::standby) async fn drop_leftovers(
 }
 
 impl<'a> ScratchDatabases<'a> {
-    pub(super) async fn open(step: &'a SchemaChange<'a>) -> Result<Self, Fault> {
+    pub(super) async fn open(
+        step: &'a SchemaChange<'a>,
+        server_objects: &'a ServerObjects,
+    ) -> Result<Self, Fault> {
         drop_leftovers(&step.restorer.target, step.session).await?;
         Ok(Self {
             step,
+            server_objects,
             standby: read_database_oid(step.session).await?,
             tool: step.restorer.tool(step.session.info().major()).await?,
             reporter: RestoreReporter::of(&silence(step.restore), &step.next.database().name),
@@ -134,9 +140,11 @@ impl<'a> ScratchDatabases<'a> {
         let options = DumpOptions {
             as_bytes: session.info().server_encoding == "SQL_ASCII",
             is_direct: session.info().is_direct,
+            without: self.server_objects.list_exclusions(),
             ..DumpOptions::default()
         };
         let mut archive = Archive::parse(&dump(&self.tool, &dsn, &options).await?)?;
+        self.server_objects.remove_from(&mut archive);
         let marks = Marks::of_standby();
         archive.entries.retain(|entry| {
             // The entry of `public` is only a comment.

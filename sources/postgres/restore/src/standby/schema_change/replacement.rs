@@ -1,0 +1,240 @@
+//! The slow way to other definitions: one transaction drops all objects, creates the new ones, and loads every table.
+//!
+//! It needs neither pg_dump nor another database. It takes as long as a restore through one session, so it only serves
+//! where no other job can rebuild the standby.
+
+use futures::FutureExt;
+use holdfast_postgres_schema::globals::DatabaseFacts;
+use holdfast_postgres_schema::{Plan, application_path};
+use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::session::sql_state;
+use holdfast_postgres_server::text_row::query_rows;
+use holdfast_source::LayerReader;
+use holdfast_types::Fault;
+use tokio_postgres::error::SqlState;
+
+use super::SchemaChange;
+use crate::destination::fallbacks::list_problems;
+use crate::load::absent_tables::{ABSENT, is_present};
+use crate::standby::creation::{create_all, list_after_rows, record_missing, record_problem};
+use crate::standby::position::StandbyPosition;
+use crate::standby::readers::{self, OldSnapshots};
+use crate::standby::step::Step;
+use crate::standby::{access, change};
+use crate::{Marks, set_path, try_in_savepoint};
+
+const CONTEXT: &str = "cannot replace the standby's definitions";
+
+/// Matches the marks that describe the old definitions and their rows.
+const STALE_MARKS: &str = "^(absent|check|differences|lookup|problem)/";
+
+/// Selects one `DROP` for each object that the role owns, and that is no part of another. `public` stays, because the
+/// server has made it.
+const DROPS: &str = "SET LOCAL search_path = '';
+WITH object (place, class, id, owner) AS (
+    SELECT 1, tableoid, oid, relowner FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
+    UNION ALL SELECT 2, tableoid, oid, extowner FROM pg_extension
+    UNION ALL SELECT 2, tableoid, oid, nspowner FROM pg_namespace
+    UNION ALL SELECT 3, tableoid, oid, typowner FROM pg_type
+    UNION ALL SELECT 4, tableoid, oid, proowner FROM pg_proc
+    UNION ALL SELECT 4, tableoid, oid, oprowner FROM pg_operator
+    UNION ALL SELECT 4, tableoid, oid, opfowner FROM pg_opfamily
+    UNION ALL SELECT 4, tableoid, oid, opcowner FROM pg_opclass
+    UNION ALL SELECT 4, tableoid, oid, collowner FROM pg_collation
+    UNION ALL SELECT 4, tableoid, oid, conowner FROM pg_conversion
+    UNION ALL SELECT 4, tableoid, oid, cfgowner FROM pg_ts_config
+    UNION ALL SELECT 4, tableoid, oid, dictowner FROM pg_ts_dict
+    UNION ALL SELECT 4, tableoid, oid, srvowner FROM pg_foreign_server
+    UNION ALL SELECT 4, tableoid, oid, fdwowner FROM pg_foreign_data_wrapper
+    UNION ALL SELECT 4, tableoid, oid, lanowner FROM pg_language
+    UNION ALL SELECT 4, tableoid, oid, NULL FROM pg_ts_parser
+    UNION ALL SELECT 4, tableoid, oid, NULL FROM pg_ts_template
+    UNION ALL SELECT 4, tableoid, oid, NULL FROM pg_cast
+    UNION ALL SELECT 4, tableoid, oid, NULL FROM pg_am
+), own AS MATERIALIZED (
+    SELECT * FROM object WHERE id >= 16384 AND coalesce(pg_has_role(owner, 'USAGE'), current_setting('is_superuser') = 'on')
+      AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, objsubid) = (class, id, 0) AND deptype IN ('e', 'i'))
+)
+SELECT format('DROP %s IF EXISTS %s CASCADE;',
+    CASE WHEN class = 'pg_proc'::regclass THEN 'ROUTINE' ELSE replace(type, '-', ' ') END, identity)
+FROM own, pg_identify_object(class, id, 0)
+WHERE coalesce(schema, '') !~ '^(pg_temp_|holdfast_standby$)'
+  AND NOT (type = 'schema' AND identity ~ '^(pg_|public$|holdfast_standby$)')
+ORDER BY place, id DESC";
+
+/// The first major version in which `public` belongs to the database's owner, and others cannot create objects in it.
+const PUBLIC_IS_CLOSED: u32 = 15;
+
+fn advise_more_locks(fault: Fault) -> Fault {
+    if sql_state(&fault) != Some(SqlState::OUT_OF_MEMORY.code()) {
+        return fault;
+    }
+    Fault::precondition(format!("{CONTEXT}: {}", fault.message))
+        .hint("raise max_locks_per_transaction on the standby's server, or restore the database")
+}
+
+impl SchemaChange<'_> {
+    /// Takes the step in the slow way, and updates `position` except for its definitions.
+    pub(super) async fn replace_all(
+        &self,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<OldSnapshots, Fault> {
+        let known = list_problems(&Marks::of_standby(), self.session).await?;
+        let replacing = self.drop_and_restore(position, layer_reader).boxed();
+        readers::overrule(
+            &self.restorer.target,
+            self.session,
+            self.is_promotion(),
+            replacing,
+        )
+        .await
+        .map_err(advise_more_locks)?;
+        self.report_problems(&known).await?;
+        Ok(OldSnapshots::Wrong)
+    }
+
+    async fn drop_and_restore(
+        &self,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let session = self.session;
+        let progress = &self.restore.steps;
+        let facts = &self.next.database().newest()?.catalog.facts;
+        let plan = self.definitions.steps();
+        access::replace_reader(session, position.reader.as_deref(), None).await?;
+        self.drop_objects().await?;
+        self.reset_public(facts).await?;
+        let mut rejected = create_all(session, progress, plan.before.iter().collect()).await?;
+        if !rejected.is_empty() {
+            // A definition may need the rows of an extension, such as a coordinate system of PostGIS.
+            self.load_tables(&plan, &mut position.clone(), layer_reader)
+                .await?;
+            let waiting = rejected.into_iter().map(|(step, _)| step).collect();
+            rejected = create_all(session, progress, waiting).await?;
+        }
+        self.load_tables(&plan, position, layer_reader).await?;
+        change(session, "SET CONSTRAINTS ALL IMMEDIATE").await?;
+        rejected.extend(create_all(session, progress, list_after_rows(&plan).collect()).await?);
+        record_missing(session, &rejected).await?;
+        // The application can run without statistics, so a rejection does not matter.
+        let analysis = format!("{}ANALYZE", set_path(&application_path(facts)));
+        try_in_savepoint(session, CONTEXT, &analysis).await?;
+        Ok(())
+    }
+
+    async fn drop_objects(&self) -> Result<(), Fault> {
+        self.restore.steps.begin("dropping definitions", 0, 0);
+        change(self.session, "SET CONSTRAINTS ALL IMMEDIATE").await?;
+        let drops = query_rows(self.session, CONTEXT, DROPS).await?;
+        let mut sql: String = drops.iter().map(|row| row.text(0)).collect();
+        sql += &format!(
+            "DELETE FROM {} WHERE mark ~ '{STALE_MARKS}'",
+            Marks::of_standby().table()
+        );
+        change(self.session, &sql).await
+    }
+
+    /// Gives `public` the state in which a restore would leave it. As there, the role may lack the right to do so.
+    async fn reset_public(&self, facts: &DatabaseFacts) -> Result<(), Fault> {
+        let grants = if self.session.info().major() >= PUBLIC_IS_CLOSED {
+            "AUTHORIZATION pg_database_owner; GRANT USAGE"
+        } else {
+            "; GRANT ALL"
+        };
+        let comment = if facts.has_public_comment {
+            literal("standard public schema")
+        } else {
+            "NULL".to_owned()
+        };
+        let statements = if facts.has_public {
+            vec![
+                format!("CREATE SCHEMA public {grants} ON SCHEMA public TO PUBLIC"),
+                format!("COMMENT ON SCHEMA public IS {comment}"),
+            ]
+        } else {
+            vec!["DROP SCHEMA IF EXISTS public".to_owned()]
+        };
+        for sql in statements {
+            try_in_savepoint(self.session, CONTEXT, &sql).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives all tables that exist their rows.
+    async fn load_tables(
+        &self,
+        plan: &Plan,
+        position: &mut StandbyPosition,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        self.mark_absent_tables().await?;
+        self.defer_checks(plan).await?;
+        position.tables.clear();
+        let step = Step::new(
+            self.restorer,
+            self.restore,
+            self.session,
+            self.next,
+            layer_reader,
+        );
+        step.take(position).boxed().await.map(drop)
+    }
+
+    async fn mark_absent_tables(&self) -> Result<(), Fault> {
+        let marks = Marks::of_standby();
+        let sql = format!(
+            "DELETE FROM {} WHERE mark ~ '^({ABSENT}|problem/kept/rows/)'",
+            marks.table()
+        );
+        change(self.session, &sql).await?;
+        for relation in &self.next.database().state.relations {
+            let layout = &relation.layout;
+            if is_present(self.session, layout).await? {
+                continue;
+            }
+            change(
+                self.session,
+                &marks.once(&format!("{ABSENT}{}", layout.oid)),
+            )
+            .await?;
+            let what = format!(
+                "the rows of {} are missing, because the table is missing",
+                layout.display_name().escape_debug()
+            );
+            let remedy = "restore that table once it can be created";
+            record_problem(
+                self.session,
+                &format!("kept/rows/{}", layout.oid),
+                &what,
+                remedy,
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the checks that may read other tables, as the restore of a standby does. The promotion adds them back.
+    async fn defer_checks(&self, plan: &Plan) -> Result<(), Fault> {
+        let standby = self
+            .restorer
+            .address_standby(self.restore, self.next.database())?;
+        let shown = query_rows(self.session, CONTEXT, "SHOW synchronous_commit").await?;
+        let durability: String = shown.iter().map(|row| row.text(0)).collect();
+        let sql = format!(
+            "SET LOCAL search_path = ''; DELETE FROM {} WHERE mark = 'phase/checks taken away'",
+            Marks::of_standby().table()
+        );
+        change(self.session, &sql).await?;
+        standby
+            .work_db
+            .remove_risky_checks(self.session, &plan.running_paths)
+            .await?;
+        change(
+            self.session,
+            &format!("SET synchronous_commit = {}", literal(&durability)),
+        )
+        .await
+    }
+}
