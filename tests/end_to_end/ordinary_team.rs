@@ -2,6 +2,7 @@
 //! application's checks: it is unharmed, and it works on the result.
 
 mod harms;
+mod moving;
 mod providers;
 mod replicas;
 

@@ -9,7 +9,7 @@ use crate::protect::Machine;
 
 /// What only a Supabase project has: users, a table that refers to them, and a trigger and a policy on the
 /// provider's tables.
-const SUPABASE_PROJECT: &str = "
+pub(super) const SUPABASE_PROJECT: &str = "
     CREATE TABLE profiles (id uuid PRIMARY KEY REFERENCES auth.users ON DELETE CASCADE, name text);
     ALTER TABLE profiles ENABLE ROW LEVEL SECURITY;
     CREATE POLICY own ON profiles TO authenticated USING (id = auth.uid());
@@ -94,7 +94,7 @@ fn come_back(provider: Provider, targets: [Provider; 2]) {
     }
 }
 
-fn create_logins(server: &Server, database: &str) {
+pub(super) fn create_logins(server: &Server, database: &str) {
     for role in [OWNER, WRITER, READER] {
         let sql = format!("CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'");
         run_psql(&server.dsn(database), &sql).expect("the admin creates a role");

@@ -33,6 +33,8 @@ pub const WRITER: &str = "shop_app";
 /// The role of reports. Row security shows it only some customers.
 pub const READER: &str = "shop_reader";
 
+const POOLER_ADMIN: &str = "pooler_admin";
+
 /// The number of the pooler's server connections for each role.
 const POOL_SIZE: usize = 2;
 
@@ -84,8 +86,10 @@ impl<'a> Application<'a> {
         run_psql(&server.dsn(&database), &roles).expect("the admin creates the roles");
         let owner = server.dsn_with_password(OWNER, &database);
         run_psql(&owner, include_str!("schema.sql")).expect("the owner creates the schema");
-        let settings = format!("pool_mode = transaction\ndefault_pool_size = {POOL_SIZE}");
-        let pooler = Pooler::start(server, &[WRITER], &settings);
+        let settings = format!(
+            "pool_mode = transaction\ndefault_pool_size = {POOL_SIZE}\nadmin_users = {POOLER_ADMIN}"
+        );
+        let pooler = Pooler::start(server, &[WRITER, POOLER_ADMIN], &settings);
         let application = Self {
             writer: Writer::start(pooler.port(), &database),
             monitor: WaitMonitor::start(server),
@@ -108,6 +112,12 @@ impl<'a> Application<'a> {
     #[must_use]
     pub fn pooled_dsn(&self) -> String {
         self.pooler.dsn_as(WRITER, &self.database)
+    }
+
+    /// Returns the address of the pooler's admin console.
+    #[must_use]
+    pub fn pooler_admin_dsn(&self) -> String {
+        self.pooler.dsn_as(POOLER_ADMIN, "pgbouncer")
     }
 
     /// Returns a role's address on the server itself.
@@ -185,6 +195,18 @@ impl<'a> Application<'a> {
         self.assert_undisturbed();
         leftovers::assert_no_sessions(self.server);
         leftovers::assert_clean_pool(self.pooler.port(), &self.database);
+    }
+
+    /// Checks that the application has seen no error, and that its commits from before and after a move are in the
+    /// new database.
+    ///
+    /// # Panics
+    /// With the harm.
+    #[track_caller]
+    pub fn assert_moved(&self, server: &Server, database: &str) {
+        let acknowledged = self.acknowledged();
+        assert_eq!(self.writer.error(), None, "the application saw an error");
+        self.assert_works(server, database, &acknowledged);
     }
 
     /// Checks that a cutover has closed the database, and that no write waited longer than `pause` or

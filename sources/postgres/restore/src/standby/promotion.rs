@@ -87,6 +87,7 @@ async fn add_needed(
         let values = late.read_sequences(database, layer_reader).await?;
         late.set_sequences(values, next.time).await?;
         late.add_rights(restore).await?;
+        late.add_job_rights().await?;
         late.record(DEFINED).await?;
     }
     late.fill_quick_views(restore).await?;
@@ -191,7 +192,7 @@ impl Restorer {
         let adding = async {
             readers::end_others(&session).await?;
             access::lock_out_writers(&session).await?;
-            end_standby(&session, restore, next, &mut position, layer_reader).await?;
+            end_standby(self, &session, restore, next, &mut position, layer_reader).await?;
             let is_move = CutoverRecord::is_closed_at(&session, next.time).await?;
             let inside = session.enclose().await?;
             let mut late = LateDefinitions::plan(
@@ -226,6 +227,7 @@ impl Restorer {
             .begin_promotion(restore, &mut claimed, layer_reader)
             .await?;
         end_standby(
+            self,
             &session,
             restore,
             &claimed.next,

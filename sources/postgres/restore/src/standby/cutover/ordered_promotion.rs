@@ -189,7 +189,9 @@ impl<'a> OrderedPromotion<'a> {
         let mut sums = Vec::new();
         if let Task::Finish { compared, .. } = &order.task {
             sums = sum_standby(&prepared.session, compared).await?;
-            prepared.finish(restore, &next, layer_reader).await?;
+            prepared
+                .finish(restorer, restore, &next, layer_reader)
+                .await?;
             prepared.seal().await?;
         }
         let answer = Answer {

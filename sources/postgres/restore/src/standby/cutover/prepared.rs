@@ -182,7 +182,7 @@ impl PreparedPromotion {
         let position = self.position.clone();
         change(&self.session, "SAVEPOINT trial").await?;
         let began = clock.monotonic();
-        self.finish(restore, next, layer_reader).await?;
+        self.finish(restorer, restore, next, layer_reader).await?;
         self.seal().await?;
         self.finishing = clock.monotonic().saturating_sub(began);
         change(
@@ -257,6 +257,7 @@ impl PreparedPromotion {
     /// Adds what no step can follow. The rows must be those of `next`.
     pub(super) async fn finish(
         &mut self,
+        restorer: &Restorer,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
@@ -264,10 +265,19 @@ impl PreparedPromotion {
         let restore = &self.with_own_notes(restore);
         let database = next.database();
         let session = self.late.standby.session().await?;
-        end_standby(&session, restore, next, &mut self.position, layer_reader).await?;
+        end_standby(
+            restorer,
+            &session,
+            restore,
+            next,
+            &mut self.position,
+            layer_reader,
+        )
+        .await?;
         self.late
             .add_behaviour(restore, database, layer_reader)
             .await?;
+        self.late.add_job_rights().await?;
         self.sequences = self.late.read_sequences(database, layer_reader).await?;
         self.collect_notes();
         Ok(())

@@ -79,6 +79,7 @@ fn advise_rebuild(fault: Fault, position: &StandbyPosition, next: &NextState) ->
 
 /// Makes the standby an ordinary database in the session's transaction. Its rows must be those of `next`.
 pub(in crate::standby) async fn end_standby(
+    restorer: &Restorer,
     session: &Session,
     restore: &LoggedRestore,
     next: &NextState,
@@ -86,6 +87,7 @@ pub(in crate::standby) async fn end_standby(
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
     rebuild_reading_indexes(session, restore, &next.database().newest()?.catalog.facts).await?;
+    Box::pin(restorer.add_scheduled_jobs(restore, session, next, layer_reader)).await?;
     position.is_promoted = true;
     position.promoted_lsn = find_lsn(restore);
     position.offered = find_offered(restore, layer_reader);

@@ -29,7 +29,7 @@ use crate::role_check::{RoleProblem, check_roles_in};
 use crate::select::SelectedDatabase;
 use crate::select::sequence_values::sequence_values;
 use crate::standby::cutover::record::CutoverRecord;
-use crate::standby::{access, large_objects, silence};
+use crate::standby::{access, large_objects, scheduled_jobs, silence};
 use crate::{
     DatabaseRestore, IndexLimits, RestoreProgress, RestoreReporter, Restorer, TargetFacts,
 };
@@ -57,6 +57,8 @@ pub(in crate::standby) struct LateDefinitions {
     keys: Vec<PartitionedKey>,
     /// The comments on indexes, constraints, triggers and the like, some of which only exist at the very end.
     last_comments: Vec<Step>,
+    /// The owners and privileges of pg_cron's objects, which only come after the last step.
+    job_rights: Vec<Step>,
     views: Vec<MaterializedView>,
 }
 
@@ -81,6 +83,13 @@ fn extract_last_comments(definitions: &DatabaseSchema, plan: &mut Plan) -> Vec<S
         .rights
         .extract_if(.., |step| marks.contains(&step.mark));
     comments.collect()
+}
+
+fn extract_job_rights(definitions: &DatabaseSchema, plan: &mut Plan) -> Vec<Step> {
+    let of_jobs = scheduled_jobs::find_entries(&definitions.archive);
+    let marks = list_marks(definitions, |entry| of_jobs.contains(&entry.id));
+    let is_of_jobs = |step: &mut Step| marks.contains(step.mark.trim_end_matches("/owner"));
+    plan.rights.extract_if(.., is_of_jobs).collect()
 }
 
 /// Returns the step that sets the database's limit at the very end. The application may take all its connections.
@@ -141,6 +150,7 @@ impl LateDefinitions {
             plan.after.extend(key.parts.iter().cloned());
         }
         Ok(Self {
+            job_rights: extract_job_rights(&definitions, &mut plan),
             last_comments: extract_last_comments(&definitions, &mut plan),
             reporter: RestoreReporter::of(restore, &database.name),
             limits: restorer.index_limits(),
@@ -185,10 +195,22 @@ impl LateDefinitions {
         giving.boxed().await.map(drop)
     }
 
+    pub(in crate::standby) async fn add_job_rights(&self) -> Result<(), Fault> {
+        if !self.job_rights.is_empty() {
+            self.standby
+                .give_rights(&self.job_rights, &self.reporter)
+                .boxed()
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Adds the policies, and turns row security on.
     pub(in crate::standby) async fn add_policies(&self) -> Result<(), Fault> {
+        let of_jobs = scheduled_jobs::find_entries(&self.definitions.archive);
         let marks = list_marks(&self.definitions, |entry| {
             ["POLICY", "ROW SECURITY"].contains(&entry.label.as_str())
+                && !of_jobs.contains(&entry.id)
         });
         let mut steps = self.plan.after.clone();
         steps.retain(|step| marks.contains(&step.step.mark));

@@ -1,0 +1,224 @@
+//! The application moves to another server while it writes through PgBouncer.
+
+use holdfast_postgres_testing::{Options, Provider, Release, Server, run_psql};
+use holdfast_test_application::{Application, WRITER, require_passwords};
+use holdfast_tests::{Output, Process, assert_ends, eventually, type_line};
+
+use super::providers::{SUPABASE_PROJECT, create_logins};
+use super::{Terminal, start_server, wait_for};
+use crate::ordinary::compare::differences;
+
+/// A followed application with a standby, without a cluster.
+struct MovingTeam<'a> {
+    terminal: Terminal,
+    application: Application<'a>,
+    /// The cutover's command, without its pooler.
+    line: String,
+    _processes: [Process; 2],
+}
+
+impl<'a> MovingTeam<'a> {
+    async fn prepare(
+        old: &'a Server,
+        application: Application<'a>,
+        new: &Server,
+        name: &str,
+    ) -> Self {
+        let terminal = Terminal::open();
+        let database = application.database();
+        let tools = |server: &Server| format!("--pg-tools {}", server.binaries().display());
+        let backup = format!(
+            "backup {} INTO ./c --recovery-point 2s {}",
+            old.dsn(database),
+            tools(old)
+        );
+        let follower = terminal.start("follower", &backup);
+        eventually("the log is followed", || async {
+            (terminal.run("point add followed ./c").code == 0).then_some(())
+        })
+        .await;
+        let standby = format!("{database} FROM ./c --to {} {}", new.dsn(name), tools(new));
+        let keeper = terminal.start("keeper", &format!("standby add {standby}"));
+        eventually("the standby is built", || async {
+            let log = keeper.log();
+            assert!(!log.contains("error:"), "{log}");
+            log.contains("as of").then_some(())
+        })
+        .await;
+        wait_for(new, name, "count(*) > 0 FROM holdfast_standby.marks").await;
+        Self {
+            line: format!(
+                "standby cutover {standby} --old {} --yes",
+                old.dsn(database)
+            ),
+            terminal,
+            application,
+            _processes: [follower, keeper],
+        }
+    }
+
+    fn run(&self, options: &str) -> Output {
+        self.run_until("", options)
+    }
+
+    /// Runs the cutover with the pooler. Its process ends without a word at `step`.
+    fn run_until(&self, step: &str, options: &str) -> Output {
+        let pooler = self.application.pooler_admin_dsn();
+        let line = format!(
+            "HOLDFAST_FAIL_POINT={step} holdfast {} --pgbouncer {pooler} {options}",
+            self.line
+        );
+        type_line(self.terminal.0.root(), &line)
+    }
+}
+
+#[tokio::test]
+async fn the_application_moves_to_a_newer_version_without_an_error() {
+    let old = start_server();
+    let release = Release::install("18.6").expect("a release");
+    let new = Server::start(require_passwords(Options::of_release(release)));
+    let mut team = MovingTeam::prepare(&old, Application::start(&old), &new, "shop").await;
+    team.application.deploy();
+
+    // Each of these would break the application, and none of them disturbs it.
+    new.psql(
+        "postgres",
+        &format!("CREATE ROLE {WRITER} LOGIN PASSWORD 'another' IN ROLE pg_monitor"),
+    );
+    new.psql(
+        "postgres",
+        &format!("ALTER ROLE {WRITER} SET search_path = public"),
+    );
+    new.psql("postgres", "ALTER SYSTEM SET timezone = 'Asia/Tokyo'");
+    new.psql("postgres", "SELECT pg_reload_conf()");
+    old.psql(
+        "shop",
+        "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')",
+    );
+    let login = format!("--login {}", team.application.direct_dsn(WRITER));
+    let refused = team.run(&login);
+    for expected in [
+        "role shop_app cannot log in, because the new server rejects its password",
+        "search_path will be 'public' instead of 'shop, public'",
+        "timezone will be 'Asia/Tokyo'",
+        "replication slot warehouse stays",
+        "--accept login:shop_app",
+    ] {
+        assert_ends(&refused, 4, expected);
+    }
+    new.psql("postgres", &format!("DROP ROLE {WRITER}"));
+
+    // A cutover that gives up in its pause leaves a standby that can move later.
+    let accept = format!("{login} --accept setting:timezone");
+    let failing = team.run(&format!(
+        "{accept} --pause-command 'exit 3' --resume-command 'touch resumed'"
+    ));
+    assert_ends(&failing, 4, "--pause-command ended with exit status: 3");
+    assert!(team.terminal.0.root().join("resumed").exists());
+    team.application.assert_undisturbed();
+    team.application.deploy();
+
+    let moved = team.run(&accept);
+    assert_ends(&moved, 0, "open: database shop can be used\n");
+    team.application.assert_moved(&new, "shop");
+    let unfinished = "SELECT conname FROM pg_constraint WHERE NOT convalidated
+        UNION ALL SELECT 'statistics' WHERE NOT EXISTS (SELECT FROM pg_stats WHERE tablename = 'orders')";
+    assert_eq!(new.psql("shop", unfinished), "");
+    assert!(old.try_psql("shop", "SELECT").is_err());
+}
+
+#[tokio::test]
+async fn a_cutover_that_is_killed_at_each_step_only_makes_the_application_wait() {
+    let old = start_server();
+    let new = start_server();
+    let team = MovingTeam::prepare(&old, Application::start(&old), &new, "shop").await;
+    let is_open = |server: &Server| {
+        server
+            .try_psql("shop", "SET ROLE shop_app; TABLE shop.tags")
+            .is_ok()
+    };
+    for (step, expected, open) in [
+        ("paused", "RESUME shop;", [true, false]),
+        ("closed", "has stopped in its pause", [false, false]),
+        ("recorded", "has stopped in its pause", [false, false]),
+        ("opened", "only the promotion is left", [false, true]),
+        ("switched", "only the promotion is left", [false, true]),
+    ] {
+        assert_ends(
+            &team.run_until(&format!("cutover-{step}"), ""),
+            137,
+            expected,
+        );
+        assert_eq!([&old, &new].map(is_open), open, "{step}");
+    }
+    assert_ends(&team.run(""), 0, "the application uses shop");
+    team.application.assert_moved(&new, "shop");
+    // Nothing is left to do, however often the command is repeated.
+    assert_ends(&team.run(""), 0, "the application uses shop");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_source() {
+    let old = start_server();
+    let new = start_server();
+    let mut application = Application::start(&old);
+    application.stop();
+    let team = MovingTeam::prepare(&old, application, &new, "shop").await;
+    assert_ends(
+        &team.run_until("cutover-decided", ""),
+        137,
+        "the promotion begins",
+    );
+    assert_ends(&team.run(""), 0, "only the promotion is left");
+    old.psql(
+        "postgres",
+        "ALTER DATABASE shop ALLOW_CONNECTIONS true; COMMENT ON DATABASE shop IS NULL",
+    );
+    assert_eq!(differences(&old, &new, "shop"), [""; 0]);
+}
+
+async fn move_between(from: Provider, to: Provider) {
+    let old = Server::at_provider(from);
+    let new = Server::at_provider(to);
+    let application = Application::start(&old);
+    let database = application.database().to_owned();
+    if from == Provider::Supabase {
+        run_psql(&old.dsn(&database), SUPABASE_PROJECT).expect("a project");
+    }
+    let provided = new.provided_database().expect("a database");
+    create_logins(&new, &provided);
+    let team = MovingTeam::prepare(&old, application, &new, "moved").await;
+    let login = format!("--login {}", old.dsn_with_password(WRITER, &database));
+    assert_ends(&team.run(&login), 0, "open: database moved can be used\n");
+    team.application.assert_moved(&new, "moved");
+}
+
+#[tokio::test]
+async fn the_application_moves_from_supabase_to_rds() {
+    move_between(Provider::Supabase, Provider::Rds).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_application_moves_from_rds_to_cloud_sql() {
+    move_between(Provider::Rds, Provider::CloudSql).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_application_moves_from_cloud_sql_to_azure() {
+    move_between(Provider::CloudSql, Provider::Azure).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_application_moves_from_azure_to_neon() {
+    move_between(Provider::Azure, Provider::Neon).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn the_application_moves_from_neon_to_supabase() {
+    move_between(Provider::Neon, Provider::Supabase).await;
+}
