@@ -274,7 +274,8 @@ pub async fn read_server(
         context.output.warning(warning);
     }
     if server.password.is_some() && server.origin("password").is_none() {
-        context.output.note(PASSWORD_IS_SHOWN);
+        static NOTED: std::sync::Once = std::sync::Once::new();
+        NOTED.call_once(|| context.output.note(PASSWORD_IS_SHOWN));
     }
     Ok(server)
 }

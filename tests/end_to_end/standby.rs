@@ -8,9 +8,7 @@ mod scheduled_jobs;
 mod schema_changes;
 mod stubborn_changes;
 
-use holdfast_env::Env;
-use holdfast_postgres::server::session::{Purpose, Session};
-use holdfast_postgres_testing::{Options, Server, connect};
+use holdfast_postgres_testing::{Options, Server, connect, run_psql};
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 use holdfast_types::Timestamp;
 use std::time::{Duration, Instant};
@@ -149,13 +147,22 @@ impl StandbyPair {
         wait_for_time(&self.spare, "shop", self.source.now(), keeper).await;
     }
 
-    /// Waits until a promotion has given the database to its owner.
-    async fn wait_for_owner(&self) {
-        let owner = "SELECT datdba::regrole FROM pg_database WHERE datname = 'shop'";
-        eventually("the owner can connect", || async {
-            (self.spare.psql("postgres", owner) == "app").then_some(())
+    /// Starts a promotion that waits in its transaction, until the returned reader's transaction ends.
+    async fn start_held_promotion(&self) -> (Process, tokio_postgres::Client) {
+        let reader = connect(&self.spare, "shop").await;
+        reader
+            .batch_execute("BEGIN; TABLE lines")
+            .await
+            .expect("a lock");
+        self.name_point("last");
+        let promoter = self.start("promote", &["--as-of", "last"]);
+        let waiting =
+            "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
+        eventually("the promotion waits for the reader", || async {
+            (self.spare.psql("postgres", waiting) == "1").then_some(())
         })
         .await;
+        (promoter, reader)
     }
 
     fn assert_promoted(&self) {
@@ -421,64 +428,70 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn a_session_that_came_in_during_the_promotion_does_not_stay_read_only() {
+async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
-    // This holds the promotion up once the owner has its database.
-    let reader = connect(&shop.spare, "shop").await;
-    reader
-        .batch_execute("BEGIN; TABLE lines")
-        .await
-        .expect("a lock");
-    shop.name_point("last");
-    let mut promoter = shop.start("promote", &["--as-of", "last"]);
-    shop.wait_for_owner().await;
-    let dsn = shop
-        .spare
-        .dsn_as("app", "shop")
-        .parse()
-        .expect("an address");
-    let early = Session::connect(&Env::system(), &dsn, Purpose::Control)
-        .await
-        .expect("a session");
+    let (mut promoter, reader) = shop.start_held_promotion().await;
+    let early = shop.spare.dsn_as("keeper", "shop");
+    let writing = std::thread::spawn(move || {
+        run_psql(
+            &early,
+            "BEGIN READ WRITE; INSERT INTO orders (id) VALUES (99); COMMIT",
+        )
+    });
+    let waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'";
+    eventually("the write waits", || async {
+        (shop.spare.psql("postgres", waiting) == "1").then_some(())
+    })
+    .await;
     reader
         .batch_execute("ROLLBACK")
         .await
         .expect("the lock is released");
     assert_eq!(promoter.wait(PATIENCE), 0, "{}", promoter.log());
-    assert!(early.execute("SELECT 1").await.is_err());
+    assert!(writing.join().expect("psql ends").is_err());
+    assert!(
+        promoter.log().contains("open: database shop can be used\n"),
+        "{}",
+        promoter.log()
+    );
+    shop.assert_promoted();
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn a_promotion_names_the_unlogged_table_that_a_crash_has_emptied() {
+async fn a_crash_in_a_promotion_loses_no_row_of_an_unlogged_table() {
     let shop = StandbyPair::new().await;
     shop.source
         .sql("SET ROLE app; CREATE UNLOGGED TABLE carts AS SELECT 1");
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
     drop(keeper);
-    // This holds the promotion up after its last step.
-    let reader = connect(&shop.spare, "shop").await;
-    reader
-        .batch_execute("BEGIN; TABLE lines")
-        .await
-        .expect("a lock");
-    shop.name_point("last");
-    let promoter = shop.start("promote", &["--as-of", "last"]);
-    shop.wait_for_owner().await;
+    let (promoter, _reader) = shop.start_held_promotion().await;
     drop(promoter);
     shop.spare.psql("postgres", "CHECKPOINT");
     shop.spare.kill();
     shop.spare.launch();
-    assert_ends(
-        &shop.run("promote", "--as-of last"),
-        8,
-        "public.carts lost its rows",
-    );
-    assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
+    shop.run("promote", "--as-of last").assert_ok();
+    shop.assert_promoted();
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_promotion_that_needs_more_locks_than_the_server_has_goes_on_in_parts() {
+    let shop = StandbyPair::new().await;
+    for _ in 0..4 {
+        shop.source
+            .sql("SET ROLE app; SELECT lo_create(0) FROM generate_series(1, 5000)");
+    }
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let old = shop.source.server.dsn("shop");
+    let refused = shop.run("cutover", &format!("--old '{old}' --yes"));
+    assert_ends(&refused, 4, "max_locks_per_transaction");
+    shop.run("promote", "").assert_ok();
+    shop.assert_promoted();
 }
 
 #[tokio::test]

@@ -156,6 +156,13 @@ pub struct StandbyBenchArgs {
     /// Leave out the subscription and the cutover, which each copy the database again
     #[arg(long)]
     pub only_promotion: bool,
+    /// Measure only a cutover, through this PgBouncer in transaction mode, whose wildcard leads to the source
+    #[arg(
+        long,
+        value_name = "postgres://ADMIN@HOST:PORT",
+        conflicts_with = "only_promotion"
+    )]
+    pub pgbouncer: Option<RawAddress>,
     /// The directory for the backups. Default: a temporary directory
     #[arg(long, value_name = "DIR")]
     pub directory: Option<String>,

@@ -107,10 +107,10 @@ fn read_pause(text: &str) -> Result<Duration, Fault> {
 #[command(group(ArgGroup::new("server").required(true).args(["to", "into_source"])))]
 pub struct StandbyArgs {
     /// The database, by its name in the backup
-    #[arg(required = true)]
+    #[arg(index = 1, required = true)]
     database: Option<String>,
     /// The collection: a directory, or a URI. A cluster knows it
-    #[arg(value_name = "FROM COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
+    #[arg(index = 2, value_name = "FROM COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
     words: Vec<String>,
     /// The stores of a collection that has several, the default store first
     #[arg(long, value_name = "COLLECTION", value_hint = ValueHint::AnyPath)]

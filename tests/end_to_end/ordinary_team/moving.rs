@@ -2,11 +2,12 @@
 
 use holdfast_postgres_testing::{Options, Provider, Release, Server, run_psql};
 use holdfast_test_application::{Application, WRITER, require_passwords};
-use holdfast_tests::{Output, Process, assert_ends, eventually, type_line};
+use holdfast_tests::{Output, Process, TestDirectory, assert_ends, eventually, type_line};
 
 use super::providers::{SUPABASE_PROJECT, create_logins};
 use super::{Terminal, start_server, wait_for};
 use crate::ordinary::compare::differences;
+use crate::protect::Machine;
 
 /// A followed application with a standby, without a cluster.
 struct MovingTeam<'a> {
@@ -164,6 +165,7 @@ async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_sour
     let new = start_server();
     let mut application = Application::start(&old);
     application.stop();
+    application.migrate("REFRESH MATERIALIZED VIEW revenue");
     let team = MovingTeam::prepare(&old, application, &new, "shop").await;
     assert_ends(
         &team.run_until("cutover-decided", ""),
@@ -176,6 +178,63 @@ async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_sour
         "ALTER DATABASE shop ALLOW_CONNECTIONS true; COMMENT ON DATABASE shop IS NULL",
     );
     assert_eq!(differences(&old, &new, "shop"), [""; 0]);
+}
+
+#[test]
+fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
+    let old = start_server();
+    let new = start_server();
+    let application = Application::start(&old);
+    for name in ["crm", "forgotten"] {
+        old.psql("postgres", &format!("CREATE DATABASE {name}"));
+        old.psql(
+            name,
+            "CREATE TABLE leads (id serial PRIMARY KEY); INSERT INTO leads DEFAULT VALUES",
+        );
+    }
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let server_of = |server: &Server| format!("postgres://postgres@127.0.0.1:{}", server.port());
+    let options = "--name all --prove never --recovery-point 2s --no-encryption";
+    machine.expect(
+        &machine.protect_at(&server_of(&old), options),
+        0,
+        "is protected",
+    );
+    machine.expect(
+        &format!("holdfast source add spare {}", new.dsn("postgres")),
+        0,
+        "spare",
+    );
+    for name in ["shop", "crm"] {
+        machine.expect(
+            &format!("holdfast standby add {name} --into-source spare"),
+            0,
+            name,
+        );
+    }
+    let cutover = format!(
+        "holdfast standby cutover --all --into-source spare --old {} --to {} --pgbouncer {} --yes",
+        server_of(&old),
+        server_of(&new),
+        application.pooler_admin_dsn()
+    );
+    machine.expect(&cutover, 4, "--accept database:forgotten");
+    let cutover = format!("{cutover} --accept database:forgotten");
+    let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
+    machine.expect(&killed, 137, "writes wait from now on");
+    machine.expect(&cutover, 0, "the application uses crm, shop");
+    application.assert_moved(&new, "shop");
+    assert_eq!(
+        new.psql(
+            "crm",
+            "INSERT INTO leads DEFAULT VALUES; SELECT max(id) FROM leads"
+        ),
+        "2"
+    );
+    let open = "SELECT datname FROM pg_database WHERE oid >= 16384 AND datallowconn";
+    assert_eq!(old.psql("postgres", open), "forgotten");
 }
 
 async fn move_between(from: Provider, to: Provider) {

@@ -8,7 +8,7 @@ use super::{PATIENCE, StandbyPair};
 use crate::ordinary::compare::differences;
 
 const WRITE: &str = "INSERT INTO orders DEFAULT VALUES";
-const REOPEN: &str = "ALTER DATABASE shop ALLOW_CONNECTIONS true";
+const REOPEN: &str = "ALTER DATABASE shop ALLOW_CONNECTIONS true; COMMENT ON DATABASE shop IS NULL";
 
 impl StandbyPair {
     fn start_cutover(&self) -> Process {
@@ -18,8 +18,8 @@ impl StandbyPair {
         )
     }
 
-    /// Starts a cutover that has its fence, and cannot go on while the standby's command is frozen.
-    async fn start_fenced(&self, keeper: &Process) -> Process {
+    /// Starts a cutover that has its fence, and cannot go on while the follower is frozen.
+    async fn start_fenced(&self) -> Process {
         let writer = connect(&self.source.server, "shop").await;
         writer
             .batch_execute("BEGIN; LOCK orders IN ROW EXCLUSIVE MODE")
@@ -28,7 +28,7 @@ impl StandbyPair {
         let cutover = self.start_cutover();
         self.wait_for_session("wait_event = 'relation' AND query ~ 'SHARE ROW EXCLUSIVE'")
             .await;
-        keeper.freeze(true);
+        self.follower.freeze(true);
         writer.batch_execute("COMMIT").await.expect("a commit");
         self.wait_for_session("state = 'idle in transaction' AND query ~ 'may_lock'")
             .await;
@@ -43,6 +43,70 @@ impl StandbyPair {
         })
         .await;
     }
+}
+
+/// What makes the last steps hard once the tables have their owners, and what takes long to finish.
+const GUARDED_TABLES: &str = "SET ROLE app;
+    CREATE TABLE ledger (id serial PRIMARY KEY, note text, place int UNIQUE DEFERRABLE);
+    REVOKE UPDATE, DELETE, TRIGGER ON ledger FROM app;
+    CREATE TABLE tenants (id int PRIMARY KEY, is_visible bool) PARTITION BY HASH (id);
+    CREATE TABLE tenants_all PARTITION OF tenants FOR VALUES WITH (MODULUS 1, REMAINDER 0);
+    INSERT INTO tenants VALUES (1, true), (2, false);
+    CREATE TABLE events (id int PRIMARY KEY, tenant int REFERENCES tenants, line int REFERENCES lines) PARTITION BY RANGE (id);
+    CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (0) TO (10);
+    CREATE TABLE events_2 PARTITION OF events DEFAULT;
+    COMMENT ON CONSTRAINT events_line_fkey ON events IS 'its line';
+    INSERT INTO events VALUES (1, 1, 1), (11, 2, 2);
+    CREATE TABLE secrets (id int PRIMARY KEY);
+    INSERT INTO secrets VALUES (1), (2);
+    ALTER TABLE secrets ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+    CREATE POLICY odd ON secrets USING (id % 2 = 1);
+    CREATE TRIGGER changed AFTER UPDATE ON orders FOR EACH ROW WHEN (OLD.place IS DISTINCT FROM NEW.place) EXECUTE FUNCTION add_audit();
+    CREATE MATERIALIZED VIEW visible_secrets AS TABLE secrets;
+    CREATE MATERIALIZED VIEW slow AS SELECT count(*) FROM lines, pg_sleep(1)";
+
+#[tokio::test]
+async fn a_cutover_takes_the_last_rows_into_tables_that_have_their_owners_and_policies() {
+    let shop = StandbyPair::new().await;
+    shop.source.sql(GUARDED_TABLES);
+    shop.source
+        .sql("INSERT INTO ledger (place) VALUES (1), (2)");
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    shop.source
+        .sql("ALTER DATABASE shop SET default_transaction_read_only = on");
+    let last_writes =
+        "BEGIN READ WRITE; UPDATE ledger SET place = 3 - place; INSERT INTO ledger DEFAULT VALUES;
+        INSERT INTO secrets VALUES (3), (4); INSERT INTO orders DEFAULT VALUES; COMMIT";
+    std::fs::write(shop.source.directory.path("last.sql"), last_writes).expect("a file");
+    let psql = shop.source.server.binaries().join("psql");
+    let options = format!(
+        "--old '{}' --yes --pause-command '{} -XqAt {} -f last.sql' --resume-command true --switch-command 'echo port $NEW_PORT'",
+        shop.source.server.dsn_as("app", "shop"),
+        psql.display(),
+        shop.source.server.dsn("shop")
+    );
+    let moved = shop.run("cutover", &options);
+    let switched = format!("port {}", shop.spare.port());
+    for expected in [
+        "until their next refresh: public.slow",
+        "default_transaction_read_only of database shop stays behind",
+        &switched,
+    ] {
+        assert_ends(&moved, 0, expected);
+    }
+    assert_eq!(
+        shop.spare
+            .psql("shop", "TABLE visible_secrets ORDER BY 1; TABLE slow"),
+        "1\n3\n2"
+    );
+    shop.source.server.psql(
+        "postgres",
+        &format!("{REOPEN}; ALTER DATABASE shop RESET ALL"),
+    );
+    shop.source
+        .sql("SET row_security = on; REFRESH MATERIALIZED VIEW visible_secrets");
+    shop.assert_promoted();
 }
 
 #[tokio::test]
@@ -99,59 +163,32 @@ async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
         "the old server",
     );
 
-    drop(shop.start_fenced(&keeper).await);
-    keeper.freeze(false);
+    drop(shop.start_fenced().await);
+    shop.follower.freeze(false);
     shop.source.sql(WRITE);
-    for (server, sql, cause) in [
+    for (sql, cause) in [
         (
-            &shop.source.server,
             "SET ROLE app; CREATE TABLE late AS SELECT 1",
             "a definition",
         ),
         (
-            &shop.source.server,
             "SET ROLE app; SELECT lo_from_bytea(0, 'late')",
             "a large object",
         ),
-        (
-            &shop.spare,
-            "BEGIN READ WRITE; ALTER ROLE app RENAME TO other; COMMIT",
-            "promotion begins",
-        ),
     ] {
-        let mut cutover = shop.start_fenced(&keeper).await;
-        server.psql("shop", sql);
-        keeper.freeze(false);
-        assert_ne!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
+        let mut cutover = shop.start_fenced().await;
+        shop.source.sql(sql);
+        shop.follower.freeze(false);
+        assert_eq!(cutover.wait(PATIENCE), 4, "{}", cutover.log());
         assert!(cutover.log().contains(cause), "{}", cutover.log());
         shop.source.sql(WRITE);
     }
-    shop.spare
-        .psql("postgres", "ALTER ROLE other RENAME TO app");
 
-    // Once the old database is closed, the same command completes the move.
-    let cutover = shop.start_fenced(&keeper).await;
+    // No lock stops a sequence.
+    let mut cutover = shop.start_fenced().await;
     shop.source.sql("SELECT nextval('orders_id_seq')");
-    let reader = connect(&shop.spare, "postgres").await;
-    reader
-        .batch_execute("BEGIN; COMMENT ON DATABASE shop IS 'in the way'")
-        .await
-        .expect("a lock");
-    keeper.freeze(false);
-    eventually("the promotion begins", || async {
-        (cutover.log().matches("promotion begins").count() == 2).then_some(())
-    })
-    .await;
-    drop(cutover);
-    reader
-        .batch_execute("ROLLBACK")
-        .await
-        .expect("the lock is released");
-    assert_ends(
-        &shop.run("cutover", "--old $SERVER"),
-        0,
-        "only the promotion is left",
-    );
+    shop.follower.freeze(false);
+    assert_eq!(cutover.wait(PATIENCE), 0, "{}", cutover.log());
     shop.source.server.psql("postgres", REOPEN);
     assert_eq!(
         differences(&shop.source.server, &shop.spare, "shop"),
@@ -167,10 +204,10 @@ async fn what_the_roles_cannot_lock_or_end_stops_a_cutover() {
     shop.source.sql("CREATE EXTENSION postgis");
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
-    let mut cutover = shop.start_fenced(&keeper).await;
+    let mut cutover = shop.start_fenced().await;
     shop.source
         .sql("INSERT INTO spatial_ref_sys (srid) VALUES (990001)");
-    keeper.freeze(false);
+    shop.follower.freeze(false);
     assert_eq!(cutover.wait(PATIENCE), 4);
     assert!(
         cutover.log().contains("an extension's table"),
@@ -207,9 +244,9 @@ async fn a_large_object_stops_a_cutover_if_it_is_written_or_too_long_for_the_pau
         .sql("SET ROLE app; SELECT lo_put(lo_create(7), 3000000, 'end')");
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
-    let mut cutover = shop.start_fenced(&keeper).await;
+    let mut cutover = shop.start_fenced().await;
     shop.source.sql("SELECT lo_put(7, 2000000, 'middle')");
-    keeper.freeze(false);
+    shop.follower.freeze(false);
     assert_eq!(cutover.wait(PATIENCE), 4);
     assert!(
         cutover.log().contains("a large object"),

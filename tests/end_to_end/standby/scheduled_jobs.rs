@@ -133,3 +133,20 @@ async fn a_server_that_could_not_run_the_jobs_gets_no_standby() {
         "the launcher of pg_cron is connected",
     );
 }
+
+#[tokio::test]
+async fn after_a_cutover_the_jobs_run_only_on_the_new_server() {
+    let shop = StandbyPair::with_jobs("shop").await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    shop.wait_for_launcher().await;
+    let old = &shop.source.server;
+    let launcher = old.psql("postgres", LAUNCHER);
+    let moved = shop.run("cutover", &format!("--old '{}' --yes", old.dsn("shop")));
+    assert_ends(&moved, 0, "job 2 of pg_cron is inactive");
+    let jobs = "SELECT jobname, nodeport = inet_server_port(), has_schema_privilege('app', 'cron', 'USAGE') FROM cron.job WHERE active";
+    assert_eq!(shop.spare.psql("shop", jobs), "tick|t|t");
+    // The old launcher goes on for the other database, and no job of it can enter this one.
+    assert_eq!(old.psql("postgres", LAUNCHER), launcher);
+    assert!(old.try_psql("shop", "SELECT").is_err());
+}

@@ -1,6 +1,8 @@
 //! `holdfast bench standby`: keeps a standby under `pgbench`, and compares it with a subscription and with
 //! pgBackRest's restore.
 
+mod pooled_cutover;
+
 use holdfast_cli::args::StandbyBenchArgs;
 use holdfast_cli::context::Context;
 use holdfast_cli::exit::Exit;
@@ -51,6 +53,13 @@ struct StandbyBench<'a> {
 pub(crate) async fn run(context: &Context, arguments: StandbyBenchArgs) -> Result<Exit, Fault> {
     let source = Server::new(read_server(context, &arguments.server, None).await?);
     let target = Server::new(read_server(context, &arguments.to, None).await?);
+    if let Some(pooler) = &arguments.pgbouncer {
+        let pooler = Server::new(read_server(context, pooler, None).await?);
+        return Box::pin(pooled_cutover::run(
+            context, &arguments, source, &target, &pooler,
+        ))
+        .await;
+    }
     let measuring = async |bench: &Bench<'_>| {
         let own = StandbyBench {
             bench,

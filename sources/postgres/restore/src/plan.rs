@@ -6,7 +6,7 @@ pub(crate) mod condition;
 mod database;
 pub(crate) mod definitions;
 pub(crate) mod finding;
-mod globals;
+pub(crate) mod globals;
 pub(crate) mod logins;
 mod missing_roles;
 pub(crate) mod needed_roles;

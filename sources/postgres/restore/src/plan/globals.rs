@@ -106,7 +106,7 @@ pub(super) async fn plan(
 }
 
 /// Finds the backup's roles that exist, but have never been used. They get their memberships.
-async fn find_prepared_roles(
+pub(crate) async fn find_prepared_roles(
     session: &Session,
     globals: &Globals,
     share: &ProviderShare,

@@ -11,6 +11,7 @@ use super::live::LiveDatabase;
 use super::report::{RoleProblem, list_problems};
 use super::rights::{Access, ObjectKind, Rights};
 use super::roles::RoleGraph;
+use crate::plan::globals::find_prepared_roles;
 use crate::plan::needed_roles::add_members;
 use crate::provider_share::ProviderShare;
 
@@ -65,7 +66,9 @@ impl RoleForecast {
         let mut users = list_named_roles(&present);
         add_members(&old_globals, &mut users);
         let mut created = BTreeSet::new();
+        let mut prepared = BTreeSet::new();
         if transfer.creates_roles {
+            prepared = find_prepared_roles(new, &old_globals, &share).await?;
             created = users.clone();
             created.retain(|name| !new_globals.roles.iter().any(|role| role.name == *name));
         }
@@ -74,7 +77,12 @@ impl RoleForecast {
         let moved = LiveDatabase {
             access: foresee_access(
                 &present.access,
-                RoleGraph::new(&add_created(&new_globals, &old_globals, &created)),
+                RoleGraph::new(&add_created(
+                    &new_globals,
+                    &old_globals,
+                    &created,
+                    &prepared,
+                )),
                 &new.info().user,
                 transfer,
             ),
@@ -82,10 +90,15 @@ impl RoleForecast {
             expired_roles: LiveDatabase::list_expired_roles(new).await?,
             settings: present.settings.clone(),
         };
+        // What a provider's admin can do afterwards depends on that provider. The promotion's own check shows it.
+        let mut compared = users.clone();
+        compared.retain(|role| {
+            !transfer.mends_roles() || !share.is_admin(role) || connected.contains(role)
+        });
         let comparison = Comparison {
             backup: &present.access,
             live: &moved,
-            users: &users,
+            users: &compared,
             share: &share,
             may_lack_roles: false,
             roles_have_moved_on: false,
@@ -134,13 +147,20 @@ fn list_named_roles(database: &LiveDatabase) -> BTreeSet<String> {
     roles
 }
 
-/// Returns the new server's roles, with those that the promotion creates and their groups.
-fn add_created(new: &Globals, old: &Globals, created: &BTreeSet<String>) -> Globals {
+/// Returns the new server's roles, with those that the promotion creates. Those get their memberships, and so do
+/// the roles that the user has only prepared.
+fn add_created(
+    new: &Globals,
+    old: &Globals,
+    created: &BTreeSet<String>,
+    prepared: &BTreeSet<String>,
+) -> Globals {
+    let is_new = |role: &String| created.contains(role) || prepared.contains(role);
     let mut all = new.clone();
     let roles = old.roles.iter().filter(|role| created.contains(&role.name));
     all.roles.extend(roles.cloned());
     for grant in &old.memberships {
-        if created.contains(&grant.member) || created.contains(&grant.group) {
+        if is_new(&grant.member) || is_new(&grant.group) {
             all.memberships.push(grant.clone());
         }
     }

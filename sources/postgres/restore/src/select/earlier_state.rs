@@ -15,6 +15,14 @@ use crate::Finding;
 
 /// The object of a finding about the state that is restored.
 const RESTORE_POINT: &str = "restore point";
+const LATER_COMMITS: &str = "what was committed until";
+
+impl Finding {
+    /// Returns whether it only says that the state is an earlier one than was asked for.
+    pub(crate) fn is_of_time(&self) -> bool {
+        self.object == RESTORE_POINT || self.object.starts_with(LATER_COMMITS)
+    }
+}
 
 /// A whole state of a database.
 struct EarlierState {
@@ -178,7 +186,7 @@ impl LogRestore<'_> {
             _ if options.strict => None,
             _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
             TimeRequest::Latest => {
-                let lost = format!("what was committed until {requested}");
+                let lost = format!("{LATER_COMMITS} {requested}");
                 let help = "tables that the log covers can be restored further, by their names";
                 Some(Finding::missing(lost, format!("restoring {why}")).help(help))
             }

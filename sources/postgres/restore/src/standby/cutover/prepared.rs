@@ -94,6 +94,10 @@ impl PreparedPromotion {
         let mut claimed = claimed
             .filter(|claimed| !claimed.position.is_promoted)
             .ok_or_else(|| Fault::precondition("another job has promoted the standby"))?;
+        // Later steps move on from this state.
+        for database in &mut claimed.next.selection.databases {
+            database.findings.retain(|finding| !finding.is_of_time());
+        }
         restorer
             .prepare_server(restore, &claimed.next, layer_reader)
             .boxed()

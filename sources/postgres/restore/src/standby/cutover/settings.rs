@@ -204,7 +204,7 @@ pub(super) async fn compare(
         });
         if mends_roles && !lacking.is_empty() {
             findings.remarks.push(format!(
-                "role {} lacks these settings on the new server, and gets them for this database: {}",
+                "role {} lacks these settings on the new server, and the move will set them for this database: {}",
                 role.escape_debug(),
                 list(&lacking.keys().collect::<Vec<_>>())
             ));
