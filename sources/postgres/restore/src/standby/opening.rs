@@ -97,9 +97,8 @@ impl Restorer {
             return Err(Fault::precondition(message).hint("drop it, or choose another name"));
         };
         position.check_origin(database)?;
-        Ok(position.is_outdated
-            && next.time >= position.time
-            && definitions.hash_early(&database.newest()?.catalog)? != position.early_definitions)
+        let hash = definitions.hash_early(&database.newest()?.catalog)?;
+        Ok(position.needs_rebuild(next.time, &hash))
     }
 
     /// Publishes the database that the job has loaded, if any. Then makes the standby the job's own.
@@ -223,7 +222,7 @@ impl Restorer {
         standby: &Standby,
         name: &str,
     ) -> Result<(), Fault> {
-        let is_free = |it: &StandbyPosition| it.job <= restore.job && !it.is_promoted;
+        let is_free = |position: &StandbyPosition| position.is_free_for(restore.job);
         let session = self.enter_standby(name).await?;
         if !StandbyPosition::read(&session)
             .await?

@@ -75,6 +75,43 @@ pub(super) struct TableRecord {
     pub(super) copies: Option<TableCopies>,
 }
 
+/// How a step reaches a state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    Increments,
+    /// All tables are compared, because the standby's LSNs mean nothing in the state's log.
+    Comparison,
+    /// The same, but the state may lack commits that the standby has. Only a promotion goes there.
+    Back,
+}
+
+/// How a state relates to a position.
+#[derive(Debug, Clone, Copy)]
+struct RouteFacts {
+    shares_log: bool,
+    is_earlier: bool,
+    /// Whether the state is that of an LSN, and so later than its time.
+    is_undated: bool,
+    is_inside_layer: bool,
+    has_all_commits: bool,
+}
+
+fn choose_route(facts: RouteFacts) -> Route {
+    if !facts.shares_log {
+        return if facts.is_earlier {
+            Route::Back
+        } else {
+            Route::Comparison
+        };
+    }
+    let is_later = !facts.is_earlier || facts.is_undated;
+    if is_later && facts.has_all_commits && !facts.is_inside_layer {
+        Route::Increments
+    } else {
+        Route::Back
+    }
+}
+
 pub(super) fn hash(bytes: &[u8]) -> String {
     Digest::of(bytes)
         .to_string()
@@ -221,24 +258,32 @@ impl StandbyPosition {
         Ok(has_passed_full && state.newest()?.catalog.timeline == self.timeline)
     }
 
-    /// Whether increments lead to a state.
-    pub(super) fn is_continued_by(&self, next: &NextState) -> Result<bool, Fault> {
+    /// Returns how a step can reach a state.
+    pub(super) fn find_route(&self, next: &NextState) -> Result<Route, Fault> {
         let state = &next.database().state;
-        let is_inside_layer = state.upto.is_some() && state.log.is_none();
-        // A quiet database has no commits between its last state and any later LSN that the standby has reached.
-        let has_all_commits = next.database().is_quiet || state.commits()?.includes(&self.commits);
-        Ok(self.shares_log_with(state)?
-            && (next.time >= self.time || next.is_undated)
-            && !is_inside_layer
-            && has_all_commits)
+        Ok(choose_route(RouteFacts {
+            shares_log: self.shares_log_with(state)?,
+            is_earlier: next.time < self.time,
+            is_undated: next.is_undated,
+            is_inside_layer: state.upto.is_some() && state.log.is_none(),
+            // A quiet database has no commits between its last state and any later LSN that the standby has reached.
+            has_all_commits: next.database().is_quiet || state.commits()?.includes(&self.commits),
+        }))
     }
 
     /// Whether a state is no step back.
     pub(super) fn precedes(&self, next: &NextState) -> Result<bool, Fault> {
-        if self.shares_log_with(&next.database().state)? {
-            return self.is_continued_by(next);
-        }
-        Ok(next.time >= self.time)
+        Ok(self.find_route(next)? != Route::Back)
+    }
+
+    /// Whether a new job must load another database for the state of a time, whose early definitions have this hash.
+    pub(super) fn needs_rebuild(&self, time: Timestamp, definitions: &str) -> bool {
+        self.is_outdated && time >= self.time && definitions != self.early_definitions
+    }
+
+    /// Whether a job may take the standby over.
+    pub(super) fn is_free_for(&self, job: JobId) -> bool {
+        self.job <= job && !self.is_promoted
     }
 
     pub(super) fn describe(&self, is_awaited: bool) -> StandbyState {
@@ -268,6 +313,107 @@ mod tests {
     use crate::standby::source_objects::SourceObjects;
 
     const VERSION_1: &str = include_str!("../../../../../tests/compat/postgres-standby-v1.json");
+
+    #[test]
+    fn increments_only_lead_forwards_in_the_same_log() {
+        let next = RouteFacts {
+            shares_log: true,
+            is_earlier: false,
+            is_undated: false,
+            is_inside_layer: false,
+            has_all_commits: true,
+        };
+        let earlier = RouteFacts {
+            is_earlier: true,
+            ..next
+        };
+        for (facts, expected) in [
+            (next, Route::Increments),
+            (earlier, Route::Back),
+            (
+                RouteFacts {
+                    is_undated: true,
+                    ..earlier
+                },
+                Route::Increments,
+            ),
+            (
+                RouteFacts {
+                    has_all_commits: false,
+                    ..next
+                },
+                Route::Back,
+            ),
+            (
+                RouteFacts {
+                    is_inside_layer: true,
+                    ..next
+                },
+                Route::Back,
+            ),
+            (
+                RouteFacts {
+                    shares_log: false,
+                    has_all_commits: false,
+                    ..next
+                },
+                Route::Comparison,
+            ),
+            (
+                RouteFacts {
+                    shares_log: false,
+                    is_undated: true,
+                    ..earlier
+                },
+                Route::Back,
+            ),
+        ] {
+            assert_eq!(choose_route(facts), expected, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn only_an_outdated_standby_is_rebuilt_and_never_for_an_earlier_state() {
+        for (is_outdated, time, definitions, expected) in [
+            (true, 10, "new", true),
+            (false, 10, "new", false),
+            (true, 9, "new", false),
+            (true, 11, "old", false),
+        ] {
+            let position = StandbyPosition {
+                is_outdated,
+                time: Timestamp::from_micros(10),
+                early_definitions: "old".to_owned(),
+                ..StandbyPosition::default()
+            };
+            assert_eq!(
+                position.needs_rebuild(Timestamp::from_micros(time), definitions),
+                expected,
+                "{is_outdated} {time} {definitions}"
+            );
+        }
+    }
+
+    #[test]
+    fn no_job_takes_a_standby_from_a_newer_one_or_from_a_promotion() {
+        for (is_promoted, job, expected) in [
+            (false, 4, false),
+            (false, 5, true),
+            (false, 6, true),
+            (true, 6, false),
+        ] {
+            let position = StandbyPosition {
+                job: JobId(5),
+                is_promoted,
+                ..StandbyPosition::default()
+            };
+            assert_eq!(
+                position.is_free_for(JobId(job)),
+                expected,
+                "{is_promoted} {job}"
+            );
+        }
+    }
 
     #[test]
     fn version_1_is_read_and_written() {

@@ -3,21 +3,23 @@
 //! A table gets the increments that cover it. Any other is *unknown*: it is compared with the state, and gets
 //! the rows that differ. So a doubt costs time, and never leaves a wrong row.
 
+mod table_states;
+
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::increment::{Increment, KnownState};
 use holdfast_postgres_state::moment::ChainReader;
-use holdfast_postgres_state::table_copies::TableCopies;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableCheck, TableReader};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::table_states::{TableState, TableStates};
 use super::large_objects::LargeObjectStep;
-use super::position::{StandbyPosition, TableRecord, mark_unlogged_rows};
+use super::position::{Route, StandbyPosition, TableRecord, mark_unlogged_rows};
 use super::readers::{self, OldSnapshots};
 use super::rejected_rows::RejectedRows;
 use super::table_changes::TableChanges;
@@ -43,16 +45,8 @@ pub(super) struct Step<'a> {
     /// The same state with all of its log, once a table has needed that.
     whole: Option<NextState>,
     order: WriteOrder,
-    /// The tables for which all increments so far were exact.
-    continued: BTreeSet<Oid>,
-    /// The scanned tables that have new copies, each with its old ones.
-    scanned: BTreeMap<Oid, TableCopies>,
+    tables: TableStates,
     rejected: RejectedRows,
-    unknown: BTreeSet<Oid>,
-    /// Those of them that did not have the rows that they should have had.
-    drifted: BTreeSet<Oid>,
-    /// The other tables whose changes were matched by their values, so that an update may have left no trace.
-    matched: BTreeSet<Oid>,
 }
 
 impl<'a> Step<'a> {
@@ -71,12 +65,8 @@ impl<'a> Step<'a> {
             layer_reader,
             whole: None,
             order: WriteOrder::default(),
-            continued: BTreeSet::new(),
-            scanned: BTreeMap::new(),
+            tables: TableStates::default(),
             rejected: RejectedRows::default(),
-            unknown: BTreeSet::new(),
-            drifted: BTreeSet::new(),
-            matched: BTreeSet::new(),
         }
     }
 
@@ -101,7 +91,7 @@ impl<'a> Step<'a> {
     ) -> Result<OldSnapshots, Fault> {
         self.order = WriteOrder::read(self.session, self.state()).await?;
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
-        let is_continued = position.is_continued_by(self.next)?;
+        let is_continued = position.find_route(self.next)? == Route::Increments;
         let large_objects = LargeObjectStep {
             restore: self.restore,
             session: self.session,
@@ -125,7 +115,9 @@ impl<'a> Step<'a> {
             Box::pin(self.apply_copies()).await?;
             // The cause of a rejection may be gone.
             if self.is_promotion() || !new_layers.is_empty() {
-                self.unknown.extend(self.rejected.lacking.keys());
+                for table in self.rejected.lacking.keys() {
+                    self.tables.give_up(*table);
+                }
             }
             if !self.is_promotion() && Box::pin(self.find_drift(new_layers)).await? {
                 position.compared_at = self.next.time;
@@ -135,14 +127,15 @@ impl<'a> Step<'a> {
         change(self.session, USE_ANY_PLAN).await?;
         Box::pin(self.compute_columns()).await?;
         let unread = self.state().newest()?.catalog.left_out.unread.keys().next();
-        let unread = unread.map(|it| format!("the backup could not read {}", it.escape_debug()));
+        let unread =
+            unread.map(|table| format!("the backup could not read {}", table.escape_debug()));
         position.shortfall = self.rejected.lacking.values().next().cloned().or(unread);
-        for oid in self
-            .continued
-            .difference(&self.unknown)
-            .filter(|_| self.is_promotion())
-        {
-            self.judge(TableCheck::of(self.state(), self.relation(*oid)?)?.check_later_layers())?;
+        if self.is_promotion() {
+            for oid in self.tables.select(TableState::is_continued) {
+                self.judge(
+                    TableCheck::of(self.state(), self.relation(oid)?)?.check_later_layers(),
+                )?;
+            }
         }
         self.restore.steps.clear();
         let reached = self.whole.as_ref().unwrap_or(self.next);
@@ -159,50 +152,19 @@ impl<'a> Step<'a> {
         for (oid, new) in records {
             let is_unlogged =
                 self.relation(oid)?.layout.handling == Handling::Whole(WholeReason::Unlogged);
-            let is_same =
-                |old: &&TableRecord| old.form == new.form && (has_unlogged_rows || !is_unlogged);
-            match (
-                position
-                    .tables
-                    .get(&oid)
-                    .filter(is_same)
-                    .map(|it| &it.copies),
-                &new.copies,
-            ) {
-                (Some(None), None) => drop(self.continued.insert(oid)),
-                (Some(Some(old)), Some(new)) if old == new => {}
-                (Some(Some(old)), Some(new)) if old.count_shared(new) > 0 => {
-                    drop(self.scanned.insert(oid, old.clone()))
-                }
-                _ => self.give_up(oid),
-            }
+            let has_lost_rows = is_unlogged && !has_unlogged_rows;
+            let state = TableState::at_start(position.tables.get(&oid), &new, has_lost_rows);
+            self.tables.set(oid, state);
         }
         Ok(())
     }
 
-    fn give_up(&mut self, table: Oid) {
-        self.continued.remove(&table);
-        self.unknown.insert(table);
-    }
-
-    fn give_up_all(&mut self) {
-        self.unknown.append(&mut self.continued);
-    }
-
-    fn note_drift(&mut self, table: Oid) {
-        self.give_up(table);
-        if !self.rejected.concern(table) {
-            self.drifted.insert(table);
-        }
-    }
-
     /// Gives up the tables for which a layer has found that the chain was wrong.
     fn distrust_mended(&mut self, layers: &[LayerCatalog]) {
-        for mismatch in layers.iter().flat_map(|it| &it.catalog.mismatches) {
+        for mismatch in layers.iter().flat_map(|layer| &layer.catalog.mismatches) {
             match split_relation_id(mismatch.relation).1 {
-                Oid(0) => self.give_up_all(),
-                table if self.continued.contains(&table) => self.give_up(table),
-                _ => {}
+                Oid(0) => self.tables.distrust(None),
+                table => self.tables.distrust(Some(table)),
             }
         }
     }
@@ -219,17 +181,24 @@ impl<'a> Step<'a> {
         };
         let layers = self.state().stored_layers();
         for (place, layer) in layers.iter().enumerate() {
-            if known.commits.whole_until() >= layer.catalog.end || self.continued.is_empty() {
+            if known.commits.whole_until() >= layer.catalog.end {
                 continue;
+            }
+            let mut others = self.tables.select(TableState::is_continued);
+            if others.is_empty() {
+                break;
             }
             let exact =
                 Box::pin(Increment::read_to_layer(chain, &layers[..=place], &known)).await?;
-            let mut others = self.continued.clone();
-            others.retain(|oid| exact.as_ref().is_none_or(|it| it.table(*oid).is_none()));
+            others.retain(|oid| {
+                exact
+                    .as_ref()
+                    .is_none_or(|exact| exact.table(*oid).is_none())
+            });
             let overlapping =
                 Box::pin(Increment::read_overlapping(chain, layer, &known, &others)).await?;
-            self.apply(&Vec::from_iter(exact.into_iter().chain(overlapping)))
-                .await?;
+            let increments: Vec<Increment> = exact.into_iter().chain(overlapping).collect();
+            self.apply(&increments).await?;
             known.commits.fill_until(layer.catalog.end);
         }
         if let Some(increment) = self.state().increment_of_log()? {
@@ -240,11 +209,14 @@ impl<'a> Step<'a> {
 
     /// Gives each table the one of some increments that covers it.
     async fn apply(&mut self, increments: &[Increment]) -> Result<(), Fault> {
-        for oid in self.order.sort(&self.continued) {
+        for oid in self
+            .order
+            .sort(&self.tables.select(TableState::is_continued))
+        {
             let layout = &self.relation(oid)?.layout;
             let outcome = match increments
                 .iter()
-                .find_map(|it| TableChanges::find(it, layout, self.state()))
+                .find_map(|increment| TableChanges::find(increment, layout, self.state()))
             {
                 Some(changes) if changes.is_empty() => continue,
                 Some(changes) if self.can_change(oid) => {
@@ -252,45 +224,37 @@ impl<'a> Step<'a> {
                 }
                 _ => ApplyOutcome::Unable,
             };
-            if !layout.is_tracked() {
-                self.matched.insert(oid);
-            }
-            self.record(oid, outcome);
+            self.record(oid, outcome, !layout.is_tracked());
         }
         Ok(())
     }
 
     async fn apply_copies(&mut self) -> Result<(), Fault> {
-        for oid in self.order.sort(self.scanned.keys()) {
-            self.matched.insert(oid);
-            let outcome = match self.scanned.remove(&oid).zip(self.state().point()) {
-                Some((old, point)) if self.can_change(oid) => {
-                    Box::pin(self.open_writer(oid).await?.apply_copies(
-                        &old,
-                        point,
-                        self.layer_reader,
-                    ))
-                    .await?
+        for oid in self.order.sort(&self.tables.select(TableState::is_scanned)) {
+            let outcome = match (self.tables.get(oid), self.state().point()) {
+                (TableState::Scanned(old), Some(point)) if self.can_change(oid) => {
+                    let writer = self.open_writer(oid).await?;
+                    Box::pin(writer.apply_copies(old, point, self.layer_reader)).await?
                 }
                 _ => ApplyOutcome::Unable,
             };
-            self.record(oid, outcome);
+            self.record(oid, outcome, true);
         }
         Ok(())
     }
 
-    /// Whether a table's changes can be written now. The scanned and unknown tables get their rows later.
+    /// Whether a table's changes can be written now. One that reads other tables must come after them.
     fn can_change(&self, table: Oid) -> bool {
-        let is_last = self.unknown.is_empty() && self.scanned.is_empty();
-        (is_last || !self.order.reads_others(table)) && !self.rejected.mixed.contains(&table)
+        let must_wait = self.order.reads_others(table) && self.tables.has_others_waiting(table);
+        !must_wait && !self.rejected.mixed.contains(&table)
     }
 
-    fn record(&mut self, table: Oid, outcome: ApplyOutcome) {
-        match outcome {
-            ApplyOutcome::Applied => {}
-            ApplyOutcome::Unable => self.give_up(table),
-            ApplyOutcome::Drifted => self.note_drift(table),
-        }
+    fn record(&mut self, table: Oid, outcome: ApplyOutcome, is_by_value: bool) {
+        let state =
+            self.tables
+                .get(table)
+                .after(outcome, is_by_value, self.rejected.concern(table));
+        self.tables.set(table, state);
     }
 
     /// Sums the tables that the state's point has summed on the server, and those that new layers have found
@@ -299,26 +263,27 @@ impl<'a> Step<'a> {
         let of_point = self
             .state()
             .point()
-            .map(|it| it.sums.clone())
+            .map(|point| point.sums.clone())
             .unwrap_or_default();
-        let mut tables = BTreeSet::from_iter(of_point.keys().copied());
+        let mut tables: BTreeSet<Oid> = of_point.keys().copied().collect();
         for LayerCatalog { catalog, .. } in new_layers {
             let compared = catalog
                 .relations
                 .iter()
-                .filter(|it| it.equal.is_some_and(|end| end.position == catalog.end.0));
-            tables.extend(compared.map(|it| it.layout.oid));
+                .filter(|entry| entry.equal.is_some_and(|end| end.position == catalog.end.0));
+            tables.extend(compared.map(|entry| entry.layout.oid));
         }
         let absent = absent(&Marks::of_standby(), self.session).await?;
         // The text of a value may depend on the session.
-        let is_comparable =
-            |it: &SelectedRelation| !it.layout.has_text_columns() && it.layout.filter.is_none();
+        let is_comparable = |table: &SelectedRelation| {
+            !table.layout.has_text_columns() && table.layout.filter.is_none()
+        };
         tables.retain(|oid| {
             self.state().relation(*oid).is_some_and(is_comparable)
                 && !absent.contains(oid)
                 && !self.rejected.concern(*oid)
         });
-        for oid in &tables - &self.unknown {
+        for oid in &tables - &self.tables.select(TableState::is_unknown) {
             let writer = self.open_writer(oid).await?;
             let forms = writer.read_forms().await?;
             let own = writer.sum(&forms).await?;
@@ -331,21 +296,21 @@ impl<'a> Step<'a> {
                 .sum(forms, self.layer_reader)
                 .await??;
             if own.canonical() != expected.canonical() {
-                self.note_drift(oid);
+                self.record(oid, ApplyOutcome::Drifted, false);
             }
         }
         Ok(!tables.is_empty())
     }
 
     async fn correct_unknown(&mut self) -> Result<OldSnapshots, Fault> {
-        if self.unknown.is_empty() {
+        let unknown = self.tables.select(TableState::is_unknown);
+        if unknown.is_empty() {
             return Ok(OldSnapshots::Right);
         }
         let known = std::mem::take(&mut self.rejected.lacking);
-        self.compare(&(&self.unknown - &self.rejected.mixed))
-            .await?;
+        self.compare(&(&unknown - &self.rejected.mixed)).await?;
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
-        if !self.rejected.mixed.is_disjoint(&self.unknown) {
+        if !self.rejected.mixed.is_disjoint(&unknown) {
             self.reload(&self.rejected.mixed.clone()).await?;
         }
         let snapshots = Box::pin(self.renew_rejecting(&known)).await?;
@@ -412,7 +377,7 @@ impl<'a> Step<'a> {
             let writer = self.open_writer(oid).await?;
             self.judge(Box::pin(writer.correct(&reader, self.layer_reader)).await?)?;
             steps.ended(&name, 0);
-            if self.drifted.contains(&oid) {
+            if *self.tables.get(oid) == TableState::Drifted {
                 let note = format!(
                     "table {} of the standby differed from the source's, and was corrected",
                     name.escape_debug()
@@ -429,7 +394,7 @@ impl<'a> Step<'a> {
         let catalog = &self.state().newest()?.catalog;
         let mut tables = Vec::new();
         for oid in self.order.list_computed() {
-            if self.is_promotion() || self.unknown.contains(&oid) || self.matched.contains(&oid) {
+            if self.is_promotion() || self.tables.get(oid).may_have_stale_columns() {
                 tables.push(ComputedTable::new(&self.relation(oid)?.layout, catalog));
             }
         }
