@@ -113,6 +113,13 @@ impl StandbyPair {
         ))
     }
 
+    /// Gives the standby a key that no rehearsal sees, so that its next schema change fails in the last comparison.
+    fn spoil_definitions(&self) {
+        let sql =
+            "BEGIN READ WRITE; ALTER TABLE lines ADD FOREIGN KEY (id) REFERENCES lines; COMMIT";
+        self.spare.psql("shop", sql);
+    }
+
     fn name_point(&self, name: &str) {
         self.source
             .types(&format!("holdfast point add {name} ./c"))
@@ -245,9 +252,9 @@ async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
     let shop = StandbyPair::new().await;
     let mut keeper = shop.keep(&[]);
     shop.wait_until_equal(ROWS).await;
-    // No dump shows this comment.
+    shop.spoil_definitions();
     shop.source
-        .sql("ALTER TABLE lines ADD amount int DEFAULT 7; COMMENT ON SCHEMA public IS NULL");
+        .sql("ALTER TABLE lines ADD amount int DEFAULT 7");
     shop.wait_until_equal(ROWS).await;
     assert!(
         keeper.log().contains("cannot be changed in place"),

@@ -207,7 +207,17 @@ impl StandbyCluster {
                 self.source
                     .psql("shop", "ALTER TABLE w0.proof ALTER step TYPE bigint"),
             ),
-            Event::Rebuild => drop(self.source.psql("shop", "COMMENT ON SCHEMA public IS NULL")),
+            Event::Rebuild => {
+                self.source
+                    .psql("shop", "CREATE TABLE stray (id int PRIMARY KEY)");
+                eventually("the standby has the table", || async {
+                    self.spare.try_psql("shop", "TABLE stray").ok()
+                })
+                .await;
+                // No rehearsal sees this key, so the next schema change fails in its last comparison.
+                self.spare.psql("shop", "BEGIN READ WRITE; ALTER TABLE stray ADD FOREIGN KEY (id) REFERENCES stray; COMMIT");
+                self.source.psql("shop", "ALTER TABLE stray ADD note text");
+            }
             Event::KillWorker => {
                 self.cluster.workers[0].kill();
                 self.cluster.workers[0].restart();

@@ -51,23 +51,19 @@ async fn a_promotion_brings_the_jobs_and_the_launcher_outlasts_all_changes() {
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
     let launcher = shop.wait_for_launcher().await;
-    // The first change is made in place. The second would rebuild any other standby.
-    for (sql, is_slow) in [
-        ("ALTER TABLE lines ADD amount int DEFAULT 7", false),
-        ("COMMENT ON SCHEMA public IS NULL", true),
-    ] {
-        shop.source.sql(sql);
-        shop.wait_for_present(&keeper).await;
-        assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
-        if is_slow {
-            eventually("the job notes the slow way", || async {
-                keeper.log().contains("as long as a restore").then_some(())
-            })
-            .await;
-        } else {
-            assert!(!keeper.log().contains("in place"), "{}", keeper.log());
-        }
-    }
+    shop.source
+        .sql("ALTER TABLE lines ADD amount int DEFAULT 7");
+    shop.wait_for_present(&keeper).await;
+    assert!(!keeper.log().contains("in place"), "{}", keeper.log());
+    // This would rebuild any other standby.
+    shop.spoil_definitions();
+    shop.source.sql("ALTER TABLE lines ADD note text");
+    shop.wait_for_present(&keeper).await;
+    assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
+    eventually("the job notes the slow way", || async {
+        keeper.log().contains("as long as a restore").then_some(())
+    })
+    .await;
     assert_eq!(
         shop.spare
             .psql("shop", "SELECT to_regnamespace('cron') IS NULL"),

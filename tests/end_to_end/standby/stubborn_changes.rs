@@ -38,11 +38,14 @@ async fn what_the_server_adds_to_a_standby_does_not_rebuild_it() {
     let files = "SELECT pg_relation_filepath('lines')";
     let before = shop.spare.psql("shop", files);
     shop.source
-        .sql("SET ROLE app; ALTER TABLE lines ADD amount int DEFAULT 7; CREATE TABLE fresh (id int PRIMARY KEY)");
+        .sql("SET ROLE app; ALTER TABLE lines ADD amount int DEFAULT 7; CREATE TABLE fresh (id int PRIMARY KEY);
+         COMMENT ON SCHEMA public IS NULL");
     shop.wait_for_present(&keeper).await;
     assert!(!keeper.log().contains("in place"), "{}", keeper.log());
     assert_eq!(shop.spare.psql("shop", files), before);
     assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
+    let comment = "SELECT obj_description('public'::regnamespace) IS NULL";
+    assert_eq!(shop.spare.psql("shop", comment), "t");
     shop.spare
         .psql("shop", "TABLE monitor.samples; TABLE fresh");
 }
@@ -83,7 +86,7 @@ async fn a_promotion_undoes_a_change_in_place_that_differs_from_a_restore() {
     let keeper = shop.keep(&["--reader", "analyst"]);
     shop.wait_for_present(&keeper).await;
     drop(keeper);
-    // Only the last comparison shows this comment.
+    shop.spoil_definitions();
     shop.source.sql(
         "ALTER TABLE lines ADD amount int DEFAULT 7; INSERT INTO orders DEFAULT VALUES; COMMENT ON SCHEMA public IS NULL",
     );

@@ -15,6 +15,7 @@ mod dumped_schema;
 mod guess;
 mod kept_rows;
 mod properties;
+mod public_schema;
 mod rehearsal;
 mod replacement;
 mod scratch_databases;
@@ -192,6 +193,8 @@ impl SchemaChange<'_> {
         .boxed()
         .await?;
         self.run_script(&rehearsed.script.after_rows).await?;
+        public_schema::reset_comment(self.session, &self.next.database().newest()?.catalog.facts)
+            .await?;
         let facts = CatalogFacts::read(self.session, &server).await?;
         facts
             .check_equal(&rehearsed.facts)

@@ -30,8 +30,7 @@ FROM pg_depend WHERE objid >= 16384 AND deptype = 'n' AND refclassid IN ('pg_ope
   AND classid NOT IN ('pg_event_trigger'::regclass, 'pg_trigger'::regclass) AND (classid, objid) NOT IN (TABLE foreign_part)
 UNION SELECT pg_describe_object(tableoid, oid, 0) FROM pg_constraint
 WHERE contype = 'f' AND (tableoid, oid) NOT IN (TABLE foreign_part)
-UNION SELECT concat('schema ', nspname, ' with the comment ', quote_nullable(obj_description(oid, 'pg_namespace')))
-FROM pg_namespace WHERE oid = 2200
+UNION SELECT concat('schema ', nspname) FROM pg_namespace WHERE nspname = 'public'
 UNION SELECT concat('table ', c.oid::regclass, ' with the columns ', array_agg(attname ORDER BY attnum) FILTER (WHERE attnum > 0))
 FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
 WHERE relkind = 'r' AND c.oid >= 16384 AND relnamespace::regnamespace::text !~ '^(pg_|holdfast_)' AND NOT attisdropped

@@ -4,7 +4,6 @@
 //! where no other job can rebuild the standby.
 
 use futures::FutureExt;
-use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_schema::{Plan, application_path};
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::sql_state;
@@ -13,7 +12,7 @@ use holdfast_source::LayerReader;
 use holdfast_types::Fault;
 use tokio_postgres::error::SqlState;
 
-use super::SchemaChange;
+use super::{SchemaChange, public_schema};
 use crate::destination::fallbacks::list_problems;
 use crate::load::absent_tables::{ABSENT, is_present};
 use crate::standby::creation::{create_all, list_after_rows, record_missing, record_problem};
@@ -62,9 +61,6 @@ WHERE coalesce(schema, '') !~ '^(pg_temp_|holdfast_standby$)'
   AND NOT (type = 'schema' AND identity ~ '^(pg_|public$|holdfast_standby$)')
 ORDER BY place, id DESC";
 
-/// The first major version in which `public` belongs to the database's owner, and others cannot create objects in it.
-const PUBLIC_IS_CLOSED: u32 = 15;
-
 fn advise_more_locks(fault: Fault) -> Fault {
     if sql_state(&fault) != Some(SqlState::OUT_OF_MEMORY.code()) {
         return fault;
@@ -105,7 +101,7 @@ impl SchemaChange<'_> {
         let plan = self.definitions.steps();
         access::replace_reader(session, position.reader.as_deref(), None).await?;
         self.drop_objects().await?;
-        self.reset_public(facts).await?;
+        public_schema::reset(session, facts).await?;
         let mut rejected = create_all(session, progress, plan.before.iter().collect()).await?;
         if !rejected.is_empty() {
             // A definition may need the rows of an extension, such as a coordinate system of PostGIS.
@@ -134,32 +130,6 @@ impl SchemaChange<'_> {
             Marks::of_standby().table()
         );
         change(self.session, &sql).await
-    }
-
-    /// Gives `public` the state in which a restore would leave it. As there, the role may lack the right to do so.
-    async fn reset_public(&self, facts: &DatabaseFacts) -> Result<(), Fault> {
-        let grants = if self.session.info().major() >= PUBLIC_IS_CLOSED {
-            "AUTHORIZATION pg_database_owner; GRANT USAGE"
-        } else {
-            "; GRANT ALL"
-        };
-        let comment = if facts.has_public_comment {
-            literal("standard public schema")
-        } else {
-            "NULL".to_owned()
-        };
-        let statements = if facts.has_public {
-            vec![
-                format!("CREATE SCHEMA public {grants} ON SCHEMA public TO PUBLIC"),
-                format!("COMMENT ON SCHEMA public IS {comment}"),
-            ]
-        } else {
-            vec!["DROP SCHEMA IF EXISTS public".to_owned()]
-        };
-        for sql in statements {
-            try_in_savepoint(self.session, CONTEXT, &sql).await?;
-        }
-        Ok(())
     }
 
     /// Gives all tables that exist their rows.
