@@ -42,6 +42,7 @@ mod link;
 mod location;
 mod losses;
 mod missing_worker;
+mod moved_databases;
 mod notes;
 mod notify;
 mod open_exports;

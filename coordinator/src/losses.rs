@@ -18,6 +18,7 @@ use std::fmt::Display;
 use self::comparison::{Loss, find_loss};
 use crate::api::log_windows::log_end;
 use crate::core::Core;
+use crate::moved_databases;
 
 /// The number of older chains in which the backup before a full is looked for. One collection may hold
 /// chains of different databases.
@@ -103,10 +104,14 @@ impl LossCheck<'_> {
             return Ok((census, has_loss));
         }
         let candidates = self.list_candidates().await?;
+        let moved = self.list_moved_tags();
         for member in &mut census.members {
-            let Some(earlier) = self.find_earlier(&candidates, member).await? else {
+            let Some(mut earlier) = self.find_earlier(&candidates, member).await? else {
                 continue;
             };
+            let is_gone = |tag: &String| member.databases.iter().all(|now| now.tag != *tag);
+            (earlier.member.databases)
+                .retain(|old| !(moved.contains(&old.tag) && is_gone(&old.tag)));
             if !self.manifest.is_full() {
                 // An incremental has its chain's exclusions, whatever its job says.
                 member.exclusions.clone_from(&earlier.member.exclusions);
@@ -118,6 +123,16 @@ impl LossCheck<'_> {
             comparison::carry_rows(&earlier.member, member);
         }
         Ok((census, has_loss))
+    }
+
+    /// Returns the tags of the databases that the layer lacks because a cutover has moved them.
+    fn list_moved_tags(&self) -> Vec<String> {
+        let moves = self.core.replica.read(|ledger| {
+            let job = ledger.job(self.manifest.job);
+            job.map(moved_databases::list_met).unwrap_or_default()
+        });
+        let tags = moves.iter().map(|(_, moved)| Census::tag(&moved.database));
+        tags.collect()
     }
 
     /// Lists the layers that may be the backup before this one, newest first.

@@ -128,7 +128,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
     ("SecurityStatusResponse", &[]),
-    ("Source", &[(NULL, "registered"), (SKIP, "collections protection notes stored_bytes")]),
+    ("Source", &[(NULL, "registered"), (SKIP, "collections moved protection notes stored_bytes")]),
     ("StoreResidency", &[(NULL, "tier")]),
     ("RowChange", &[]),
     ("RowVersion", &[]),

@@ -10,3 +10,4 @@ mod pages;
 mod pictures;
 mod sessions;
 mod setup;
+mod standbys;

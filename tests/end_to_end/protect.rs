@@ -3,6 +3,8 @@
 mod bill;
 mod life;
 mod machine;
+mod moved;
+mod vanished_standby;
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::Seaweed;

@@ -38,6 +38,18 @@ numeric_id! {
     /// never repeat.
     JobId(u64)
 }
+
+impl JobId {
+    /// The number of bits below the time in milliseconds.
+    const TIME_SHIFT: u32 = 20;
+
+    /// Returns when the id was drawn, by its proposer's clock.
+    #[must_use]
+    pub fn drawn_at(self) -> Timestamp {
+        Timestamp::from_millis(self.0 >> Self::TIME_SHIFT)
+    }
+}
+
 numeric_id! {
     /// A fencing token: the number of times a task has been leased. It only increases, and work
     /// under an older one is refused.

@@ -38,6 +38,7 @@ mod locality;
 mod log;
 mod loss;
 mod lsn;
+mod moved_database;
 mod name_ending;
 mod name_pattern;
 mod notification;
@@ -99,6 +100,7 @@ pub use log::{
 };
 pub use loss::{LossAlarm, has_lost_most_rows};
 pub use lsn::Lsn;
+pub use moved_database::MovedDatabase;
 pub use name_ending::with_ending;
 pub use name_pattern::NamePattern;
 pub use notification::{ChannelKind, Notification};

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::seal::SealedBytes;
 use crate::units::Millis;
 
+/// The last note of a job whose standby somebody has dropped. The ledger stores it, so it must not change.
+pub const DROPPED_NOTE: &str = "the standby was dropped";
+
 /// How a job keeps a standby.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Standby {

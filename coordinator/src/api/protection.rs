@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use super::follow_view::followed;
 use crate::location::show_stores;
-use crate::submit;
+use crate::{moved_databases, submit};
 
 /// The newest layer of each target, by the target's canonical form.
 type NewestLayers<'a> = BTreeMap<String, &'a LayerRecord>;
@@ -41,6 +41,7 @@ pub(super) fn sources(
     }
     let damaged = damaged_chains(ledger);
     let followers = followers(ledger);
+    let moved = moved_databases::list(ledger);
     let view = |layer: &LayerRecord| {
         let job = ledger.job(layer.job);
         let incomplete = job.filter(|job| !job.problems().named.is_empty());
@@ -64,6 +65,7 @@ pub(super) fn sources(
             collections.map(|(address, job)| collection(ledger, key, &source.name, address, *job));
         v1::Source {
             collections: collections.collect(),
+            moved: moved.get(&source.name).cloned().unwrap_or_default(),
             stored_bytes: stored.get(&source.name).copied().unwrap_or_default(),
             protection: layers.map(|layer| view(layer)).collect(),
             ..submit::source_view(source)

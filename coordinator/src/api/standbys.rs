@@ -3,6 +3,7 @@
 use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::changes::TransactionSide;
+use holdfast_types::standby::DROPPED_NOTE;
 use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 
@@ -43,18 +44,20 @@ pub(super) fn standby_view(
     let mut status = context.term.and_then(|term| own.read_status(ledger, term));
     if let Some(status) = status.as_mut().filter(|it| it.hindrance.is_empty()) {
         let next = own.find_successor(ledger);
+        let cause = if status.vanished {
+            "its server has lost it"
+        } else {
+            "the definitions have changed"
+        };
         status.hindrance = match (next, next.and_then(Job::fault)) {
             (Some(next), Some(fault)) if status.outdated || status.at_chain_end => {
                 format!("its next job {} failed: {}", next.id(), fault.message)
             }
             (Some(next), None) if status.outdated && !next.state().is_terminal() => {
-                format!(
-                    "the definitions have changed, and job {} rebuilds it",
-                    next.id()
-                )
+                format!("{cause}, and job {} rebuilds it", next.id())
             }
             _ if status.outdated => {
-                "the definitions have changed, and it must be rebuilt".to_owned()
+                format!("{cause}, and it must be rebuilt")
             }
             _ => String::new(),
         };
@@ -70,6 +73,15 @@ pub(super) fn standby_view(
             Duration::from(context.now.since(it.plus(delay))).as_secs_f64()
         }),
         status,
+        origin: own.origin().to_owned(),
+        origin_member: (own.spec.members.first())
+            .map(|member| member.from.to_string())
+            .unwrap_or_default(),
+        no_owner: !own.spec.options.owners,
+        no_grants: !own.spec.options.grants,
+        skip_missing_roles: own.spec.options.skip_missing_roles,
+        dropped: job.state().is_terminal()
+            && job.notes().iter().any(|note| note.text == DROPPED_NOTE),
     })
 }
 

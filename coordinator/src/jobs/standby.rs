@@ -32,7 +32,7 @@ const LATEST: &str = "latest";
 #[derive(Clone, Copy)]
 pub(crate) struct StandbyJob<'a> {
     job: &'a Job,
-    spec: &'a RestoreSpec,
+    pub(crate) spec: &'a RestoreSpec,
     pub(crate) options: &'a Standby,
 }
 
@@ -54,6 +54,14 @@ impl<'a> StandbyJob<'a> {
 
     pub(crate) fn database(&self) -> &'a str {
         find_name(self.spec)
+    }
+
+    /// Returns the name of its database in the backup.
+    pub(crate) fn origin(&self) -> &'a str {
+        match &self.spec.target {
+            Target::Databases(names) => names.first().map_or("", String::as_str),
+            Target::Source | Target::Tables(_) => "",
+        }
     }
 
     /// Whether another job writes the same standby.

@@ -226,6 +226,7 @@ fn secret(
 /// Converts a source to its API form.
 pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     v1::Source {
+        moved: Vec::new(),
         stored_bytes: 0,
         name: source.name.to_string(),
         kind: source.kind.to_string(),

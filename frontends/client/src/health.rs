@@ -7,6 +7,8 @@ mod acknowledged;
 mod alerts;
 mod copy;
 mod followers;
+mod moves;
+mod new_protection;
 mod processes;
 mod protection;
 mod restore_test;
@@ -26,6 +28,7 @@ pub use self::protection::{
     part_protected_until, protected_until, restorable_whole, restorable_without_gap,
 };
 pub use self::source_status::{HealthBySource, RestoreTestState, SourceState, SourceStatus};
+pub use self::standbys::describe_standby_problem;
 use crate::ControlApi;
 
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
@@ -151,6 +154,13 @@ impl Health {
     }
 
     fn evaluate(&self, now: Timestamp, max_age: Option<Millis>) -> Problems {
+        if self.has_moves() {
+            let mut found = self.without_moves().evaluate(now, max_age);
+            for source in &self.sources {
+                self.check_moves(source, &mut found);
+            }
+            return found;
+        }
         let mut found = Problems::default();
         self.check_coordinators(&mut found);
         if self.status.leader != 0 {

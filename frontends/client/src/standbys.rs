@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
     let unfinished = jobs.iter().filter(|job| !job.has_ended());
     let mut all = Vec::from_iter(unfinished.filter_map(|job| Some((job, job.standby.as_ref()?))));
-    all.sort_by_key(|(job, standby)| (standby.lag_seconds >= 0.0, job.id));
+    all.sort_by_key(|(job, standby)| (standby.lag_seconds >= 0.0, has_vanished(standby), job.id));
     let places = all.into_iter().map(|(job, standby)| {
         (
             (&job.source, name_member(job), &standby.database),
@@ -16,6 +16,15 @@ pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
         )
     });
     BTreeMap::from_iter(places).into_values().collect()
+}
+
+/// Whether a standby's server has lost it, and no job has built it again yet.
+#[must_use]
+pub fn has_vanished(standby: &v1::Standby) -> bool {
+    standby
+        .status
+        .as_ref()
+        .is_some_and(|status| status.vanished)
 }
 
 /// Returns the member that has a job's standby.

@@ -13,6 +13,7 @@ use crate::ui::{self, Tone};
 pub(crate) enum NavigationEntry {
     Overview,
     Restore,
+    Standbys,
     Jobs,
     Schedules,
     Collections,
@@ -24,9 +25,10 @@ pub(crate) enum NavigationEntry {
 
 /// Each section with its title, its path, and the outline of its icon in a square of 16 units.
 #[rustfmt::skip]
-const SECTIONS: [(NavigationEntry, &str, &str, &str); 9] = [
+const SECTIONS: [(NavigationEntry, &str, &str, &str); 10] = [
     (NavigationEntry::Overview, "Overview", "/", "M8 1.8 13.2 3.6V8c0 3-2.2 5.2-5.2 6.2C5 13.2 2.8 11 2.8 8V3.6ZM5.8 8l1.6 1.6 2.9-3"),
     (NavigationEntry::Restore, "Restore", "/restore", "M2.5 8a5.5 5.5 0 1 0 1.7-4L2.5 5.6m0-3.1v3.1h3.1M8 5.2V8l2 1.3"),
+    (NavigationEntry::Standbys, "Standbys", "/standbys", "M5.5 5.5h8v8h-8ZM10.5 5.5v-3h-8v8h3"),
     (NavigationEntry::Jobs, "Jobs", "/jobs", "M1.8 8h2.7l2-5 3 10 2-5h2.7"),
     (NavigationEntry::Schedules, "Schedules", "/schedules", "M2.5 3.5h11v10h-11ZM2.5 6.8h11M5.5 2v2.5m5-2.5v2.5"),
     (NavigationEntry::Collections, "Collections", "/collections", "M8 2 14 5 8 8 2 5ZM2 8l6 3 6-3M2 11l6 3 6-3"),

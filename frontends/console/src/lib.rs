@@ -27,6 +27,7 @@ mod server;
 mod session;
 mod setup;
 mod source;
+mod standbys;
 mod ui;
 
 pub use server::ConsoleServer;

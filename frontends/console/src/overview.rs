@@ -16,6 +16,7 @@ use crate::reply::Reply;
 use crate::source::history::SourcePast;
 use crate::source::storage::{CollectedLogs, list_remembered_jobs};
 use crate::source::{self, acknowledgements, status};
+use crate::standbys;
 use crate::ui::{self, Tone};
 
 /// The running jobs that are shown. The list of jobs has the others.
@@ -52,6 +53,7 @@ async fn show(cx: Context) -> Reply {
         } @else if is_complete {
             (ui::card("Sources", no_sources(&cx)))
         }
+        (standbys::render_card(&cx, &health, None))
         (histories)
         (acknowledgements::render_list(&cx, &health))
         @if let Some(jobs) = &health.jobs {
@@ -215,7 +217,7 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
                     @if is_moving { (ui::size(job.rate as u64)) "/s" } @else { (ui::nothing()) }
                 }
                 td.num {
-                    @if is_moving && job.eta_seconds >= 0.0 {
+                    @if is_moving && job.eta_seconds >= 0.0 && job.standby.as_ref().and_then(standbys::describe_lag).is_none() {
                         (ui::duration(Millis((job.eta_seconds * 1000.0) as u64)))
                     } @else { (ui::nothing()) }
                 }

@@ -70,7 +70,7 @@ async fn choose_zone(cx: Context) -> Response {
 }
 
 /// Parses the id of a job or schedule in an address.
-fn parse_id(kind: &str, text: &str) -> Result<u64, Fault> {
+pub(crate) fn parse_id(kind: &str, text: &str) -> Result<u64, Fault> {
     text.parse().map_err(|_| {
         let message = format!("there is no such {kind}");
         Fault::not_found(message).hint(format!("the id of a {kind} is a number"))

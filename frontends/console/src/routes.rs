@@ -21,7 +21,9 @@ use crate::context::Context;
 use crate::pages::login;
 use crate::reply::{self, PageError};
 use crate::session::{Browser, Cookie};
-use crate::{assets, changes, guard, layout, overview, pages, restore, setup, source, ui};
+use crate::{
+    assets, changes, guard, layout, overview, pages, restore, setup, source, standbys, ui,
+};
 
 /// The time that a page or an action may take.
 pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,6 +49,7 @@ impl Console {
             .merge(source::routes())
             .merge(restore::routes())
             .merge(changes::routes())
+            .merge(standbys::routes())
             .merge(pages::routes())
             .fallback(async || no_such_page())
             .method_not_allowed_fallback(async || no_such_page());

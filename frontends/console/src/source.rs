@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::pages::schedules::run_action;
 use crate::reply::Reply;
-use crate::{changes, restore, setup, ui};
+use crate::{changes, restore, setup, standbys, ui};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -76,6 +76,7 @@ fn render_page(
             (ui::heading(name, subtitle(source, own), actions(cx, health, name)))
             (figures(cx, source, own))
             @for problem in own.problems.iter().chain(&found.cluster) { (status::callout(cx, problem)) }
+            (standbys::render_card(cx, health, Some(source)))
         }
     };
     let path = |below: &str| format!("/sources/{}{below}", ui::segment(name));

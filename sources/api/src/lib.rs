@@ -15,6 +15,7 @@ mod point;
 mod row;
 mod source;
 mod standby;
+mod standby_server;
 mod steps;
 
 pub use definition::{Definitions, ObjectDefinition};
@@ -35,4 +36,5 @@ pub use source::{
     successor,
 };
 pub use standby::{StandbyState, StandbyStep};
+pub use standby_server::{StandbyName, StandbyServer};
 pub use steps::{StepProgress, Steps};

@@ -30,6 +30,7 @@ use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::notes::Notes;
 use crate::row::RowBatch;
 use crate::standby::StandbyStep;
+use crate::standby_server::StandbyServer;
 use crate::steps::Steps;
 use holdfast_types::check::{HoldStatus, MemberCheck};
 
@@ -512,6 +513,15 @@ pub trait LoggedSource: Debug + Send + Sync {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault>;
+
+    /// Describes the server of a job's standby, or returns `None` if this kind of source cannot.
+    async fn inspect_standby_server(
+        &self,
+        restore: &LoggedRestore,
+    ) -> Result<Option<StandbyServer>, Fault> {
+        let _ = restore;
+        Ok(None)
+    }
 
     /// Moves the standby that [`Self::finish_restore`] has left to the state of `restore`, in one
     /// transaction. It never moves back.

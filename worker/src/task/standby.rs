@@ -2,16 +2,19 @@
 //! has no checkpoints.
 
 mod chain_watch;
+mod server_watch;
 
 use holdfast_proto::v1;
 use holdfast_source::{LoggedRestore, StandbyStep};
-use holdfast_types::standby::Standby;
+use holdfast_types::standby::{DROPPED_NOTE, Standby};
 use holdfast_types::{
-    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, RestoreSpec, TimeRequest, Timestamp,
+    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, RestoreSpec, RowSum, TimeRequest,
+    Timestamp,
 };
 use std::time::Duration;
 
 use self::chain_watch::ChainWatch;
+use self::server_watch::ServerWatch;
 use super::context::TaskContext;
 use super::halt::Halt;
 use super::logged::layer_reader::restore_of;
@@ -28,7 +31,8 @@ const AWAITED_INTERVAL: Duration = Duration::from_millis(250);
 const BACKOFF: Duration = Duration::from_secs(3);
 
 /// Offers the chain's states to the source, until the standby is promoted or a newer job has it. It never gives
-/// up on an error, because a later state may not have it.
+/// up on an error, because a later state may not have it. If the server loses the standby, the leader has another
+/// job build it again.
 pub(crate) async fn keep(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -40,12 +44,26 @@ pub(crate) async fn keep(
     let notes = &restore.notes;
     let mut status = v1::StandbyStatus::default();
     let doing = "opening the standby";
+    let mut server = ServerWatch::new(&context.shared.env, source.as_ref(), &restore);
     let sum = loop {
-        let opening = context.write(
-            doing,
-            LOGGED_DEADLINE,
-            source.finish_restore(&restore, &first),
-        );
+        match context
+            .read(doing, LOGGED_DEADLINE, server.has_lost_standby())
+            .await
+        {
+            Ok(false) => {}
+            Ok(true) => break RowSum::default(),
+            // A server that has lost the standby may also have lost its role.
+            Err(Halt::Failed(fault)) => {
+                back_off(context, &mut status, &fault).await?;
+                continue;
+            }
+            Err(halt) => return Err(halt),
+        }
+        let opening = async {
+            let sum = source.finish_restore(&restore, &first).await?;
+            server.note_standby(true).await.map(|()| sum)
+        };
+        let opening = context.write(doing, LOGGED_DEADLINE, Box::pin(opening));
         match noting(context, notes, doing, opening).await {
             Err(Halt::Failed(fault)) if fault.is_retryable() => {
                 back_off(context, &mut status, &fault).await?
@@ -87,10 +105,23 @@ pub(crate) async fn keep(
                 .advance_standby(&restore, &first.move_to(state.layers, state.run))
                 .await
         };
+        // Gives `None` if the server has lost the standby.
+        let stepping = async {
+            let step = stepping.await?;
+            let is_lost = match step {
+                StandbyStep::Kept(_) => {
+                    server.note_standby(!status.hindrance.is_empty()).await?;
+                    false
+                }
+                StandbyStep::TakenOver(_) => false,
+                StandbyStep::Promoted | StandbyStep::Dropped => server.has_lost_standby().await?,
+            };
+            Ok((!is_lost).then_some(step))
+        };
         // The server rolls an abandoned step back, so a stop need not wait for it.
         let stepping = context.read(KEEPING, LOGGED_DEADLINE, Box::pin(stepping));
         match noting(context, notes, KEEPING, stepping).await {
-            Ok(StandbyStep::Kept(state)) => {
+            Ok(Some(StandbyStep::Kept(state))) => {
                 status = v1::StandbyStatus {
                     as_of: state.as_of.to_string(),
                     compared_at: state.compared_at.to_string(),
@@ -98,6 +129,7 @@ pub(crate) async fn keep(
                     blocker: state.blocker.map(shorten).unwrap_or_default(),
                     outdated: state.is_outdated,
                     at_chain_end: chain.is_at_end(),
+                    vanished: false,
                 };
                 context.activity.show_standby(status.clone());
                 let interval = if state.is_awaited {
@@ -111,9 +143,23 @@ pub(crate) async fn keep(
                 )
                 .await?;
             }
-            Ok(StandbyStep::TakenOver(job)) => break format!("job {job} keeps the standby now"),
-            Ok(StandbyStep::Promoted) => break "the standby was promoted".to_owned(),
-            Ok(StandbyStep::Dropped) => break "the standby was dropped".to_owned(),
+            Ok(Some(StandbyStep::TakenOver(job))) => {
+                break format!("job {job} keeps the standby now");
+            }
+            Ok(Some(StandbyStep::Promoted)) => break "the standby was promoted".to_owned(),
+            Ok(Some(StandbyStep::Dropped)) => break DROPPED_NOTE.to_owned(),
+            Ok(None) => {
+                if !status.vanished {
+                    notes.add("the standby has vanished from its server, and must be built again");
+                }
+                status = v1::StandbyStatus {
+                    outdated: true,
+                    vanished: true,
+                    ..v1::StandbyStatus::default()
+                };
+                context.activity.show_standby(status.clone());
+                pause(context, BACKOFF).await?;
+            }
             Err(Halt::Failed(fault)) => {
                 restore.steps.clear();
                 status.at_chain_end = chain.is_at_end();

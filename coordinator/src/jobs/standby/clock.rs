@@ -1,12 +1,14 @@
-//! The standby clock starts the next job of a standby that needs a rebuild, or another chain.
+//! The standby clock starts the next job of a standby that needs a rebuild or another chain, or has vanished.
 //!
 //! The earlier job runs until the next has taken over. So a failed rebuild is tried again, and the chain
 //! that the standby needs is in use throughout.
 
-use holdfast_ledger::Ledger;
+use holdfast_ledger::{Action, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::standby::Standby;
-use holdfast_types::{Fault, JobId, JobSpec, Millis, RestoreSpec, Timestamp};
+use holdfast_types::{
+    ControlVerb, Fault, JobId, JobSpec, JobState, Millis, RestoreSpec, Timestamp,
+};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,10 +50,36 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("standby clock", core, term, |core, term| async move {
         let mut searches = BTreeMap::new();
         loop {
+            cancel_overtaken(&core, &term).await;
             searches = continue_stalled(&core, &term, &searches).await;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
+}
+
+/// Cancels each job whose standby has vanished, and was built again and then dropped or promoted. Such a job
+/// has missed the takeover, and would build yet another.
+async fn cancel_overtaken(core: &Core, term: &LeaderTerm) {
+    let overtaken: Vec<JobId> = core.replica.read(|ledger| {
+        let jobs = StandbyJob::list_unfinished(ledger).filter(|own| {
+            own.read_status(ledger, term)
+                .is_some_and(|status| status.vanished)
+                && own
+                    .find_successor(ledger)
+                    .is_some_and(|next| next.state() == JobState::Succeeded)
+        });
+        jobs.map(|own| own.job.id()).collect()
+    });
+    for job in overtaken {
+        let cancel = Action::ControlJob {
+            job,
+            verb: ControlVerb::Cancel,
+            reason: Some("a later job has had its standby".to_owned()),
+        };
+        if let Err(fault) = core.replica.propose(cancel).await {
+            tracing::warn!(%job, %fault, "cannot end the job of a vanished standby");
+        }
+    }
 }
 
 async fn continue_stalled(

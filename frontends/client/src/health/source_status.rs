@@ -4,7 +4,7 @@ use holdfast_proto::v1;
 use holdfast_types::{Millis, Timestamp};
 
 use super::protection::logged_until;
-use super::{Health, Level, Problem, has_all, names, protected_until, time};
+use super::{Health, Level, Problem, Problems, has_all, names, protected_until, time};
 
 /// The time by which complete points may follow the log before that is worth a second figure.
 const USUAL_POINT_LAG: Millis = Millis(10_000);
@@ -98,9 +98,11 @@ impl Health {
         (bare.sources, bare.schedules, bare.jobs) = (Vec::new(), Vec::new(), None);
         (bare.status.holds, bare.status.foreign_slots) = (Vec::new(), Vec::new());
         let common = bare.problems(now, None);
+        let unmoved = self.without_moves();
         let mut sources: Vec<SourceStatus> = (self.sources.iter())
             .map(|source| {
-                self.narrowed(&bare, source)
+                unmoved
+                    .narrowed(&bare, source)
                     .status_of(source, self, &common, now)
             })
             .collect();
@@ -122,7 +124,7 @@ impl Health {
         let name = &source.name;
         let status = &self.status;
         let mut health = bare.clone();
-        health.sources = vec![source.clone()];
+        health.sources = only(&self.sources, |other| other.name == *name);
         health.schedules = only(&self.schedules, |it| it.source == *name);
         health.jobs = (self.jobs.as_deref()).map(|jobs| only(jobs, |it| it.source == *name));
         health.status.holds = only(&status.holds, |it| it.source == *name);
@@ -145,10 +147,18 @@ impl Health {
             let all = whole.problems(now, None);
             problems.retain(|problem| all.contains(problem));
         }
+        let mut moves = Problems::default();
+        whole.check_moves(source, &mut moves);
+        moves
+            .all
+            .retain(|problem| whole.acknowledged_until(problem, now).is_none());
+        problems.extend(moves.all);
         let is_critical = problems
             .iter()
             .any(|problem| problem.level == Level::Critical);
         problems.retain(|problem| !common.contains(problem));
+        // A database that has moved does not hold the others back.
+        let source = self.sources.first().unwrap_or(source);
         let protected_until = protected_until(source);
         let state = if is_critical {
             SourceState::AtRisk

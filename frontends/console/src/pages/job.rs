@@ -37,7 +37,10 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
     let subtitle = jobs::state(&job);
     let sources = cx.api.list_sources().await.unwrap_or_default().sources;
     let content = html! {
-        (ui::heading(&title, subtitle, actions(&cx, &job)))
+        (ui::heading(&title, subtitle, html! {
+            @if job.standby.is_some() { a.button href="/standbys" { "Standbys" } }
+            (actions(&cx, &job))
+        }))
         div.stack id="alerts" { (alerts(&cx, &job)) }
         div.card.figures id="figures" { (figures(&cx, &job)) }
         div.stack id="followed" { (followed(&cx, &job)) }

@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::Reply;
+use crate::standbys;
 use crate::ui::{self, Filter, Tone};
 
 /// The most jobs that the cluster lists at once.
@@ -175,7 +176,10 @@ pub(crate) fn state(job: &v1::Job) -> Markup {
 }
 
 pub(crate) fn progress(job: &v1::Job) -> Markup {
-    // A follow job has no end to progress towards.
+    // Neither an open standby nor a follow job has an end to progress towards.
+    if let Some(lag) = job.standby.as_ref().and_then(standbys::describe_lag) {
+        return html! { span.nowrap { (lag) " behind" } };
+    }
     match job
         .followed
         .iter()

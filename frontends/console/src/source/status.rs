@@ -23,7 +23,7 @@ pub(crate) fn state(source: &SourceStatus) -> Markup {
         SourceState::NoBackup => "No backup",
         SourceState::NeedsAttention => "Needs attention",
         SourceState::Unscheduled => "Not scheduled",
-        SourceState::Protected if source.is_scratch() => "For restore tests",
+        SourceState::Protected if source.is_scratch() => "Needs no backup",
         SourceState::Protected => "Protected",
     };
     ui::status(tone(source.state), label)

@@ -25,7 +25,9 @@ use crate::failover::{fork_after, note_former_primary};
 use crate::omissions::{OmittedObjects, blocking};
 use crate::plan::LogPlan;
 use crate::spans::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
-use crate::{PostgresMember, named_tables, notes, omissions, preflight, wal_budget};
+use crate::{
+    PostgresMember, moved_databases, named_tables, notes, omissions, preflight, wal_budget,
+};
 
 use crate::preflight::{Mode, PublicationReason, Request};
 
@@ -85,6 +87,7 @@ async fn plan(
     let present = databases(session).await?;
     let chosen = choose(&present, backup, &parents)?;
     if backup.target == Target::Source {
+        moved_databases::note(backup, &present, !chosen.is_empty())?;
         note_provider_databases(&present, &chosen, backup);
         note_half_dropped(session, backup).await?;
         note_frozen_templates(&present, backup);

@@ -64,15 +64,19 @@ pub(crate) async fn advance(
             continue;
         }
         let moving = async {
+            // The new layer lacks a database that has moved, so nothing needs its WAL.
+            if database.new_place.is_some() {
+                return hold::drop_slot(&session, &names.slot).await;
+            }
             let own = session
                 .unless_database_wanted(member.control(&database.name))
                 .await?;
-            hold::advance(&own, &names.slot, upto).await
+            hold::advance(&own, &names.slot, upto).await.map(drop)
         };
         // One inaccessible database must not stop the other slots from advancing. The next layer
         // starts that database afresh, or drops its slot.
         match moving.await {
-            Ok(_) => {}
+            Ok(()) => {}
             Err(fault) if is_permanent_read_error(&fault) || !fault.is_retryable() => {
                 tracing::warn!(database = %database.name, %fault, "cannot advance a replication slot");
             }

@@ -29,6 +29,7 @@ mod lacks;
 mod late_ddl;
 mod logged_source;
 mod missing_names;
+mod moved_databases;
 mod named_tables;
 mod notes;
 pub mod omissions;

@@ -1,11 +1,12 @@
 //! The `LoggedSource` implementation for a PostgreSQL server.
 
 use async_trait::async_trait;
+use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_layer::definitions;
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup,
     LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
-    ObjectDefinition, SettledDatabase, StandbyStep,
+    ObjectDefinition, SettledDatabase, StandbyServer, StandbyStep,
 };
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
@@ -16,21 +17,28 @@ use holdfast_types::{
 use crate::restore_watch::watched;
 use crate::{
     PostgresMember, any_database, begin, check, compaction, follow, hold_status, holds,
-    missing_names, read, settle, taken_names,
+    missing_names, moved_databases, read, settle, taken_names,
 };
 
 #[async_trait]
 impl LoggedSource for PostgresMember {
     async fn check(&self) -> Result<MemberCheck, Fault> {
-        check::check(self, None).await
+        let checked = check::check(self, None).await;
+        moved_databases::explain_address(self, &Target::Source, checked).await
     }
 
     async fn check_schedule(&self, scope: &ScheduleScope) -> Result<MemberCheck, Fault> {
-        check::check(self, Some(scope)).await
+        let target = match scope.databases.as_slice() {
+            [] => Target::Source,
+            names => Target::Databases(names.to_vec()),
+        };
+        let checked = check::check(self, Some(scope)).await;
+        moved_databases::explain_address(self, &target, checked).await
     }
 
     async fn missing(&self, target: &Target) -> Result<Vec<TableName>, Fault> {
-        missing_names::missing(self, target).await
+        let missing = missing_names::missing(self, target).await;
+        moved_databases::explain_address(self, target, missing).await
     }
 
     async fn taken_endings(
@@ -42,7 +50,8 @@ impl LoggedSource for PostgresMember {
     }
 
     async fn begin(&self, backup: &LoggedBackup) -> Result<Vec<LoggedRelation>, Fault> {
-        begin::begin(self, backup).await
+        let planned = begin::begin(self, backup).await;
+        moved_databases::explain_address(self, &backup.target, planned).await
     }
 
     async fn read(
@@ -88,7 +97,8 @@ impl LoggedSource for PostgresMember {
         request: &LoggedFollow,
         layer_reader: &dyn LayerReader,
     ) -> Result<Box<dyn LogFollower>, Fault> {
-        follow::start(self, request, layer_reader).await
+        let started = follow::start(self, request, layer_reader).await;
+        moved_databases::explain(self, split_relation_id(request.database).0, started).await
     }
 
     async fn advance_hold(&self, hold: HoldId, to: Position) -> Result<(), Fault> {
@@ -151,6 +161,16 @@ impl LoggedSource for PostgresMember {
     ) -> Result<RowSum, Fault> {
         let finishing = self.restorer.finish(restore, layer_reader);
         watched(self, restore, finishing).await
+    }
+
+    async fn inspect_standby_server(
+        &self,
+        restore: &LoggedRestore,
+    ) -> Result<Option<StandbyServer>, Fault> {
+        self.restorer
+            .inspect_standby_server(restore)
+            .await
+            .map(Some)
     }
 
     async fn advance_standby(

@@ -361,7 +361,7 @@ impl GapReport {
         {
             let reason = match (closed.get(name), base.missing.get(name)) {
                 (Some(closure), _) => {
-                    LogGap::explain_unreadable(closure.reason, Some(&closure.remedy))
+                    LogGap::explain_unreadable(&closure.reason, Some(&closure.remedy))
                 }
                 (None, Some(why)) if Closure::is_reason(why) => {
                     self.needs_layer = true;

@@ -23,6 +23,7 @@ mod readers;
 mod rejected_rows;
 pub(crate) mod scheduled_jobs;
 mod schema_change;
+mod server;
 mod source_objects;
 mod step;
 mod table_changes;

@@ -14,6 +14,7 @@ import * as dialogs from "./dialogs.mjs";
 import * as looking from "./looking.mjs";
 import * as restoring from "./restoring.mjs";
 import * as setup from "./setup.mjs";
+import * as standbys from "./standbys.mjs";
 
 const FLAGS = [
   "--disable-background-networking",
@@ -51,7 +52,7 @@ context.on("request", (request) => {
 
 try {
   const checkLooks = () => looking.checkLooks(page, require("axe-core").source);
-  const result = await { ...dialogs, ...looking, ...restoring, ...setup }[scene]({ page, checkLooks }, JSON.parse(given));
+  const result = await { ...dialogs, ...looking, ...restoring, ...setup, ...standbys }[scene]({ page, checkLooks }, JSON.parse(given));
   assert.deepEqual(violations, []);
   console.log(JSON.stringify(result ?? null));
 } catch (error) {

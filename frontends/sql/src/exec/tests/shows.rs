@@ -603,6 +603,7 @@ async fn a_standby_is_shown_once_although_a_second_job_rebuilds_it() {
             delay_seconds: 60.0,
             lag_seconds: if status.is_some() { 4.0 } else { -1.0 },
             status,
+            ..v1::Standby::default()
         };
         scene.cluster.put(v1::Job {
             standby: Some(standby),

@@ -3,6 +3,7 @@
 use super::database::{DatabaseFacts, Extension, GrantedPrivilege, LocaleFacts, StoredSetting};
 use super::{Globals, Membership, ParameterGrant, ResultSettings, ServerRole, Tablespace};
 use crate::pg_dump::text;
+use holdfast_postgres_server::moved::remove_mark;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{TextRow, query_rows};
 use holdfast_types::Fault;
@@ -260,12 +261,14 @@ impl DatabaseFacts {
             allow_connections: row.flag(10),
             connection_limit: row.number(11)?,
             is_template: row.flag(12),
-            comment: row.maybe(13).map(|comment| {
-                if row.text(2) == "SQL_ASCII" {
+            comment: row.maybe(13).and_then(|comment| {
+                let comment = if row.text(2) == "SQL_ASCII" {
                     text::read_hex(comment)
                 } else {
                     comment.to_owned()
-                }
+                };
+                // Somebody may have opened a moved database again. A restored one has not moved.
+                remove_mark(&comment).map(str::to_owned)
             }),
             grants: parse_rights(row, 14)?,
             settings: database_settings(session).await?,

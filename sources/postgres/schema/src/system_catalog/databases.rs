@@ -2,9 +2,10 @@
 
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::moved::find_new_place;
 use holdfast_postgres_server::provider::is_provider_database;
 use holdfast_postgres_server::session::Session;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, MovedDatabase};
 
 /// The maximum number of databases that an error lists.
 const MAX_DATABASES_IN_HINT: usize = 10;
@@ -31,12 +32,14 @@ pub struct Database {
     pub may_create: bool,
     /// Whether the hosting provider owns the database. Users may still have data in it.
     pub is_providers: bool,
+    /// Where it goes on, if a cutover has closed it.
+    pub new_place: Option<String>,
 }
 
-/// Why a database cannot be entered, and the statement that opens it.
+/// Why a database cannot be entered, and the way out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Closure {
-    pub reason: &'static str,
+    pub reason: String,
     pub remedy: String,
 }
 
@@ -46,7 +49,7 @@ impl Closure {
 
     /// Whether a layer has left a database out because it was closed.
     pub fn is_reason(why: &str) -> bool {
-        [Self::TO_ALL, Self::TO_ROLE].contains(&why)
+        [Self::TO_ALL, Self::TO_ROLE].contains(&why) || MovedDatabase::find_in(why).is_some()
     }
 }
 
@@ -55,6 +58,7 @@ impl Database {
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
         !self.is_frozen_template()
+            && self.new_place.is_none()
             && !OWN_TEMPLATES.contains(&self.name.as_str())
             && !self.name.starts_with(crate::HIDDEN)
     }
@@ -64,17 +68,31 @@ impl Database {
         self.is_template && !self.allows_connections && !OWN_TEMPLATES.contains(&self.name.as_str())
     }
 
+    /// Describes the cutover that has closed it, if any.
+    pub fn find_move(&self) -> Option<MovedDatabase> {
+        Some(MovedDatabase {
+            database: self.name.clone(),
+            place: self.new_place.clone()?,
+        })
+    }
+
     /// Returns why `role`, which has listed the database, cannot enter it.
     pub fn find_closure(&self, role: &str) -> Option<Closure> {
         let name = quote(&self.name);
+        if let Some(moved) = self.find_move() {
+            return Some(Closure {
+                reason: moved.to_string(),
+                remedy: MovedDatabase::HINT.to_owned(),
+            });
+        }
         if !self.allows_connections {
             return Some(Closure {
-                reason: Closure::TO_ALL,
+                reason: Closure::TO_ALL.to_owned(),
                 remedy: format!("ALTER DATABASE {name} ALLOW_CONNECTIONS true;"),
             });
         }
         (!self.may_connect).then(|| Closure {
-            reason: Closure::TO_ROLE,
+            reason: Closure::TO_ROLE.to_owned(),
             remedy: format!("GRANT CONNECT ON DATABASE {name} TO {};", quote(role)),
         })
     }
@@ -108,6 +126,11 @@ pub async fn half_dropped(session: &Session) -> Result<Vec<String>, Fault> {
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
+/// Reads a cutover's mark. A comment is in the encoding of whichever database it was written from.
+fn read_new_place(comment: &[u8]) -> Option<String> {
+    find_new_place(&String::from_utf8_lossy(comment)).map(str::to_owned)
+}
+
 /// Returns all databases of the server, sorted by name.
 ///
 /// # Errors
@@ -119,7 +142,9 @@ pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
                     coalesce(pg_catalog.has_database_privilege(d.oid, 'CREATE'), false),
                     coalesce(o.rolsuper, false) AND EXISTS (
                         SELECT FROM pg_catalog.pg_settings s
-                        WHERE split_part(s.name, '.', 1) IN ('rds', 'cloudsql', 'alloydb', 'azure'))
+                        WHERE split_part(s.name, '.', 1) IN ('rds', 'cloudsql', 'alloydb', 'azure')),
+                    CASE WHEN NOT d.datallowconn
+                         THEN pg_catalog.convert_to(pg_catalog.shobj_description(d.oid, 'pg_database'), pg_catalog.getdatabaseencoding()) END
              FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles o ON o.oid = d.datdba
              WHERE NOT ({IS_DROPPED}) ORDER BY d.datname"
     );
@@ -135,6 +160,7 @@ pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
             may_connect: row.get(5),
             may_create: row.get(6),
             is_providers: row.get(7) || is_provider_database(row.get(1)),
+            new_place: row.get::<_, Option<&[u8]>>(8).and_then(read_new_place),
         })
         .collect())
 }

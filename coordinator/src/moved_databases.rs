@@ -1,0 +1,86 @@
+//! Finds the databases that a cutover has moved, in what backups and followers have reported.
+
+use holdfast_ledger::{Job, Ledger};
+use holdfast_proto::v1;
+use holdfast_types::{JobSpec, JobState, MovedDatabase, SourceName, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A database of a source: its member and its name.
+type DatabaseKey<'a> = (&'a SourceName, String, String);
+
+/// Returns the moves that a backup has met, each with its member's name.
+pub(crate) fn list_met(job: &Job) -> Vec<(String, MovedDatabase)> {
+    let notes = job.problems().named.iter().chain(job.notes());
+    let notes = notes.map(|note| (note.member, note.text.as_str()));
+    // An error names no member, so it counts only for a single one.
+    let error = job.fault().map(|fault| (None, fault.message.as_str()));
+    let moves = notes.chain(error).filter_map(|(index, text)| {
+        let moved = MovedDatabase::find_in(text)?;
+        let members = job.spec().members();
+        let member = match (index, members.as_slice()) {
+            (Some(index), _) => members.get(index as usize)?,
+            (None, [only]) => only,
+            (None, _) => return None,
+        };
+        Some((member.name.to_string(), moved))
+    });
+    moves.collect()
+}
+
+/// Returns the moved databases of each source. A move counts until a later backup of the same target
+/// succeeds without meeting it, or a follower reads the database again.
+pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDatabase>> {
+    let mut places: BTreeMap<DatabaseKey<'_>, String> = BTreeMap::new();
+    let mut followed_until: BTreeMap<DatabaseKey<'_>, Timestamp> = BTreeMap::new();
+    for job in ledger.open_jobs().filter(|job| !job.state().is_terminal()) {
+        let JobSpec::Follow(spec) = job.spec().as_ref() else {
+            continue;
+        };
+        for (index, name, database) in job.followed() {
+            let Some(member) = job
+                .spec()
+                .members()
+                .get(index as usize)
+                .map(|member| member.name.to_string())
+            else {
+                continue;
+            };
+            let key = (&spec.source, member, name.clone());
+            if let Some(moved) = database.error.as_deref().and_then(MovedDatabase::find_in) {
+                places.insert(key.clone(), moved.place);
+            }
+            followed_until.insert(key, database.until);
+        }
+    }
+    let mut backed_up = BTreeSet::new();
+    for job in ledger.jobs().rev() {
+        let (JobSpec::Backup(spec), Some(end)) = (job.spec().as_ref(), job.finished_at()) else {
+            continue;
+        };
+        // The name may have been that of another server.
+        let is_current =
+            (ledger.source(&spec.source)).is_some_and(|source| source.registered_at <= end);
+        let target = (&spec.source, spec.target.normal());
+        if !is_current || spec.is_compaction() || backed_up.contains(&target) {
+            continue;
+        }
+        for (member, moved) in list_met(job) {
+            let key = (&spec.source, member, moved.database);
+            if followed_until.get(&key).is_none_or(|until| *until < end) {
+                places.entry(key).or_insert(moved.place);
+            }
+        }
+        if job.state() == JobState::Succeeded {
+            backed_up.insert(target);
+        }
+    }
+    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for ((source, member, database), place) in places {
+        all.entry(source).or_default().push(v1::MovedDatabase {
+            member,
+            database,
+            place,
+        });
+    }
+    all
+}

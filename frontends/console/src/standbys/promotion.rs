@@ -1,0 +1,103 @@
+//! The dialog that promotes a standby.
+
+use axum::extract::Path;
+use holdfast_client::standbys::{has_vanished, name_member};
+use holdfast_client::v1;
+use holdfast_types::changes::TransactionSide;
+use holdfast_types::{AsOf, Fault, PointName, Role};
+use maud::{Markup, html};
+
+use super::{find_collection, request};
+use crate::context::Context;
+use crate::pages::parse_id;
+use crate::reply::Reply;
+use crate::ui::{self, ActionButton};
+
+const EFFECT: &str = "It opens for the application, and stops following the backups. This cannot be undone. \
+    The old database is not closed: if it still runs, both accept writes. To move a live database, use \
+    holdfast standby cutover.";
+
+pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Markup {
+    if !cx.may(Role::Promoter, &job.source) || has_vanished(standby) {
+        return html! {};
+    }
+    let is_delayed = standby.delay_seconds > 0.0;
+    let help = if is_delayed {
+        "A delayed standby needs a time: one before the accident, a named point, or latest."
+    } else {
+        "A time such as 14:30, or a named point."
+    };
+    let fields = html! {
+        div.stack data-keep {
+            input type="hidden" name="request_key" value=(cx.request_key());
+            (ui::field("As of", help, html! {
+                input name="as_of" placeholder=(if is_delayed { "" } else { "The latest state" })
+                    required[is_delayed] autocomplete="off" spellcheck="false";
+            }))
+            details.fold {
+                summary { "More options" }
+                div.stack {
+                    (request::render_options([standby.no_owner, standby.no_grants, standby.skip_missing_roles]))
+                }
+            }
+        }
+    };
+    ActionButton {
+        label: "Promote",
+        title: &format!("Promote {} on {}", standby.database, job.source),
+        effect: EFFECT,
+        path: &format!("/standbys/{}/promote", job.id),
+        fields,
+        is_destructive: true,
+        ..ActionButton::default()
+    }
+    .render(cx)
+}
+
+/// Promotes the standby of a job. That job may have ended, because another has taken over since.
+pub(super) async fn promote(cx: Context, Path(id): Path<String>) -> Reply {
+    let job = cx.api.get_job(parse_id("job", &id)?).await?;
+    let Some(standby) = &job.standby else {
+        let fault = Fault::not_found("this job keeps no standby");
+        return Err(fault.hint("the page Standbys lists them").into());
+    };
+    let sources = cx.api.list_sources().await?.sources;
+    let stores = match sources
+        .iter()
+        .find_map(|source| find_collection(source, &job))
+    {
+        Some(collection) => collection.stores.as_slice(),
+        None => std::slice::from_ref(&job.collection),
+    };
+    let members = match name_member(&job) {
+        "" => Vec::new(),
+        member => vec![format!("{}={member}", standby.origin_member)],
+    };
+    let request = v1::SubmitRestoreRequest {
+        request_key: cx.param("request_key").to_owned(),
+        as_of: read_time(&cx)?,
+        into_source: job.source.clone(),
+        members,
+        ..request::build(&cx, stores, &standby.origin, &standby.database).await?
+    };
+    let promotion = cx.api.promote_standby(request).await?.job;
+    Ok(cx.redirect(&format!("/jobs/{promotion}"), "The promotion has started."))
+}
+
+/// Reads a time in the reader's zone, a side of a transaction or a point's name, as `--as-of` does.
+fn read_time(cx: &Context) -> Result<String, Fault> {
+    let typed = cx.param("as_of");
+    if typed.is_empty() || TransactionSide::read(typed).is_some() {
+        return Ok(typed.to_owned());
+    }
+    let time = match cx.zone.last_shown(typed, cx.now) {
+        Ok(Some(time)) => Ok(AsOf::Time(time)),
+        Ok(None) => cx.zone.as_of(typed, cx.now),
+        Err(fault) => Err(fault),
+    };
+    match time {
+        Ok(time) => Ok(time.to_string()),
+        Err(_) if typed.parse::<PointName>().is_ok() => Ok(typed.to_owned()),
+        Err(fault) => Err(fault),
+    }
+}
