@@ -2,6 +2,7 @@
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{Process, ShopServer, TestDirectory, type_line};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Machine;
@@ -125,19 +126,25 @@ async fn without_a_cluster_a_vanished_standby_is_built_again_and_a_drop_ends_the
     );
     let words = line.split(' ').map(String::from).collect();
     let mut keeper = Process::start("keeper", shop.directory.root(), words);
-    let wait_for_log = |keeper: &Process, text: &str, count: usize| {
-        wait_until(text, || keeper.log().matches(text).count() >= count);
+    // The command shows one job at a time, so the earlier ones have ended by then.
+    let wait_for_job = |keeper: &Process, number: usize| {
+        wait_until("another job keeps the standby", || {
+            let log = keeper.log();
+            let lines = log
+                .lines()
+                .filter_map(|line| line.split_once(": running, as of"));
+            lines.map(|(job, _)| job).collect::<BTreeSet<_>>().len() == number
+        });
     };
-    wait_for_log(&keeper, "running, as of", 1);
+    wait_for_job(&keeper, 1);
     empty(&shop.directory, &spare, "SELECT");
-    wait_for_log(&keeper, "keeps the standby now", 1);
+    wait_for_job(&keeper, 2);
 
     // Whoever repeats the command wants a standby.
     keeper.kill();
     spare.psql("postgres", "DROP DATABASE shop WITH (FORCE)");
-    let before = keeper.log().matches("keeps the standby now").count();
     keeper.restart();
-    wait_for_log(&keeper, "keeps the standby now", before + 1);
+    wait_for_job(&keeper, 3);
     assert_eq!(spare.psql("shop", "TABLE orders"), "1");
 
     spare.psql("postgres", "DROP DATABASE shop WITH (FORCE)");
