@@ -4,6 +4,7 @@
 //! `cargo xtask applications` installs each application, and names its directory in
 //! `HOLDFAST_APPLICATION`.
 
+mod moving;
 mod standby;
 
 use crate::ordinary::compare::differences;

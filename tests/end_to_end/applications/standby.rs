@@ -53,7 +53,7 @@ impl StepCounter {
     }
 }
 
-fn start_spare() -> Server {
+pub(super) fn start_spare() -> Server {
     let server = Server::start(Options::of_release(
         Release::install("18.6").expect("a release"),
     ));

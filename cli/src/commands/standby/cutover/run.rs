@@ -190,6 +190,8 @@ impl CutoverRun<'_> {
         output.note(
             "preparing the new database: roles, owners, rights, materialised views and statistics",
         );
+        // A new job would take the order of an earlier attempt for a sign that it is not wanted.
+        self.cutover.forget_attempt().await?;
         let jobs = promotions.submit().await?;
         self.cutover.order_preparation(&jobs).await?;
         let armed = attend(self.cutover.arm(), promotions.wait_for_failure(true)).await?;

@@ -10,7 +10,7 @@ use crate::Restorer;
 use crate::standby::cutover::record::CutoverRecord;
 use crate::standby::position::StandbyPosition;
 use crate::standby::readers::{self, OldSnapshots};
-use crate::standby::schema_change::{NeedsRebuild, drop_leftovers};
+use crate::standby::schema_change::drop_leftovers;
 use crate::standby::write_order::rebuild_reading_indexes;
 use crate::standby::{NextState, access, find_name, find_offered, promoters, silence};
 
@@ -60,21 +60,6 @@ fn check_direction(
     let message = format!("the standby is as of {present}, and this collection ends at {next}");
     let hint = "give the collection that it follows, or name a time to go back to";
     Err(Fault::new(ErrorCode::NotCovered, message).hint(hint))
-}
-
-fn advise_rebuild(fault: Fault, position: &StandbyPosition, next: &NextState) -> Fault {
-    if fault.cause.get::<NeedsRebuild>().is_none() {
-        return fault;
-    }
-    let rebuild = if next.time < position.time {
-        ""
-    } else {
-        " let `standby add` rebuild it first,"
-    };
-    fault.hint(format!(
-        "promote it as of {},{rebuild} or restore the database",
-        position.time
-    ))
 }
 
 /// Makes the standby an ordinary database in the session's transaction. Its rows must be those of `next`.
@@ -211,10 +196,7 @@ impl Restorer {
         }
         drop_leftovers(&self.target, &session).await?;
         let stepping = self.take_step(restore, &session, next, &mut position, layer_reader);
-        let snapshots = stepping
-            .boxed()
-            .await
-            .map_err(|fault| advise_rebuild(fault, &claimed.position, next))?;
+        let snapshots = stepping.boxed().await?;
         access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
         access::release(&session).await?;
         Ok((session, position, snapshots))
