@@ -86,7 +86,7 @@ async fn wagtail_serves_every_request_while_its_database_moves() {
         trap "kill $!" EXIT
         until python -c "import socket; socket.create_connection(('127.0.0.1', $WEB_PORT))" 2> /dev/null; do kill -0 $!; sleep 1; done
         python editor.py"#,
-        holdfast_tests::free_port(),
+        holdfast_test_ports::free_port(),
         pooler.port()
     );
     let moved = std::thread::scope(|scope| {

@@ -90,6 +90,7 @@ impl CutoverRun<'_> {
                 if self.arguments.dry_run {
                     return Ok(Exit::Ok);
                 }
+                self.mark_moved().await;
                 let opened = self.complete(&mut promotions).await;
                 return self.carry_over(opened, None, &promotions).await;
             }
@@ -268,6 +269,7 @@ impl CutoverRun<'_> {
 
     /// Decides the move, and waits until the new databases are open. A promotion that was lost is done again.
     async fn open(&mut self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        self.mark_moved().await;
         self.cutover.commit().await?;
         die_if_asked("cutover-decided");
         let Err(fault) = self.wait_until_open(promotions).await else {
@@ -277,6 +279,15 @@ impl CutoverRun<'_> {
             .output
             .warning(&format!("{}; the promotion is done again", fault.message));
         self.complete(promotions).await
+    }
+
+    async fn mark_moved(&self) {
+        if let Err(fault) = self.cutover.mark_moved().await {
+            let warning = format!(
+                "the old database is not marked as moved, and must stay closed whatever `health` says: {fault}"
+            );
+            self.context.output.warning(&warning);
+        }
     }
 
     /// Promotes the standbys whose old databases are closed with their last commits.

@@ -280,7 +280,18 @@ impl Cutover {
         Ok(())
     }
 
-    /// Decides the move, and orders the promotions to commit. There is no way back from here.
+    /// Marks the old databases as moved, for `health` and for a later attempt. The move is then decided.
+    ///
+    /// # Errors
+    /// The old server does not answer, or a comment cannot be read. The move can go on.
+    pub async fn mark_moved(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.old.mark_moved(&database.new_place()).await?;
+        }
+        Ok(())
+    }
+
+    /// Orders the promotions to commit. There is no way back from here.
     ///
     /// # Errors
     /// The new server does not answer. A later attempt goes on.

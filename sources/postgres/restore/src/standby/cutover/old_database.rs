@@ -144,20 +144,12 @@ impl OldDatabase {
         )
     }
 
-    /// Returns the statement that changes the comment. A comment that cannot be read is left alone.
-    async fn write_comment(
-        &self,
-        session: &Session,
-        change: impl FnOnce(Option<&str>) -> Option<String>,
-    ) -> Result<String, Fault> {
-        let Ok(old) = session.attempt(read_comment(session, self.oid)).await? else {
-            return Ok(String::new());
-        };
-        let new = change(old.as_deref()).map_or("NULL".to_owned(), |text| literal(&text));
-        Ok(format!(
-            "COMMENT ON DATABASE {} IS {new};",
-            quote(&self.name)
-        ))
+    /// Writes its new place into its comment. Backups leave it out from then on, so the move must be decided.
+    pub(super) async fn mark_moved(&self, new_place: &str) -> Result<(), Fault> {
+        let old = read_comment(&self.outside, self.oid).await?;
+        let new = literal(&moved::add_mark(old.as_deref(), new_place));
+        let sql = format!("COMMENT ON DATABASE {} IS {new}", quote(&self.name));
+        ask(&self.outside, &sql).await.map(drop)
     }
 
     /// Opens a session of its own, because the cutover's may be lost.
@@ -165,17 +157,14 @@ impl OldDatabase {
         read_closing(&self.server.maintenance().await?, self.oid).await
     }
 
-    /// Closes it with the mark of its new place, and ends its sessions. The fence's session stays, and so do those
-    /// of `spared_roles` that this role may not end. Returns the transaction that has closed it.
+    /// Closes it, and ends its sessions. The fence's session stays, and so do those of `spared_roles` that this role
+    /// may not end. Returns the transaction that has closed it.
     pub(super) async fn close(
         &self,
-        new_place: &str,
         fence: i32,
         spared_roles: &BTreeSet<String>,
     ) -> Result<String, Fault> {
-        let mark = |comment: Option<&str>| Some(moved::add_mark(comment, new_place));
-        let marking = self.write_comment(&self.outside, mark).await?;
-        ask(&self.outside, &(self.write_access(false) + &marking)).await?;
+        ask(&self.outside, &self.write_access(false)).await?;
         let ending = async {
             wait_for_entering(&self.outside, &self.name).await?;
             loop {
@@ -206,10 +195,7 @@ impl OldDatabase {
         let _ = ask(&self.outside, "SELECT").await;
         let session = self.server.maintenance().await?;
         if read_closing(&session, self.oid).await?.is_some() {
-            let unmark =
-                |comment: Option<&str>| comment.and_then(moved::remove_mark).map(str::to_owned);
-            let unmarking = self.write_comment(&session, unmark).await?;
-            ask(&session, &(self.write_access(true) + &unmarking)).await?;
+            ask(&session, &self.write_access(true)).await?;
         }
         Ok(())
     }

@@ -166,10 +166,7 @@ impl DatabaseMove {
             .iter()
             .filter_map(|name| name.strip_prefix(&prefix));
         let spared: BTreeSet<String> = spared.map(str::to_owned).collect();
-        let version = self
-            .old
-            .close(&self.new_place(), fence.session.info().pid, &spared)
-            .await?;
+        let version = self.old.close(fence.session.info().pid, &spared).await?;
         fence.check_held().await?;
         Ok(CutoverRecord::Closed {
             time: *time,
