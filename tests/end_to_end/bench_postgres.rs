@@ -142,3 +142,28 @@ fn a_standby_is_measured_and_nothing_is_left() {
         assert_eq!(server.psql("postgres", LEFT).trim(), "");
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn a_cutover_is_measured_through_pgbouncer() {
+    let servers = [(); 2].map(|()| Server::start(Options::default()));
+    let [from, to] = servers.each_ref().map(|server| server.dsn("postgres"));
+    let settings = "pool_mode = transaction\nadmin_users = postgres";
+    let pooler = holdfast_postgres_testing::Pooler::start(&servers[0], &["postgres"], settings);
+    let admin = pooler.dsn("pgbouncer");
+    let line = [
+        "bench",
+        "standby",
+        "--server",
+        &from,
+        "--to",
+        &to,
+        "--pgbouncer",
+        &admin,
+    ];
+    let output = run(&[&line[..], &["--json", "--scale=1", "--rate=200"]].concat());
+    output.assert_ok();
+    let figures = output.json();
+    assert!(figures["longest_request"].as_f64() > Some(0.0), "{figures}");
+    assert_eq!(figures["failed_clients"], 0);
+}

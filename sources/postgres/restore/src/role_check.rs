@@ -52,7 +52,10 @@ pub(crate) async fn check_roles_in(
     if !is_checked(restore, database) {
         return Ok(Vec::new());
     }
-    match session.attempt(LiveDatabase::read(session)).await? {
+    match session
+        .attempt(Box::pin(LiveDatabase::read(session)))
+        .await?
+    {
         Ok(live) => compare_and_mend(session, live, restore, database, definitions).await,
         Err(fault) => {
             note_unchecked(restore, database, &fault);

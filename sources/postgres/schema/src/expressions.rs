@@ -183,18 +183,7 @@ pub async fn uses_in_current_transaction(
     writer: Option<&str>,
 ) -> Result<BTreeSet<String>, Fault> {
     let writer = writer.unwrap_or("pg_catalog.pg_current_xact_id()::pg_catalog.xid");
-    uses_where(session, &format!("AND xmin = {writer}")).await
-}
-
-/// Like [`uses_in_current_transaction`], for the subtransaction with this ID.
-///
-/// # Errors
-/// The query fails.
-pub async fn uses_in_subtransaction(session: &Session, id: u32) -> Result<BTreeSet<String>, Fault> {
-    uses_where(session, &format!("AND xmin = '{id}'::pg_catalog.xid")).await
-}
-
-async fn uses_where(session: &Session, own: &str) -> Result<BTreeSet<String>, Fault> {
+    let own = &format!("AND xmin = {writer}");
     let sql = format!(
         "SET LOCAL search_path = ''; {}",
         statement(session.info().major(), "u.uses", own)

@@ -1,6 +1,6 @@
 //! Creates objects inside the transaction of a step. Like a restore, it leaves out and names what the server rejects.
 
-use holdfast_postgres_schema::expressions::uses_in_subtransaction;
+use holdfast_postgres_schema::expressions::uses_in_current_transaction;
 use holdfast_postgres_schema::{Plan, Step as SchemaStep};
 use holdfast_postgres_server::session::{Session, hide_row_values};
 use holdfast_postgres_server::text_row::{query_rows, run};
@@ -85,9 +85,9 @@ async fn create_under(session: &Session, step: &SchemaStep, path: &str) -> Resul
     let Some(uses) = &step.lookup.uses else {
         return run(session, &context, &sql).await;
     };
-    let subtransaction = read_subtransaction(session).await?;
+    let writer = format!("'{}'::pg_catalog.xid", read_subtransaction(session).await?);
     run(session, &context, &sql).await?;
-    if uses.is_met_by(&uses_in_subtransaction(session, subtransaction).await?) {
+    if uses.is_met_by(&uses_in_current_transaction(session, Some(&writer)).await?) {
         return Ok(());
     }
     Err(Fault::precondition(format!(

@@ -215,7 +215,7 @@ mod tests {
     fn only_the_state_that_a_promotion_has_begun_with_completes_it() {
         let state = |second, lsn: Option<u64>| NamedState {
             time: at(second),
-            lsn: lsn.map(Lsn),
+            lsn: lsn.and_then(|offset| format!("0/{offset}").parse().ok()),
         };
         for (begun, asked, is_same) in [
             (state(5, None), state(5, None), true),
