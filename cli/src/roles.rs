@@ -8,7 +8,7 @@ mod sources;
 
 pub use audit_log::audit_sink;
 pub use security::{Security, keyed_net};
-pub use signals::{interrupted, terminated};
+pub use signals::{interrupted, outlast_hangup, terminated};
 
 use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};

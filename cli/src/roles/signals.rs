@@ -21,6 +21,11 @@ pub fn terminated() -> impl Future<Output = ()> {
     catch(SignalKind::terminate())
 }
 
+/// Lets this process go on from now on, if its terminal goes away.
+pub fn outlast_hangup() {
+    drop(catch(SignalKind::hangup()));
+}
+
 /// Installs a handler. If that fails, the signal keeps its default action.
 fn catch(kind: SignalKind) -> impl Future<Output = ()> {
     let installed = signal(kind);

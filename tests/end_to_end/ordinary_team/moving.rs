@@ -1,7 +1,7 @@
 //! The application moves to another server while it writes through PgBouncer.
 
 use holdfast_postgres_testing::{Options, Provider, Release, Server, run_psql};
-use holdfast_test_application::{Application, WRITER, require_passwords};
+use holdfast_test_application::{Application, READER, WRITER, require_passwords};
 use holdfast_tests::{Output, Process, TestDirectory, assert_ends, eventually, type_line};
 
 use super::providers::{SUPABASE_PROJECT, create_logins};
@@ -96,18 +96,23 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
         "shop",
         "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')",
     );
+    new.psql(
+        "postgres",
+        &format!("CREATE ROLE {READER}; GRANT {READER} TO {WRITER}"),
+    );
     let login = format!("--login {}", team.application.direct_dsn(WRITER));
     let refused = team.run(&login);
     for expected in [
         "role shop_app cannot log in, because the new server rejects its password",
         "search_path will be 'public' instead of 'shop, public'",
         "timezone will be 'Asia/Tokyo'",
+        "role shop_app is a member of shop_reader only on the new server",
         "replication slot warehouse stays",
         "--accept login:shop_app",
     ] {
         assert_ends(&refused, 4, expected);
     }
-    new.psql("postgres", &format!("DROP ROLE {WRITER}"));
+    new.psql("postgres", &format!("DROP ROLE {WRITER}, {READER}"));
 
     // A cutover that gives up in its pause leaves a standby that can move later.
     let accept = format!("{login} --accept setting:timezone");
@@ -224,7 +229,24 @@ fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
     let cutover = format!("{cutover} --accept database:forgotten");
     let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
     machine.expect(&killed, 137, "writes wait from now on");
-    machine.expect(&cutover, 0, "the application uses crm, shop");
+    let killed = format!("HOLDFAST_FAIL_POINT=cutover-recorded {cutover}");
+    machine.expect(&killed, 137, "has stopped in its pause");
+    machine.expect(&format!("{cutover} --dry-run"), 4, "has not ended");
+    let health = machine.types("holdfast health");
+    assert!(
+        !health.stdout.contains("has moved") && !health.stdout.contains("ALLOW_CONNECTIONS"),
+        "{health:?}"
+    );
+    // The second run finds the databases by their marks.
+    for _ in 0..2 {
+        machine.expect(&cutover, 0, "the application uses crm, shop");
+    }
+    let crossed = format!(
+        "holdfast standby cutover forgotten --into-source spare --old {} --to {} --yes",
+        server_of(&old),
+        new.dsn("crm")
+    );
+    machine.expect(&crossed, 4, "is the new place of database crm");
     application.assert_moved(&new, "shop");
     assert_eq!(
         new.psql(
@@ -246,8 +268,12 @@ async fn move_between(from: Provider, to: Provider) {
         run_psql(&old.dsn(&database), SUPABASE_PROJECT).expect("a project");
     }
     let provided = new.provided_database().expect("a database");
-    create_logins(&new, &provided);
     let team = MovingTeam::prepare(&old, application, &new, "moved").await;
+    if !matches!(from, Provider::Neon | Provider::Supabase) {
+        // The backup has no passwords.
+        assert_ends(&team.run("--dry-run"), 4, "--accept login:shop_app");
+    }
+    create_logins(&new, &provided);
     let login = format!("--login {}", old.dsn_with_password(WRITER, &database));
     assert_ends(&team.run(&login), 0, "open: database moved can be used\n");
     team.application.assert_moved(&new, "moved");
@@ -259,7 +285,6 @@ async fn the_application_moves_from_supabase_to_rds() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn the_application_moves_from_rds_to_cloud_sql() {
     move_between(Provider::Rds, Provider::CloudSql).await;
 }

@@ -81,7 +81,7 @@ async fn a_cutover_takes_the_last_rows_into_tables_that_have_their_owners_and_po
     std::fs::write(shop.source.directory.path("last.sql"), last_writes).expect("a file");
     let psql = shop.source.server.binaries().join("psql");
     let options = format!(
-        "--old '{}' --yes --pause-command '{} -XqAt {} -f last.sql' --resume-command true --switch-command 'echo port $NEW_PORT'",
+        "--old '{}' --yes --pause-command '{} -XqAt {} -f last.sql; kill -HUP $PPID' --resume-command true --switch-command 'echo port $NEW_PORT'",
         shop.source.server.dsn_as("app", "shop"),
         psql.display(),
         shop.source.server.dsn("shop")

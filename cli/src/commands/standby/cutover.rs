@@ -7,7 +7,7 @@ mod run;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::OpenServer;
-use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, Recovery};
+use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, MovedNames, Recovery};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
 use holdfast_types::{ByteCount, Fault};
@@ -15,11 +15,13 @@ use holdfast_types::{ByteCount, Fault};
 use self::promotions::Promotions;
 use self::run::CutoverRun;
 use super::split_address;
-use crate::args::{CutoverArgs, RestoreArgs, StandbyArgs};
+use crate::args::{CutoverArgs, RestoreArgs, RestoreTime, StandbyArgs};
 use crate::commands::restore::{RestoreInvocation, read_invocation};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::{OneShot, open_server, read_server};
+
+const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection instead of --into-source, and give the collection's key";
 
 /// Returns the address of another database on the same server.
 fn step_outside(server: ServerAddress, database: &str) -> ServerAddress {
@@ -48,8 +50,14 @@ pub(super) async fn run(
         .await?
         .dsn;
 
-    let name = typed.new_db_name.as_ref().unwrap_or(&database);
-    let one = (!arguments.all).then_some(name.as_str());
+    let names = MovedNames {
+        new: typed
+            .new_db_name
+            .clone()
+            .unwrap_or_else(|| database.clone()),
+        old: database,
+    };
+    let one = (!arguments.all).then_some(&names);
     let options = read_options(context, &arguments, &typed).await?;
     let mut cutover =
         Cutover::open(&context.env, [old.clone(), new.dsn.clone()], one, options).await?;
@@ -66,21 +74,30 @@ pub(super) async fn run(
     )
     .await?;
 
+    let unfinished = cutover.list_unfinished().await?;
     let mut invocations = Vec::new();
     for names in &route.databases {
-        let mut restore = if arguments.all {
-            standby
-                .for_database(&names.old, &names.new)
-                .into_restore(None)
+        let own = if arguments.all {
+            standby.for_database(&names.old, &names.new)
         } else {
-            standby.clone().into_restore(None)
+            standby.clone()
         };
-        restore.new_db_name =
-            Some(names.new.clone()).filter(|name| restore.target.database != [name.as_str()]);
+        // The time lets a cluster find the collection, although later backups lack the closed database.
+        let as_of = match (recovery, unfinished.get(&names.new)) {
+            (Recovery::Complete, None) => continue,
+            (Recovery::Complete, Some(time)) => Some(RestoreTime::At(time.to_string().parse()?)),
+            _ => None,
+        };
+        let mut restore = own.into_restore(as_of);
+        if restore.target.database != [names.new.as_str()] {
+            restore.new_db_name = Some(names.new.clone());
+        }
         if restore.into_source.is_some() {
             restore.to = None;
         }
-        invocations.push(Box::pin(read_invocation(context, restore)).await?.0);
+        let reading = Box::pin(read_invocation(context, restore)).await;
+        let (invocation, _) = reading.map_err(|fault| explain_no_collection(fault, recovery))?;
+        invocations.push(invocation);
     }
     let mut run = CutoverRun {
         context,
@@ -96,6 +113,15 @@ pub(super) async fn run(
     let api = context.client()?;
     let promotions = Promotions::new(context, &api, requests.collect::<Result<_, _>>()?, true);
     Box::pin(run.perform(recovery, promotions)).await
+}
+
+fn explain_no_collection(fault: Fault, recovery: Recovery) -> Fault {
+    if recovery == Recovery::Start {
+        return fault;
+    }
+    fault.hint(format!(
+        "an earlier cutover has not ended, and the application may wait. {WITHOUT_CLUSTER}"
+    ))
 }
 
 /// Runs the promotions in this process. All of them are prepared at once, so each needs a slot.
@@ -114,16 +140,15 @@ async fn run_here(
     let one_shot = OneShot::start_anew(context, &arguments).await?;
     let performing = async {
         let api: &dyn ControlApi = one_shot.cluster().api();
-        let first = invocations
-            .first()
-            .ok_or_else(|| Fault::internal("a cutover has no database"))?;
-        let source = one_shot
-            .resume(context, first.member(api).await?.parse()?, new)
-            .await?;
-        let requests = invocations
-            .into_iter()
-            .map(|invocation| invocation.onto(source.clone()));
-        let requests: Vec<v1::SubmitRestoreRequest> = requests.collect::<Result<_, _>>()?;
+        let mut requests: Vec<v1::SubmitRestoreRequest> = Vec::new();
+        if let Some(first) = invocations.first() {
+            let source = one_shot
+                .resume(context, first.member(api).await?.parse()?, new)
+                .await?;
+            for invocation in invocations {
+                requests.push(invocation.onto(source.clone())?);
+            }
+        }
         run.perform(recovery, Promotions::new(context, api, requests, false))
             .await
     };

@@ -55,16 +55,15 @@ pub(crate) async fn explain_address<T>(
         Ok(value) => return Ok(value),
         Err(fault) => fault,
     };
-    Err(
-        match find(member, &fault, |database| database.name == *name).await {
-            Some(moved) if is_only => describe(&moved),
-            Some(moved) => describe(&moved).hint(format!(
-                "{}; for this server's other databases, put one of them into its address",
-                MovedDatabase::HINT
-            )),
-            None => fault,
-        },
-    )
+    let closed = find(member, &fault, |database| database.name == *name).await;
+    Err(match closed.as_ref().and_then(Database::find_move) {
+        Some(moved) if is_only => describe(&moved),
+        Some(moved) => describe(&moved).hint(format!(
+            "{}; for this server's other databases, put one of them into its address",
+            MovedDatabase::HINT
+        )),
+        None => name_unfinished(fault, closed),
+    })
 }
 
 /// Replaces the error of a refused connection, if this database has moved.
@@ -77,20 +76,32 @@ pub(crate) async fn explain<T>(
         Ok(value) => return Ok(value),
         Err(fault) => fault,
     };
-    let moved = find(member, &fault, |other| other.oid == database).await;
-    Err(moved.as_ref().map_or(fault, describe))
+    let closed = find(member, &fault, |other| other.oid == database).await;
+    Err(match closed.as_ref().and_then(Database::find_move) {
+        Some(moved) => describe(&moved),
+        None => name_unfinished(fault, closed),
+    })
 }
 
-/// Looks for the cutover that has caused an error. If that fails, the error stands.
+/// Looks for the closed database that has caused an error. If that fails, the error stands.
 async fn find(
     member: &PostgresMember,
     fault: &Fault,
     is_meant: impl Fn(&Database) -> bool,
-) -> Option<MovedDatabase> {
+) -> Option<Database> {
     if sql_state(fault) != Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.code()) {
         return None;
     }
     let session = any_database(member).await.ok()?;
     let present = databases(&session).await.ok()?;
-    present.into_iter().find(is_meant)?.find_move()
+    present.into_iter().find(is_meant)
+}
+
+/// Says so if a cutover that has not ended is the cause of an error.
+fn name_unfinished(fault: Fault, closed: Option<Database>) -> Fault {
+    let unfinished = closed.filter(|database| database.unfinished_place.is_some());
+    match unfinished.and_then(|database| database.find_closure("")) {
+        Some(closure) => fault.context(closure.remedy),
+        None => fault,
+    }
 }

@@ -3,20 +3,35 @@
 //! The mark is the last line of the database's comment. The owner may set a comment, and every role can read it
 //! from another database.
 
-const PREFIX: &str = "Holdfast has moved this database to ";
+const MOVED: &str = "Holdfast has moved this database to ";
 
-/// Returns a database's comment with the mark. `place` is like `shop on db2:5432`.
+/// From the closing until the traffic is carried over. The cutover may still go back.
+const MOVING: &str = "Holdfast is moving this database to ";
+
+/// Returns a database's comment with the mark of a finished move. `place` is like `shop on db2:5432`.
 pub fn add_mark(comment: Option<&str>, place: &str) -> String {
-    let mark = format!("{PREFIX}{}", place.replace('\n', " "));
+    add_line(comment, MOVED, place)
+}
+
+/// Like [`add_mark`], for a move that has not ended.
+pub fn add_unfinished_mark(comment: Option<&str>, place: &str) -> String {
+    add_line(comment, MOVING, place)
+}
+
+fn add_line(comment: Option<&str>, prefix: &str, place: &str) -> String {
+    let mark = format!("{prefix}{}", place.replace('\n', " "));
     match comment.and_then(remove_mark) {
         Some(own) => format!("{own}\n{mark}"),
         None => mark,
     }
 }
 
-/// Returns the comment that the database had before the mark, if it had one.
+/// Returns the comment that the database had before either mark, if it had one.
 pub fn remove_mark(comment: &str) -> Option<&str> {
-    if find_new_place(comment).is_none() {
+    if find_new_place(comment)
+        .or(find_unfinished_place(comment))
+        .is_none()
+    {
         return Some(comment);
     }
     comment.rsplit_once('\n').map(|(own, _)| own)
@@ -24,7 +39,12 @@ pub fn remove_mark(comment: &str) -> Option<&str> {
 
 /// Returns the place to which a database with this comment has moved.
 pub fn find_new_place(comment: &str) -> Option<&str> {
-    comment.rsplit('\n').next()?.strip_prefix(PREFIX)
+    comment.rsplit('\n').next()?.strip_prefix(MOVED)
+}
+
+/// Returns the place to which a cutover that has not ended moves a database with this comment.
+pub fn find_unfinished_place(comment: &str) -> Option<&str> {
+    comment.rsplit('\n').next()?.strip_prefix(MOVING)
 }
 
 #[cfg(test)]
@@ -39,6 +59,10 @@ mod tests {
             assert_eq!(remove_mark(&marked), own);
             assert_eq!(add_mark(Some(&marked), "shop on db2:5432"), marked);
             assert_eq!(own.and_then(find_new_place), None);
+            let unfinished = add_unfinished_mark(own, "shop on db2:5432");
+            assert_eq!(find_new_place(&unfinished), None);
+            assert_eq!(remove_mark(&unfinished), own);
+            assert_eq!(add_mark(Some(&unfinished), "shop on db2:5432"), marked);
         }
     }
 }

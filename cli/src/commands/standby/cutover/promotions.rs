@@ -1,9 +1,10 @@
 //! The jobs that promote the standbys of a cutover.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::cutover::DatabasePlan;
+use holdfast_postgres_local::cutover::{DatabasePlan, WITHOUT_PASSWORD};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{Fault, JobId, JobState, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::context::Context;
@@ -16,6 +17,14 @@ use crate::views::DryRunView;
 const TRIAL_NAME: &str = "holdfast_cutover";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What the plan of a restore says about a promotion.
+pub(super) struct TrialRestore {
+    pub(super) remarks: Vec<String>,
+    /// The roles that would be created without a password.
+    pub(super) passwordless: BTreeSet<String>,
+    pub(super) blockers: usize,
+}
 
 pub(super) struct Promotions<'a> {
     context: &'a Context,
@@ -42,13 +51,13 @@ impl<'a> Promotions<'a> {
         }
     }
 
-    /// Plans the restore that a promotion equals. Returns what will differ, and the number of things that block it.
+    /// Plans the restore that a promotion equals.
     pub(super) async fn try_out(
         &self,
         index: usize,
         plan: &DatabasePlan,
         name: &str,
-    ) -> Result<(Vec<String>, usize), Fault> {
+    ) -> Result<TrialRestore, Fault> {
         let request = &self.requests[index];
         if self.is_by_cluster {
             let keeper = self.api.get_job(plan.job.0).await;
@@ -69,13 +78,20 @@ impl<'a> Promotions<'a> {
         let (restore, fault) = DryRunView::new(self.api.check_restore(trial).await?);
         fault.map_or(Ok(()), Err)?;
         let lines = restore.list_differences();
-        Ok((
-            lines
+        let find_role = |line: &String| {
+            let (role, _) = line
+                .strip_prefix("role ")?
+                .split_once(&format!(": {WITHOUT_PASSWORD}"))?;
+            Some(role.to_owned())
+        };
+        Ok(TrialRestore {
+            remarks: lines
                 .iter()
                 .map(|line| line.replace(TRIAL_NAME, name))
                 .collect(),
-            restore.refused(),
-        ))
+            passwordless: lines.iter().filter_map(find_role).collect(),
+            blockers: restore.refused(),
+        })
     }
 
     /// Starts the jobs that wait for the cutover's orders.
@@ -87,19 +103,31 @@ impl<'a> Promotions<'a> {
         Ok(self.jobs.iter().copied().map(JobId).collect())
     }
 
-    /// Starts an ordinary promotion for each database that has a time. Those take the place of the earlier jobs.
-    pub(super) async fn submit_as_of(&mut self, times: &[Option<Timestamp>]) -> Result<(), Fault> {
+    /// Starts an ordinary promotion for each standby that has a time. Those take the place of the earlier jobs.
+    pub(super) async fn submit_as_of(
+        &mut self,
+        times: &BTreeMap<String, Timestamp>,
+    ) -> Result<(), Fault> {
         self.jobs.clear();
-        for (request, time) in self.requests.iter().zip(times) {
-            if let Some(time) = time {
+        for request in &self.requests {
+            if let Some(time) = times.get(name_standby(request)) {
                 let request = v1::SubmitRestoreRequest {
                     as_of: time.to_string(),
                     ..request.clone()
                 };
-                self.jobs.push(self.api.promote_standby(request).await?.job);
+                let submitted = self.api.promote_standby(request).await;
+                self.jobs
+                    .push(submitted.map_err(|fault| self.offer_own_jobs(fault))?.job);
             }
         }
         Ok(())
+    }
+
+    fn offer_own_jobs(&self, fault: Fault) -> Fault {
+        if self.is_by_cluster && fault.is_retryable() {
+            return fault.hint(super::WITHOUT_CLUSTER);
+        }
+        fault
     }
 
     /// Returns the error of the first job that fails. Until then it shows the progress of one that is at work.
@@ -149,6 +177,14 @@ impl<'a> Promotions<'a> {
         }
         Ok(exit)
     }
+}
+
+fn name_standby(request: &v1::SubmitRestoreRequest) -> &str {
+    if !request.new_db_name.is_empty() {
+        return &request.new_db_name;
+    }
+    let mut names = request.target.iter().flat_map(|target| &target.databases);
+    names.next().map_or("", String::as_str)
 }
 
 fn explain_failure(job: &v1::Job) -> Option<Fault> {

@@ -6,6 +6,7 @@
 use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, Recovery};
 use holdfast_postgres_local::traffic::{Route, Traffic};
 use holdfast_types::{Fault, fail_point, printable};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,7 +15,10 @@ use super::promotions::Promotions;
 use crate::args::CutoverArgs;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::roles::interrupted;
+use crate::roles::{interrupted, outlast_hangup};
+
+/// How long a prepared promotion may take to commit. Its worker may be frozen, or cut off.
+const COMMIT_DEADLINE: Duration = Duration::from_secs(15);
 
 const STILL_OPEN: &str = "the old database is open, and the standby is not promoted";
 
@@ -87,10 +91,16 @@ impl CutoverRun<'_> {
             Recovery::Start => {}
             Recovery::Complete => {
                 output.note("an earlier cutover has closed the old database, so only the promotion is left, or the traffic");
-                if self.arguments.dry_run {
+                if self.arguments.dry_run && self.cutover.has_ended().await? {
                     return Ok(Exit::Ok);
                 }
-                self.mark_moved().await;
+                if self.arguments.dry_run {
+                    return Err(Fault::precondition(
+                        "that cutover has not ended, and the application may still wait",
+                    )
+                    .hint("run this command without --dry-run"));
+                }
+                outlast_hangup();
                 let opened = self.complete(&mut promotions).await;
                 return self.carry_over(opened, None, &promotions).await;
             }
@@ -119,6 +129,7 @@ impl CutoverRun<'_> {
             "writes wait from now on, for about {:.1} s",
             armed.estimate.as_secs_f64()
         ));
+        outlast_hangup();
         let began = Instant::now();
         if let Err(setback) = Box::pin(self.stop_writes(armed, &promotions)).await {
             if let Err(fault) = self.go_back_from_pause(&mut promotions).await {
@@ -141,19 +152,22 @@ impl CutoverRun<'_> {
             .differences
             .extend(self.cutover.left_behind.iter().cloned());
         let mut blockers = 0;
+        let mut passwordless = BTreeSet::new();
         for (index, (plan, names)) in plans.iter().zip(&self.route.databases).enumerate() {
             output.note(format!(
                 "checking the promotion of {}",
                 printable(&names.new)
             ));
-            let (remarks, refused) = promotions.try_out(index, plan, &names.new).await?;
-            blockers += refused;
+            let trial = promotions.try_out(index, plan, &names.new).await?;
+            blockers += trial.blockers;
+            passwordless.extend(trial.passwordless);
             findings.merge(Findings {
-                remarks,
+                remarks: trial.remarks,
                 differences: Vec::new(),
             });
             findings.merge(plan.findings.clone());
         }
+        findings.merge(self.cutover.check_logins(&passwordless).await?);
         let view = PlanView::new(
             &self.route,
             &plans,
@@ -207,7 +221,7 @@ impl CutoverRun<'_> {
         check_differences(&news, &self.arguments.accept)?;
         if let Some(way) = self.traffic.describe_way_out() {
             output.note(format!(
-                "if this command is killed, run it again at once. To let the traffic go on by hand: {}",
+                "if this command is killed, run it again at once. While the old database is open, you can also let the traffic go on by hand: {}",
                 printable(&way)
             ));
         }
@@ -264,15 +278,21 @@ impl CutoverRun<'_> {
                 ))
         })?;
         self.context.output.note(STILL_OPEN);
-        resumed.map_err(|fault| self.explain_paused(fault))
+        resumed.map_err(|fault| self.explain_paused(fault, "to let it go on by hand"))
     }
 
     /// Decides the move, and waits until the new databases are open. A promotion that was lost is done again.
     async fn open(&mut self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
-        self.mark_moved().await;
-        self.cutover.commit().await?;
-        die_if_asked("cutover-decided");
-        let Err(fault) = self.wait_until_open(promotions).await else {
+        let committing = async {
+            self.cutover.commit().await?;
+            die_if_asked("cutover-decided");
+            let waited =
+                tokio::time::timeout(COMMIT_DEADLINE, self.cutover.wait_for_commits()).await;
+            waited.unwrap_or_else(|_| {
+                Err(Fault::unavailable("the prepared promotion does not commit"))
+            })
+        };
+        let Err(fault) = committing.await else {
             return Ok(());
         };
         self.context
@@ -281,27 +301,24 @@ impl CutoverRun<'_> {
         self.complete(promotions).await
     }
 
-    async fn mark_moved(&self) {
-        if let Err(fault) = self.cutover.mark_moved().await {
+    /// Promotes the standbys whose old databases are closed with their last commits.
+    async fn complete(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        let submitted = promotions
+            .submit_as_of(&self.cutover.list_unfinished().await?)
+            .await;
+        if let Err(fault) = submitted {
+            // An open database must get its traffic, even if nobody can validate its keys now.
+            if !self.cutover.is_open().await? {
+                return Err(fault);
+            }
             let warning = format!(
-                "the old database is not marked as moved, and must stay closed whatever `health` says: {fault}"
+                "the promotion's last steps are not started: {fault}; run this command again later"
             );
             self.context.output.warning(&warning);
         }
-    }
-
-    /// Promotes the standbys whose old databases are closed with their last commits.
-    async fn complete(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
-        promotions
-            .submit_as_of(&self.cutover.list_unfinished().await?)
-            .await?;
-        self.wait_until_open(promotions).await
-    }
-
-    async fn wait_until_open(&self, promotions: &Promotions<'_>) -> Result<(), Fault> {
         match attend(
             self.cutover.wait_until_open(),
-            promotions.wait_for_failure(false),
+            promotions.wait_for_failure(true),
         )
         .await
         {
@@ -328,7 +345,10 @@ impl CutoverRun<'_> {
                  make sure that no promotion runs and that nothing has used the new one, and run: {}",
                 self.cutover.write_reopening()
             ));
-            return Err(self.explain_paused(fault));
+            return Err(self.explain_paused(
+                fault,
+                "once it leads to an open database, you can also let it go on by hand",
+            ));
         }
         die_if_asked("cutover-opened");
         let switching = async {
@@ -340,7 +360,10 @@ impl CutoverRun<'_> {
             output.warning(&format!(
                 "{new_place} is open, and the old database must stay closed"
             ));
-            return Err(self.explain_paused(fault));
+            return Err(self.explain_paused(
+                fault,
+                "once it leads to an open database, you can also let it go on by hand",
+            ));
         }
         if let Some(began) = paused_at {
             output.note(format!(
@@ -348,7 +371,17 @@ impl CutoverRun<'_> {
                 began.elapsed().as_secs_f64()
             ));
         }
-        let exit = promotions.report().await?;
+        if let Err(fault) = self.cutover.mark_moved().await {
+            output.warning(&format!(
+                "the old database must stay closed, but is not marked as moved: {fault}"
+            ));
+        }
+        let mut exit = promotions.report().await?;
+        // The job of an earlier attempt may have completed the promotion just before this one's began.
+        if exit == Exit::Failed && self.cutover.list_unfinished().await?.is_empty() {
+            output.note("another job has completed the promotion");
+            exit = Exit::Ok;
+        }
         let pointing = if self.traffic.is_switched() {
             format!("the application uses {new_place}")
         } else {
@@ -361,7 +394,7 @@ impl CutoverRun<'_> {
     }
 
     /// Adds the way out to an error after which the traffic may still wait.
-    fn explain_paused(&self, fault: Fault) -> Fault {
+    fn explain_paused(&self, fault: Fault, by_hand: &str) -> Fault {
         let mut hint = fault
             .hint
             .clone()
@@ -369,7 +402,7 @@ impl CutoverRun<'_> {
         hint += "run this command again";
         if let Some(way) = self.traffic.describe_way_out() {
             hint += &format!(
-                ". The traffic may wait until then; to let it go on by hand: {}",
+                ". The traffic may wait until then; {by_hand}: {}",
                 printable(&way)
             );
         }

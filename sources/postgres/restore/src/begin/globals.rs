@@ -18,13 +18,13 @@ fn is_of_tablespace(statement: &GlobalStatement) -> bool {
 
 impl Restorer {
     /// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
-    /// each tablespace.
+    /// each tablespace. Returns the roles that cannot log in for lack of a password.
     pub(crate) async fn make_globals(
         &self,
         restore: &LoggedRestore,
         session: &Session,
         mut plan: GlobalsPlan,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<String>, Fault> {
         let notes = &restore.notes;
         match create_roles(session, &plan.statements).await {
             // A provider may refuse the hash of a password only at the commit, which no trial reaches.
@@ -49,12 +49,12 @@ impl Restorer {
         }
         create_tablespaces(session, &plan.statements, notes).await?;
         // Whoever restores only the roles sets their passwords next.
-        if restore.job_options.globals != Globals::Only {
-            plan.passwordless
-                .report_locked_out(&self.target, notes)
-                .await?;
+        if restore.job_options.globals == Globals::Only {
+            return Ok(Vec::new());
         }
-        Ok(())
+        plan.passwordless
+            .report_locked_out(&self.target, notes)
+            .await
     }
 }
 

@@ -17,6 +17,9 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The start of the finding of a role that is created without a password.
+pub const WITHOUT_PASSWORD: &str = "without a password: ";
+
 const CONTEXT: &str = "cannot create roles";
 
 const THERE: &str = "it already exists, and is left unchanged";
@@ -207,7 +210,7 @@ impl RolePlanner<'_> {
                 _ if is_new || known.contains(&role.name) => Finding::remark(object, THERE),
                 Some(why) => Finding::blocks(object, why, MAKE_FIRST),
                 None => match plan.passwordless.explain(&role.name) {
-                    Some(why) => Finding::changed(object, format!("without a password: {why}")),
+                    Some(why) => Finding::changed(object, format!("{WITHOUT_PASSWORD}{why}")),
                     None => Finding::restored(object),
                 },
             });

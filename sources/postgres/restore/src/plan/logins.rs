@@ -99,18 +99,19 @@ impl Passwordless {
     }
 
     /// Reports the roles that the server does not let in without a password. They must exist by now.
+    /// Returns their names.
     pub(crate) async fn report_locked_out(
         &self,
         server: &RestoreServer,
         notes: &Notes,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<String>, Fault> {
         let mut locked_out: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
         for (role, why) in &self.reasons {
             if !self.spare.contains(role) && needs_password(server, role).await {
                 locked_out.entry(why).or_default().push(role);
             }
         }
-        for (why, roles) in locked_out {
+        for (why, roles) in &locked_out {
             let Some(first) = roles.first() else {
                 continue;
             };
@@ -120,12 +121,12 @@ impl Passwordless {
             };
             let what = format!(
                 "{ACCESS}{subject} {} cannot log in without a password: {why}",
-                list(&roles)
+                list(roles)
             );
             let remedy = format!("ALTER ROLE {} PASSWORD '…';{each}", quote(first));
             notes.problem(what, Some(&remedy))?;
         }
-        Ok(())
+        Ok(locked_out.into_values().flatten().cloned().collect())
     }
 }
 

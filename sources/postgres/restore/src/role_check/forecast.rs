@@ -1,8 +1,10 @@
 //! Compares what the roles can do in a live database with what they could do after its move. It changes nothing.
 
 use holdfast_postgres_schema::globals::{Globals, StoredSetting};
+use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
@@ -14,6 +16,8 @@ use super::roles::RoleGraph;
 use crate::plan::globals::find_prepared_roles;
 use crate::plan::needed_roles::add_members;
 use crate::provider_share::ProviderShare;
+
+const POLICY_ROLES: &str = "SELECT DISTINCT pg_catalog.unnest(roles) FROM pg_catalog.pg_policies";
 
 /// What a promotion takes over from the source.
 #[derive(Debug, Clone, Copy)]
@@ -114,6 +118,18 @@ impl RoleForecast {
                 logins.insert(role.name.clone());
             }
         }
+        let mut problems = list_problems(&differences);
+        let of_policies = query_rows(old, "cannot read the policies", POLICY_ROLES).await?;
+        let of_policies: BTreeSet<String> = of_policies.iter().map(|row| row.text(0)).collect();
+        let is_customers =
+            |group: &str| present.access.roles.role(group).is_some() && !share.has_role(group);
+        for role in logins
+            .iter()
+            .filter(|role| compared.contains(*role) && **role != new.info().user)
+        {
+            let graphs = [&present.access.roles, &moved.access.roles];
+            problems.extend(compare_groups(role, graphs, is_customers, &of_policies));
+        }
         Ok(Self {
             old: old_globals,
             new: new_globals,
@@ -121,9 +137,52 @@ impl RoleForecast {
             logins,
             connected: connected.clone(),
             settings: present.settings,
-            problems: list_problems(&differences),
+            problems,
         })
     }
+}
+
+/// Finds the groups that a role joins by the move, and those with policies that it leaves. Privileges alone do not
+/// show that it will see other rows.
+fn compare_groups(
+    role: &str,
+    graphs: [&RoleGraph; 2],
+    is_customers: impl Fn(&str) -> bool,
+    of_policies: &BTreeSet<String>,
+) -> Vec<RoleProblem> {
+    let [old, new] = graphs.map(|graph| graph.find_powers_through(role, |_| true));
+    if old.is_superuser || graphs[1].role(role).is_none() {
+        return Vec::new();
+    }
+    let gained = new
+        .roles
+        .difference(&old.roles)
+        .filter(|group| is_customers(group));
+    let lost = old
+        .roles
+        .difference(&new.roles)
+        .filter(|group| of_policies.contains(*group) && is_customers(group));
+    let describe = |group: &String, has_joined: bool| {
+        let (member, named) = (quote(role), quote(group));
+        let (place, remedy) = if has_joined {
+            ("new", format!("REVOKE {named} FROM {member};"))
+        } else {
+            ("old", format!("GRANT {named} TO {member};"))
+        };
+        RoleProblem {
+            roles: BTreeSet::from([role.to_owned()]),
+            what: format!(
+                "role {} is a member of {} only on the {place} server, so it can do or see other things",
+                role.escape_debug(),
+                group.escape_debug()
+            ),
+            remedy,
+        }
+    };
+    let gained = gained.map(|group| describe(group, true));
+    gained
+        .chain(lost.map(|group| describe(group, false)))
+        .collect()
 }
 
 fn list_table_owners(access: &Access) -> BTreeSet<String> {

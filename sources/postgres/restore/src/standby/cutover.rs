@@ -39,6 +39,7 @@ use futures::future::{BoxFuture, LocalBoxFuture, try_join_all};
 use holdfast_env::Env;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_types::{ByteCount, Fault, JobId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::database_move::{DatabaseMove, refuse_non_standby};
@@ -53,8 +54,12 @@ pub use self::findings::{Difference, Findings};
 pub(crate) use self::ordered_promotion::OrderedPromotion;
 pub use self::plan::DatabasePlan;
 pub use self::recovery::Recovery;
+pub use crate::plan::globals::WITHOUT_PASSWORD;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The interval between two looks while the promotions prepare, which may take hours.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What the user has chosen.
 #[derive(Debug, Clone)]
@@ -111,7 +116,7 @@ impl Cutover {
     pub fn open<'a>(
         env: &'a Env,
         [old, new]: [Dsn; 2],
-        standby: Option<&'a str>,
+        one: Option<&'a MovedNames>,
         options: CutoverOptions,
     ) -> BoxFuture<'a, Result<Self, Fault>> {
         let servers = ServerPair {
@@ -119,8 +124,8 @@ impl Cutover {
             new: RestoreServer::new(env.clone(), new).keeping_role(),
         };
         let opening = async move {
-            let (moves, left_behind) = match standby {
-                Some(name) => (vec![servers.find_one(name).await?], Vec::new()),
+            let (moves, left_behind) = match one {
+                Some(names) => (vec![servers.find_one(names).await?], Vec::new()),
                 None => servers.find_all().await?,
             };
             Ok(Self {
@@ -191,6 +196,24 @@ impl Cutover {
         try_join_all(plans).boxed_local()
     }
 
+    /// Checks that the application's roles can log in on the new server. The promotion will create those in
+    /// `passwordless` without a password.
+    ///
+    /// # Errors
+    /// A server does not answer.
+    pub async fn check_logins(&self, passwordless: &BTreeSet<String>) -> Result<Findings, Fault> {
+        let mut findings = Findings::default();
+        for database in &self.moves {
+            findings.merge(
+                database
+                    .check_logins(&self.options, passwordless)
+                    .boxed_local()
+                    .await?,
+            );
+        }
+        Ok(findings)
+    }
+
     /// Tells the promotions' jobs to prepare.
     ///
     /// # Errors
@@ -212,11 +235,11 @@ impl Cutover {
     pub fn arm(&mut self) -> LocalBoxFuture<'_, Result<ArmedCutover, Fault>> {
         let arming = async move {
             let options = &self.options;
-            let mut findings = Findings::default();
             for database in &self.moves {
-                database.wait_for_answer().await?;
-                findings.merge(database.compare_roles(options, true).await?);
+                database.wait_for_answer(IDLE_INTERVAL).await?;
             }
+            // The missing roles exist by now.
+            let mut findings = self.check_logins(&BTreeSet::new()).await?;
             let databases =
                 try_join_all(self.moves.iter_mut().map(|database| database.arm(options))).await?;
             for database in &databases {
@@ -280,17 +303,6 @@ impl Cutover {
         Ok(())
     }
 
-    /// Marks the old databases as moved, for `health` and for a later attempt. The move is then decided.
-    ///
-    /// # Errors
-    /// The old server does not answer, or a comment cannot be read. The move can go on.
-    pub async fn mark_moved(&self) -> Result<(), Fault> {
-        for database in &self.moves {
-            database.old.mark_moved(&database.new_place()).await?;
-        }
-        Ok(())
-    }
-
     /// Orders the promotions to commit. There is no way back from here.
     ///
     /// # Errors
@@ -302,20 +314,42 @@ impl Cutover {
         Ok(())
     }
 
-    /// Returns for each database the time as of which it must still be promoted, after [`Recovery::Complete`].
+    /// Lists the standbys that must still be promoted after [`Recovery::Complete`], each with its time.
     ///
     /// # Errors
     /// A server does not answer.
-    pub async fn list_unfinished(&self) -> Result<Vec<Option<Timestamp>>, Fault> {
-        let times = self
-            .find_courses()
-            .await?
-            .into_iter()
-            .map(|course| match course {
-                Course::Promote { time, .. } => Some(time),
-                _ => None,
-            });
-        Ok(times.collect())
+    pub async fn list_unfinished(&self) -> Result<BTreeMap<String, Timestamp>, Fault> {
+        let mut times = BTreeMap::new();
+        for (database, course) in self.moves.iter().zip(self.find_courses().await?) {
+            if let Course::Promote { time, .. } = course {
+                times.insert(database.name.clone(), time);
+            }
+        }
+        Ok(times)
+    }
+
+    /// Waits until the prepared promotions have committed.
+    ///
+    /// # Errors
+    /// One of them was lost, or the new server does not answer.
+    pub async fn wait_for_commits(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.wait_for_commit().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the application can use all new databases.
+    ///
+    /// # Errors
+    /// The new server does not answer.
+    pub async fn is_open(&self) -> Result<bool, Fault> {
+        for database in &self.moves {
+            if !database.is_open().await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Waits until the application can use all new databases.
@@ -323,12 +357,39 @@ impl Cutover {
     /// # Errors
     /// The new server does not answer.
     pub async fn wait_until_open(&self) -> Result<(), Fault> {
-        for database in &self.moves {
-            while !database.is_open().await? {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+        while !self.is_open().await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Marks the old databases as moved, once the traffic is carried over.
+    ///
+    /// # Errors
+    /// The old server does not answer.
+    pub async fn mark_moved(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.old.mark_moved(&database.new_place()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all old databases have that mark.
+    ///
+    /// # Errors
+    /// The old server does not answer.
+    pub async fn has_ended(&self) -> Result<bool, Fault> {
+        for database in &self.moves {
+            if !database
+                .old
+                .read_closing()
+                .await?
+                .is_some_and(|closing| closing.has_moved)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Opens the old databases again. [`Self::commit`] must not have been called.

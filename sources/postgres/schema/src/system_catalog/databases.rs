@@ -2,7 +2,7 @@
 
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::moved::find_new_place;
+use holdfast_postgres_server::moved::{find_new_place, find_unfinished_place};
 use holdfast_postgres_server::provider::is_provider_database;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::{Fault, MovedDatabase};
@@ -34,6 +34,8 @@ pub struct Database {
     pub is_providers: bool,
     /// Where it goes on, if a cutover has closed it.
     pub new_place: Option<String>,
+    /// Where it is to go on, if a cutover has closed it and has not ended.
+    pub unfinished_place: Option<String>,
 }
 
 /// Why a database cannot be entered, and the way out.
@@ -85,6 +87,15 @@ impl Database {
                 remedy: MovedDatabase::HINT.to_owned(),
             });
         }
+        if let Some(place) = &self.unfinished_place {
+            return Some(Closure {
+                reason: Closure::TO_ALL.to_owned(),
+                remedy: format!(
+                    "a cutover to {} has not ended, and the application may wait: run that command again",
+                    place.escape_debug()
+                ),
+            });
+        }
         if !self.allows_connections {
             return Some(Closure {
                 reason: Closure::TO_ALL.to_owned(),
@@ -127,8 +138,8 @@ pub async fn half_dropped(session: &Session) -> Result<Vec<String>, Fault> {
 }
 
 /// Reads a cutover's mark. A comment is in the encoding of whichever database it was written from.
-fn read_new_place(comment: &[u8]) -> Option<String> {
-    find_new_place(&String::from_utf8_lossy(comment)).map(str::to_owned)
+fn read_place(comment: Option<&[u8]>, find: fn(&str) -> Option<&str>) -> Option<String> {
+    find(&String::from_utf8_lossy(comment?)).map(str::to_owned)
 }
 
 /// Returns all databases of the server, sorted by name.
@@ -160,7 +171,8 @@ pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
             may_connect: row.get(5),
             may_create: row.get(6),
             is_providers: row.get(7) || is_provider_database(row.get(1)),
-            new_place: row.get::<_, Option<&[u8]>>(8).and_then(read_new_place),
+            new_place: read_place(row.get(8), find_new_place),
+            unfinished_place: read_place(row.get(8), find_unfinished_place),
         })
         .collect())
 }

@@ -140,6 +140,26 @@ impl DatabaseMove {
         }
     }
 
+    /// The promotion's session outlasts its commit, so the signal is read first.
+    pub(super) async fn wait_for_commit(&self) -> Result<(), Fault> {
+        loop {
+            let is_prepared = Signal::Prepared
+                .is_raised(&self.session)
+                .await
+                .unwrap_or(false);
+            if self.is_open().await? {
+                return Ok(());
+            }
+            if !is_prepared {
+                let name = self.name.escape_debug();
+                return Err(Fault::precondition(format!(
+                    "the prepared promotion of {name} was lost"
+                )));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Returns whether the application can use the new database. A promotion may end this session or drop its
     /// marks at any moment, so an error only counts if a new session gets it too.
     pub(super) async fn is_open(&self) -> Result<bool, Fault> {

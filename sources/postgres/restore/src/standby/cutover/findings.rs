@@ -43,7 +43,7 @@ impl From<RoleProblem> for Difference {
                 .map(|role| format!("rights:{role}"))
                 .collect(),
             what: problem.what,
-            remedy: problem.remedy,
+            remedy: format!("on the new server, {}", problem.remedy),
         }
     }
 }

@@ -9,6 +9,7 @@ use holdfast_postgres_server::session::{
     Purpose, Session, is_password_missing, is_past_login, sql_state,
 };
 use holdfast_types::Fault;
+use std::collections::BTreeSet;
 
 use super::database_move::DatabaseMove;
 use super::{Difference, Findings};
@@ -70,11 +71,10 @@ fn find_role<'a>(globals: &'a Globals, name: &str) -> Option<&'a ServerRole> {
     globals.roles.iter().find(|role| role.name == name)
 }
 
-fn compare_passwords(forecast: &RoleForecast, name: &str, takes_hashes: bool) -> StoredPassword {
+fn compare_passwords(forecast: &RoleForecast, name: &str, gets_hash: bool) -> StoredPassword {
     let old = find_role(&forecast.old, name).and_then(|role| role.password.as_ref());
     match find_role(&forecast.new, name) {
-        None if !takes_hashes => StoredPassword::Missing,
-        // The backup's role may see hashes that the cutover's does not. The check after the preparation is exact.
+        None if !gets_hash => StoredPassword::Missing,
         None => StoredPassword::Unknown,
         Some(_) if !forecast.new.passwords => StoredPassword::Unknown,
         Some(new) if new.password.is_none() => StoredPassword::Missing,
@@ -100,13 +100,27 @@ async fn knock(server: &RestoreServer, role: &str, login: Option<&Dsn>) -> Recep
     }
 }
 
-/// `logins` have the passwords that work on the old server. `roles_exist` says that the promotion has created the
-/// missing roles.
+pub(super) fn describe_missing_password(role: &str) -> Difference {
+    Difference::new(
+        format!("login:{role}"),
+        format!(
+            "role {} cannot log in, because it has no password on the new server",
+            role.escape_debug()
+        ),
+        format!(
+            "on the new server, ALTER ROLE {} PASSWORD '…';",
+            quote(role)
+        ),
+    )
+}
+
+/// `logins` have the passwords that work on the old server. The promotion will create the roles in
+/// `passwordless` without one; their names are escaped as in messages.
 pub(super) async fn check(
     database: &DatabaseMove,
     forecast: &RoleForecast,
     logins: &[Dsn],
-    roles_exist: bool,
+    passwordless: &BTreeSet<String>,
 ) -> Result<Findings, Fault> {
     let takes_hashes = Provider::find(&database.session)
         .await?
@@ -121,12 +135,13 @@ pub(super) async fn check(
         }
         let presence = match find_role(&forecast.new, name) {
             Some(_) => Presence::Exists,
-            None if forecast.created.contains(name) && !roles_exist => Presence::WillBeCreated,
+            None if forecast.created.contains(name) => Presence::WillBeCreated,
             None => Presence::Absent,
         };
         let login = logins.iter().find(|login| login.user == *name);
         let reception = knock(&database.server, name, login).await;
-        let stored = compare_passwords(forecast, name, takes_hashes);
+        let gets_hash = takes_hashes && !passwordless.contains(&name.escape_debug().to_string());
+        let stored = compare_passwords(forecast, name, gets_hash);
         let (role, shown) = (quote(name), name.escape_debug());
         let setting = format!("on the new server, ALTER ROLE {role} PASSWORD '…';");
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
@@ -147,7 +162,8 @@ pub(super) async fn check(
             }
             Verdict::NoRole => ("the new server has no such role", creating),
             Verdict::NoPassword if presence == Presence::Exists => {
-                ("it has no password on the new server", setting)
+                findings.differences.push(describe_missing_password(name));
+                continue;
             }
             Verdict::NoPassword => ("its password cannot be copied to the new server", creating),
             Verdict::OtherPassword => ("the new server rejects its password", setting),

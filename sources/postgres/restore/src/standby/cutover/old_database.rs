@@ -43,8 +43,10 @@ pub(super) struct OldSession {
 pub(super) struct Closing {
     /// The transaction that has last altered the database.
     pub(super) version: String,
-    /// Where a cutover has moved it.
+    /// Where a cutover moves it, or has moved it.
     pub(super) new_place: Option<String>,
+    /// Whether that cutover has ended.
+    pub(super) has_moved: bool,
 }
 
 pub(super) async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
@@ -144,12 +146,27 @@ impl OldDatabase {
         )
     }
 
-    /// Writes its new place into its comment. Backups leave it out from then on, so the move must be decided.
+    /// Returns the statement that changes the comment. A comment that cannot be read is left alone.
+    async fn write_comment(
+        &self,
+        session: &Session,
+        change: impl FnOnce(Option<&str>) -> Option<String>,
+    ) -> Result<String, Fault> {
+        let Ok(old) = session.attempt(read_comment(session, self.oid)).await? else {
+            return Ok(String::new());
+        };
+        let new = change(old.as_deref()).map_or("NULL".to_owned(), |text| literal(&text));
+        Ok(format!(
+            "COMMENT ON DATABASE {} IS {new};",
+            quote(&self.name)
+        ))
+    }
+
+    /// Marks it as moved. Backups leave it out from then on, so the cutover must have ended.
     pub(super) async fn mark_moved(&self, new_place: &str) -> Result<(), Fault> {
-        let old = read_comment(&self.outside, self.oid).await?;
-        let new = literal(&moved::add_mark(old.as_deref(), new_place));
-        let sql = format!("COMMENT ON DATABASE {} IS {new}", quote(&self.name));
-        ask(&self.outside, &sql).await.map(drop)
+        let mark = |comment: Option<&str>| Some(moved::add_mark(comment, new_place));
+        let marking = self.write_comment(&self.outside, mark).await?;
+        ask(&self.outside, &marking).await.map(drop)
     }
 
     /// Opens a session of its own, because the cutover's may be lost.
@@ -161,10 +178,13 @@ impl OldDatabase {
     /// may not end. Returns the transaction that has closed it.
     pub(super) async fn close(
         &self,
+        new_place: &str,
         fence: i32,
         spared_roles: &BTreeSet<String>,
     ) -> Result<String, Fault> {
-        ask(&self.outside, &self.write_access(false)).await?;
+        let mark = |comment: Option<&str>| Some(moved::add_unfinished_mark(comment, new_place));
+        let marking = self.write_comment(&self.outside, mark).await?;
+        ask(&self.outside, &(self.write_access(false) + &marking)).await?;
         let ending = async {
             wait_for_entering(&self.outside, &self.name).await?;
             loop {
@@ -195,7 +215,10 @@ impl OldDatabase {
         let _ = ask(&self.outside, "SELECT").await;
         let session = self.server.maintenance().await?;
         if read_closing(&session, self.oid).await?.is_some() {
-            ask(&session, &self.write_access(true)).await?;
+            let unmark =
+                |comment: Option<&str>| comment.and_then(moved::remove_mark).map(str::to_owned);
+            let unmarking = self.write_comment(&session, unmark).await?;
+            ask(&session, &(self.write_access(true) + &unmarking)).await?;
         }
         Ok(())
     }
@@ -220,8 +243,12 @@ pub(super) async fn read_closing(
     };
     let comment = session.attempt(read_comment(session, database)).await?;
     let comment = comment.ok().flatten().unwrap_or_default();
+    let finished_place = moved::find_new_place(&comment);
     Ok(Some(Closing {
+        has_moved: finished_place.is_some(),
         version: row.text(0),
-        new_place: moved::find_new_place(&comment).map(str::to_owned),
+        new_place: finished_place
+            .or(moved::find_unfinished_place(&comment))
+            .map(str::to_owned),
     }))
 }

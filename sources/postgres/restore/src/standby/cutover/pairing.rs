@@ -6,9 +6,9 @@ use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-use super::Difference;
 use super::database_move::{DatabaseMove, describe_place, refuse_non_standby};
 use super::old_database::{OldDatabase, ask, read_closing};
+use super::{Difference, MovedNames};
 use crate::RestoreServer;
 use crate::standby::is_standby;
 use crate::standby::position::StandbyPosition;
@@ -26,13 +26,16 @@ async fn read_system_id(session: &Session) -> Result<u64, Fault> {
 }
 
 impl ServerPair {
-    /// Finds the database that a standby follows, or that has moved to it.
-    pub(super) async fn find_one(&self, name: &str) -> Result<DatabaseMove, Fault> {
+    /// Finds the database that a standby follows, or that has moved to it. It may have been renamed since the backup.
+    pub(super) async fn find_one(&self, names: &MovedNames) -> Result<DatabaseMove, Fault> {
+        let name = names.new.as_str();
         let outside = self.old.maintenance().await?;
         let position = StandbyPosition::read(&self.new.hidden_session(name, None).await?).await?;
         let system_id = read_system_id(&outside).await?;
         let place = describe_place(name, &self.new);
-        for database in databases(&outside).await? {
+        let all = databases(&outside).await?;
+        let has_named = all.iter().any(|database| database.name == names.old);
+        for database in all {
             let is_source = match &position {
                 Some(position) => {
                     (position.system_id, position.database) == (system_id, database.oid)
@@ -40,6 +43,16 @@ impl ServerPair {
                 None if database.allows_connections => false,
                 None => find_new_place(&outside, database.oid).await?.as_ref() == Some(&place),
             };
+            if is_source && has_named && database.name != names.old {
+                let message = format!(
+                    "{} is the new place of database {}, and not of {}",
+                    place.escape_debug(),
+                    database.name.escape_debug(),
+                    names.old.escape_debug()
+                );
+                return Err(Fault::precondition(message)
+                    .hint("check the database in the address after --to"));
+            }
             if is_source {
                 let old = OldDatabase::open(&self.old, database.oid, &database.name).await?;
                 return DatabaseMove::open(old, &self.new, name).await;
@@ -62,7 +75,7 @@ impl ServerPair {
         let mut pairs = Vec::new();
         let mut differences = Vec::new();
         let mut all = databases(&outside).await?;
-        all.retain(|database| database.is_ordinary());
+        all.retain(|database| database.is_ordinary() || database.new_place.is_some());
         for database in all {
             let place = find_new_place(&outside, database.oid).await?;
             let moved_to = place

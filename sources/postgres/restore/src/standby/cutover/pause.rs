@@ -71,11 +71,11 @@ pub(super) struct FencedDatabase {
 }
 
 impl DatabaseMove {
-    pub(super) async fn wait_for_answer(&self) -> Result<Answer, Fault> {
+    pub(super) async fn wait_for_answer(&self, interval: Duration) -> Result<Answer, Fault> {
         loop {
             match self.read_answer().await? {
                 Some(answer) => return Ok(answer),
-                None => tokio::time::sleep(POLL_INTERVAL).await,
+                None => tokio::time::sleep(interval).await,
             }
         }
     }
@@ -120,7 +120,7 @@ impl DatabaseMove {
         let time = OldDatabase::mark_present(inside).await?;
         self.give_order(None, Task::Reach { time }).await?;
         let patience = find_patience(options.pause);
-        let answered = tokio::time::timeout(patience, self.wait_for_answer()).await;
+        let answered = tokio::time::timeout(patience, self.wait_for_answer(POLL_INTERVAL)).await;
         let answer = answered.map_err(|_| explain_silence(patience))??;
         Ok((answer, env.clock.monotonic().saturating_sub(began)))
     }
@@ -166,7 +166,10 @@ impl DatabaseMove {
             .iter()
             .filter_map(|name| name.strip_prefix(&prefix));
         let spared: BTreeSet<String> = spared.map(str::to_owned).collect();
-        let version = self.old.close(fence.session.info().pid, &spared).await?;
+        let version = self
+            .old
+            .close(&self.new_place(), fence.session.info().pid, &spared)
+            .await?;
         fence.check_held().await?;
         Ok(CutoverRecord::Closed {
             time: *time,

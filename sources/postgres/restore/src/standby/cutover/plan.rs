@@ -2,7 +2,7 @@
 
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::hurry::ask_to_hurry;
-use holdfast_postgres_server::session::Purpose;
+use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::{Fault, JobId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,6 +32,14 @@ pub struct DatabasePlan {
     pub tables: usize,
     pub compared_tables: usize,
     pub findings: Findings,
+}
+
+fn describe_transfer(options: &CutoverOptions) -> RoleTransfer {
+    RoleTransfer {
+        owners: options.owners,
+        grants: options.grants,
+        creates_roles: options.creates_roles,
+    }
 }
 
 impl DatabaseMove {
@@ -70,7 +78,7 @@ impl DatabaseMove {
         ));
         let mut sessions = self.old.list_sessions().await?;
         sessions.retain(|session| !session.is_holdfast);
-        let mut findings = self.compare_roles(options, false).await?;
+        let mut findings = self.compare_roles(options).await?;
         let own_role = &self.old.outside.info().user;
         findings
             .differences
@@ -93,37 +101,47 @@ impl DatabaseMove {
         })
     }
 
-    /// Compares the logins, rights and settings. Once the promotion `is_prepared`, it has checked the rights itself,
-    /// and has created the missing roles.
-    pub(super) async fn compare_roles(
+    async fn foresee_roles(
         &self,
+        old: &Session,
         options: &CutoverOptions,
-        is_prepared: bool,
-    ) -> Result<Findings, Fault> {
+    ) -> Result<RoleForecast, Fault> {
         let sessions = self.old.list_sessions().await?;
         let of_application = sessions.into_iter().filter(|session| !session.is_holdfast);
         let mut connected: BTreeSet<String> = of_application.map(|session| session.role).collect();
         connected.extend(options.logins.iter().map(|login| login.user.clone()));
-        let transfer = RoleTransfer {
-            owners: options.owners,
-            grants: options.grants,
-            creates_roles: options.creates_roles,
-        };
-        let old = self.old.enter(Purpose::Control).await?;
         let new = self.server.maintenance().await?;
-        let forecast = RoleForecast::make(&old, &new, &connected, transfer).await?;
+        Box::pin(RoleForecast::make(
+            old,
+            &new,
+            &connected,
+            describe_transfer(options),
+        ))
+        .await
+    }
+
+    /// Compares the rights and the settings.
+    async fn compare_roles(&self, options: &CutoverOptions) -> Result<Findings, Fault> {
+        let old = self.old.enter(Purpose::Control).await?;
+        let forecast = self.foresee_roles(&old, options).await?;
+        let mends_roles = describe_transfer(options).mends_roles();
+        let mut findings = settings::compare(&old, &self.session, &forecast, mends_roles).await?;
+        findings
+            .differences
+            .extend(forecast.problems.into_iter().map(Difference::from));
+        Ok(findings)
+    }
+
+    pub(super) async fn check_logins(
+        &self,
+        options: &CutoverOptions,
+        passwordless: &BTreeSet<String>,
+    ) -> Result<Findings, Fault> {
+        let old = self.old.enter(Purpose::Control).await?;
+        let forecast = self.foresee_roles(&old, options).await?;
         let mut known: Vec<Dsn> = options.logins.clone();
         known.push(self.old.server.dsn().clone());
-        let mut findings = logins::check(self, &forecast, &known, is_prepared).await?;
-        if !is_prepared {
-            findings
-                .differences
-                .extend(forecast.problems.iter().cloned().map(Difference::from));
-            findings.merge(
-                settings::compare(&old, &self.session, &forecast, transfer.mends_roles()).await?,
-            );
-        }
-        Ok(findings)
+        logins::check(self, &forecast, &known, passwordless).await
     }
 
     /// Times a commit on its way to the standby. The first commit only shows that the follower has begun to hurry.

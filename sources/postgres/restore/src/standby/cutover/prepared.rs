@@ -17,6 +17,7 @@ use holdfast_types::{ACCESS, Fault, Timestamp};
 use std::time::Duration;
 
 use super::borrowed_rights::BorrowedRights;
+use super::logins::describe_missing_password;
 use super::signal::Signal;
 use super::{Difference, Findings};
 use crate::finish::matviews::mark_filled;
@@ -98,7 +99,7 @@ impl PreparedPromotion {
         for database in &mut claimed.next.selection.databases {
             database.findings.retain(|finding| !finding.is_of_time());
         }
-        restorer
+        let locked_out = restorer
             .prepare_server(restore, &claimed.next, layer_reader)
             .boxed()
             .await?;
@@ -119,7 +120,13 @@ impl PreparedPromotion {
             &claimed.next,
             layer_reader,
         );
-        readers::overrule(&restorer.target, &watched, true, preparing.boxed()).await
+        let mut prepared =
+            readers::overrule(&restorer.target, &watched, true, preparing.boxed()).await?;
+        let differences = locked_out
+            .iter()
+            .map(|role| describe_missing_password(role));
+        prepared.findings.differences.extend(differences);
+        Ok(prepared)
     }
 
     async fn fill_transaction(

@@ -162,13 +162,14 @@ impl Restorer {
         }))
     }
 
-    /// Refuses a state that the server cannot have, and creates the roles that the server lacks.
+    /// Refuses a state that the server cannot have, and creates the roles that the server lacks. Returns those
+    /// that cannot log in for lack of a password.
     pub(in crate::standby) async fn prepare_server(
         &self,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
+    ) -> Result<Vec<String>, Fault> {
         let maintenance = self.target.maintenance().await?;
         let plan =
             Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
