@@ -488,7 +488,7 @@ async fn a_crash_in_a_promotion_loses_no_row_of_an_unlogged_table() {
 #[ignore = "long"]
 async fn a_promotion_that_needs_more_locks_than_the_server_has_goes_on_in_parts() {
     let shop = StandbyPair::new().await;
-    for _ in 0..4 {
+    for _ in 0..12 {
         shop.source
             .sql("SET ROLE app; SELECT lo_create(0) FROM generate_series(1, 5000)");
     }

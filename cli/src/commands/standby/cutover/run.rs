@@ -31,18 +31,18 @@ pub(super) struct CutoverRun<'a> {
 }
 
 /// Why a cutover ends before the move is decided.
-enum Setback {
+enum Abort {
     Failed(Fault),
     Interrupted,
 }
 
-impl From<Fault> for Setback {
+impl From<Fault> for Abort {
     fn from(fault: Fault) -> Self {
         Self::Failed(fault)
     }
 }
 
-impl Setback {
+impl Abort {
     fn into_exit(self) -> Result<Exit, Fault> {
         match self {
             Self::Failed(fault) => Err(fault),
@@ -55,12 +55,12 @@ impl Setback {
 async fn attend<T>(
     work: impl Future<Output = Result<T, Fault>>,
     failure: impl Future<Output = Fault>,
-) -> Result<T, Setback> {
+) -> Result<T, Abort> {
     tokio::select! {
         biased;
-        () = interrupted() => Err(Setback::Interrupted),
+        () = interrupted() => Err(Abort::Interrupted),
         done = work => Ok(done?),
-        fault = failure => Err(Setback::Failed(fault)),
+        fault = failure => Err(Abort::Failed(fault)),
     }
 }
 
@@ -118,10 +118,10 @@ impl CutoverRun<'_> {
         };
         let armed = match Box::pin(self.prepare(&mut promotions, &planned)).await {
             Ok(armed) => armed,
-            Err(setback) => {
+            Err(abort) => {
                 promotions.cancel().await;
                 output.note(STILL_OPEN);
-                return setback.into_exit();
+                return abort.into_exit();
             }
         };
 
@@ -131,11 +131,11 @@ impl CutoverRun<'_> {
         ));
         outlast_hangup();
         let began = Instant::now();
-        if let Err(setback) = Box::pin(self.stop_writes(armed, &promotions)).await {
+        if let Err(abort) = Box::pin(self.stop_writes(armed, &promotions)).await {
             if let Err(fault) = self.go_back_from_pause(&mut promotions).await {
                 output.error(&fault);
             }
-            return setback.into_exit();
+            return abort.into_exit();
         }
         output.note("the standby has the last commit, and the compared tables are equal");
         output.note("the old database is closed, and the promotion begins");
@@ -200,7 +200,7 @@ impl CutoverRun<'_> {
         &mut self,
         promotions: &mut Promotions<'_>,
         planned: &Findings,
-    ) -> Result<ArmedCutover, Setback> {
+    ) -> Result<ArmedCutover, Abort> {
         let output = self.context.output;
         output.note(
             "preparing the new database: roles, owners, rights, materialised views and statistics",
@@ -233,7 +233,7 @@ impl CutoverRun<'_> {
         &mut self,
         armed: ArmedCutover,
         promotions: &Promotions<'_>,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), Abort> {
         let limit = self.arguments.max_pause;
         let stopping = async {
             self.cutover.announce_pause().await?;
@@ -323,8 +323,8 @@ impl CutoverRun<'_> {
         .await
         {
             Ok(()) => Ok(()),
-            Err(Setback::Failed(fault)) => Err(fault),
-            Err(Setback::Interrupted) => Err(Fault::precondition(
+            Err(Abort::Failed(fault)) => Err(fault),
+            Err(Abort::Interrupted) => Err(Fault::precondition(
                 "the wait for the promotion was interrupted",
             )),
         }

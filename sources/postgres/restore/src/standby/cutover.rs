@@ -175,8 +175,9 @@ impl Cutover {
             )
         })?;
         if recovery != Recovery::Complete {
-            let mut courses = courses.into_iter();
-            self.moves.retain(|_| courses.next() != Some(Course::Moved));
+            let pairs = std::mem::take(&mut self.moves).into_iter().zip(courses);
+            let unmoved = pairs.filter(|(_, course)| *course != Course::Moved);
+            self.moves = unmoved.map(|(database, _)| database).collect();
         }
         Ok(recovery)
     }

@@ -5,7 +5,7 @@ use holdfast_types::{Fault, JobId};
 
 use super::POLL_INTERVAL;
 use super::old_database::OldDatabase;
-use super::orders::{Answer, Order, Task};
+use super::orders::{Order, OrderReply, Task};
 use super::record::CutoverRecord;
 use super::recovery::{Course, OldStage, StandbyStage, choose_course};
 use super::signal::Signal;
@@ -114,14 +114,14 @@ impl DatabaseMove {
     }
 
     /// Returns the answer to the last order, if it has come.
-    pub(super) async fn read_answer(&self) -> Result<Option<Answer>, Fault> {
+    pub(super) async fn read_answer(&self) -> Result<Option<OrderReply>, Fault> {
         let last = self.order.as_ref().map(|order| (order.job, order.number));
-        let answer = Answer::read(&self.session).await?;
+        let answer = OrderReply::read(&self.session).await?;
         Ok(answer.filter(|answer| last == Some((answer.job, answer.number))))
     }
 
     /// Waits for an answer while the application waits too, so not for a promotion that must prepare anew.
-    pub(super) async fn expect_answer(&self) -> Result<Answer, Fault> {
+    pub(super) async fn expect_answer(&self) -> Result<OrderReply, Fault> {
         loop {
             let answer = self.read_answer().await?;
             if !Signal::Prepared.is_raised(&self.session).await? {

@@ -45,7 +45,7 @@ enum Presence {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum LoginOutcome {
     Works,
     Unproved,
     NoRole,
@@ -53,17 +53,17 @@ enum Verdict {
     OtherPassword,
 }
 
-fn judge(presence: Presence, reception: Reception, stored: StoredPassword) -> Verdict {
+fn judge(presence: Presence, reception: Reception, stored: StoredPassword) -> LoginOutcome {
     match (presence, reception, stored) {
-        (Presence::Absent, ..) => Verdict::NoRole,
-        (_, Reception::Admitted, _) => Verdict::Works,
+        (Presence::Absent, ..) => LoginOutcome::NoRole,
+        (_, Reception::Admitted, _) => LoginOutcome::Works,
         // A server that trusts this machine only says that the role does not exist yet.
-        (Presence::WillBeCreated, Reception::Refused, _) => Verdict::Works,
-        (_, Reception::Refused, _) => Verdict::Unproved,
-        (_, _, StoredPassword::Missing) => Verdict::NoPassword,
-        (Presence::Exists, Reception::WrongPassword, _) => Verdict::OtherPassword,
-        (_, _, StoredPassword::Same) => Verdict::Works,
-        (_, _, StoredPassword::Unknown) => Verdict::Unproved,
+        (Presence::WillBeCreated, Reception::Refused, _) => LoginOutcome::Works,
+        (_, Reception::Refused, _) => LoginOutcome::Unproved,
+        (_, _, StoredPassword::Missing) => LoginOutcome::NoPassword,
+        (Presence::Exists, Reception::WrongPassword, _) => LoginOutcome::OtherPassword,
+        (_, _, StoredPassword::Same) => LoginOutcome::Works,
+        (_, _, StoredPassword::Unknown) => LoginOutcome::Unproved,
     }
 }
 
@@ -146,13 +146,13 @@ pub(super) async fn check(
         let setting = format!("on the new server, ALTER ROLE {role} PASSWORD '…';");
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
         let (what, remedy) = match judge(presence, reception, stored) {
-            Verdict::Works => continue,
-            Verdict::Unproved => {
+            LoginOutcome::Works => continue,
+            LoginOutcome::Unproved => {
                 unproved.push(name);
                 continue;
             }
             // The comparison of rights names it too.
-            Verdict::NoRole
+            LoginOutcome::NoRole
                 if forecast
                     .problems
                     .iter()
@@ -160,13 +160,15 @@ pub(super) async fn check(
             {
                 continue;
             }
-            Verdict::NoRole => ("the new server has no such role", creating),
-            Verdict::NoPassword if presence == Presence::Exists => {
+            LoginOutcome::NoRole => ("the new server has no such role", creating),
+            LoginOutcome::NoPassword if presence == Presence::Exists => {
                 findings.differences.push(describe_missing_password(name));
                 continue;
             }
-            Verdict::NoPassword => ("its password cannot be copied to the new server", creating),
-            Verdict::OtherPassword => ("the new server rejects its password", setting),
+            LoginOutcome::NoPassword => {
+                ("its password cannot be copied to the new server", creating)
+            }
+            LoginOutcome::OtherPassword => ("the new server rejects its password", setting),
         };
         findings.differences.push(Difference::new(
             format!("login:{name}"),
@@ -190,17 +192,27 @@ mod tests {
     #[test]
     fn only_a_login_that_is_known_to_fail_stops_a_cutover() {
         for (presence, reception, stored, expected) in [
-            (Absent, Asked, Unknown, Verdict::NoRole),
-            (Exists, Admitted, Missing, Verdict::Works),
-            (Exists, WrongPassword, Unknown, Verdict::OtherPassword),
-            (Exists, WrongPassword, Missing, Verdict::NoPassword),
-            (Exists, Asked, Missing, Verdict::NoPassword),
-            (Exists, Asked, Same, Verdict::Works),
-            (Exists, Asked, Unknown, Verdict::Unproved),
-            (Exists, Refused, Same, Verdict::Unproved),
-            (WillBeCreated, Refused, Unknown, Verdict::Works),
-            (WillBeCreated, WrongPassword, Unknown, Verdict::Unproved),
-            (WillBeCreated, WrongPassword, Missing, Verdict::NoPassword),
+            (Absent, Asked, Unknown, LoginOutcome::NoRole),
+            (Exists, Admitted, Missing, LoginOutcome::Works),
+            (Exists, WrongPassword, Unknown, LoginOutcome::OtherPassword),
+            (Exists, WrongPassword, Missing, LoginOutcome::NoPassword),
+            (Exists, Asked, Missing, LoginOutcome::NoPassword),
+            (Exists, Asked, Same, LoginOutcome::Works),
+            (Exists, Asked, Unknown, LoginOutcome::Unproved),
+            (Exists, Refused, Same, LoginOutcome::Unproved),
+            (WillBeCreated, Refused, Unknown, LoginOutcome::Works),
+            (
+                WillBeCreated,
+                WrongPassword,
+                Unknown,
+                LoginOutcome::Unproved,
+            ),
+            (
+                WillBeCreated,
+                WrongPassword,
+                Missing,
+                LoginOutcome::NoPassword,
+            ),
         ] {
             assert_eq!(
                 judge(presence, reception, stored),

@@ -9,7 +9,7 @@ use holdfast_types::{Fault, JobId, Millis, Timestamp};
 use std::time::Duration;
 
 use super::comparison::sum_standby;
-use super::orders::{Answer, Order, Task};
+use super::orders::{Order, OrderReply, Task};
 use super::prepared::PreparedPromotion;
 use super::record::CutoverRecord;
 use super::signal::Signal;
@@ -194,7 +194,7 @@ impl<'a> OrderedPromotion<'a> {
                 .await?;
             prepared.seal().await?;
         }
-        let answer = Answer {
+        let answer = OrderReply {
             job: order.job,
             number: order.number,
             time: prepared.position.time,

@@ -41,7 +41,7 @@ pub(super) enum Task {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(in crate::standby) struct Answer {
+pub(in crate::standby) struct OrderReply {
     pub(super) job: JobId,
     /// The number of the order that is carried out.
     pub(super) number: u32,
@@ -85,7 +85,7 @@ impl Order {
     }
 }
 
-impl Answer {
+impl OrderReply {
     pub(super) async fn read(session: &Session) -> Result<Option<Self>, Fault> {
         read(session, ANSWER).await
     }

@@ -12,7 +12,7 @@ use super::database_move::DatabaseMove;
 use super::dependents::name_sessions;
 use super::fence::{Fence, FencePosts};
 use super::old_database::OldDatabase;
-use super::orders::{Answer, Task};
+use super::orders::{OrderReply, Task};
 use super::record::CutoverRecord;
 use super::{CutoverOptions, Findings, POLL_INTERVAL};
 
@@ -71,7 +71,7 @@ pub(super) struct FencedDatabase {
 }
 
 impl DatabaseMove {
-    pub(super) async fn wait_for_answer(&self, interval: Duration) -> Result<Answer, Fault> {
+    pub(super) async fn wait_for_answer(&self, interval: Duration) -> Result<OrderReply, Fault> {
         loop {
             match self.read_answer().await? {
                 Some(answer) => return Ok(answer),
@@ -114,7 +114,7 @@ impl DatabaseMove {
         &mut self,
         inside: &Session,
         options: &CutoverOptions,
-    ) -> Result<(Answer, Duration), Fault> {
+    ) -> Result<(OrderReply, Duration), Fault> {
         let env = self.server.env().clone();
         let began = env.clock.monotonic();
         let time = OldDatabase::mark_present(inside).await?;
