@@ -226,6 +226,11 @@ fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
         application.pooler_admin_dsn()
     );
     machine.expect(&cutover, 4, "--accept database:forgotten");
+    machine.expect(
+        "holdfast standby add forgotten --into-source spare --new-db-name postgres",
+        1,
+        "the server's address names that",
+    );
     let cutover = format!("{cutover} --accept database:forgotten");
     let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
     machine.expect(&killed, 137, "writes wait from now on");
@@ -273,6 +278,17 @@ async fn move_between(from: Provider, to: Provider) {
         // The backup has no passwords.
         assert_ends(&team.run("--dry-run"), 4, "--accept login:shop_app");
     }
+    if from == Provider::Supabase {
+        // Many applications there log in as the admin, who sees all users.
+        new.psql(&provided, "CREATE ROLE postgres LOGIN");
+        let as_admin = team.run(&format!("--dry-run --login {}", old.dsn(&database)));
+        assert_ends(
+            &as_admin,
+            4,
+            "row security applies to it in these tables: auth.users",
+        );
+        new.psql(&provided, "DROP ROLE postgres");
+    }
     create_logins(&new, &provided);
     let login = format!("--login {}", old.dsn_with_password(WRITER, &database));
     assert_ends(&team.run(&login), 0, "open: database moved can be used\n");
@@ -280,8 +296,8 @@ async fn move_between(from: Provider, to: Provider) {
 }
 
 #[tokio::test]
-async fn the_application_moves_from_supabase_to_rds() {
-    move_between(Provider::Supabase, Provider::Rds).await;
+async fn the_application_moves_from_supabase_to_azure() {
+    move_between(Provider::Supabase, Provider::Azure).await;
 }
 
 #[tokio::test]
@@ -291,8 +307,8 @@ async fn the_application_moves_from_rds_to_cloud_sql() {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn the_application_moves_from_cloud_sql_to_azure() {
-    move_between(Provider::CloudSql, Provider::Azure).await;
+async fn the_application_moves_from_cloud_sql_to_rds() {
+    move_between(Provider::CloudSql, Provider::Rds).await;
 }
 
 #[tokio::test]

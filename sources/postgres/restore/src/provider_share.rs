@@ -80,6 +80,11 @@ impl ProviderShare {
         (self.has_role(role) || is_taken) && !target.member_of.contains(role)
     }
 
+    /// Records that these roles are in use. Many applications log in as the provider's default admin.
+    pub(crate) fn count_as_used(&mut self, roles: &BTreeSet<String>) {
+        self.default_admin.take_if(|admin| roles.contains(admin));
+    }
+
     /// Returns whether a role is the customer's, and the application may need it.
     pub(crate) fn may_serve_application(&self, role: &str) -> bool {
         !self.has_role(role) && self.default_admin.as_deref() != Some(role)

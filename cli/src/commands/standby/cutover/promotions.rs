@@ -1,5 +1,6 @@
 //! The jobs that promote the standbys of a cutover.
 
+use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::cutover::{DatabasePlan, WITHOUT_PASSWORD};
 use holdfast_proto::wire_to_fault;
@@ -92,6 +93,33 @@ impl<'a> Promotions<'a> {
             passwordless: lines.iter().filter_map(find_role).collect(),
             blockers: restore.refused(),
         })
+    }
+
+    /// Refuses more promotions than the cluster can run at once. They would wait for each other for ever.
+    pub(super) async fn check_slots(&self) -> Result<(), Fault> {
+        if !self.is_by_cluster {
+            return Ok(());
+        }
+        // Not every promoter may list the workers.
+        let Ok(v1::ClusterStatusResponse { workers, .. }) = self.api.cluster_status().await else {
+            return Ok(());
+        };
+        let slots: usize = workers.iter().map(|worker| worker.slots as usize).sum();
+        let request = v1::ListJobsRequest {
+            limit: u32::MAX,
+            ..v1::ListJobsRequest::default()
+        };
+        let needed =
+            list_standbys(&self.api.list_jobs(request).await?.jobs).len() + self.requests.len();
+        if workers.is_empty() || needed <= slots {
+            return Ok(());
+        }
+        let message = format!(
+            "the standbys and their promotions need {needed} slots at once, and the cluster's workers have {slots}"
+        );
+        Err(Fault::precondition(message).hint(
+            "raise `slots` in a worker's configuration and restart it, or write FROM and the collection instead of --into-source",
+        ))
     }
 
     /// Starts the jobs that wait for the cutover's orders.

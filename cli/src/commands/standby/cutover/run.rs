@@ -146,6 +146,7 @@ impl CutoverRun<'_> {
     /// Checks, shows the plan, and asks. Returns the plan's findings, or `None` after a dry run.
     async fn agree(&self, promotions: &Promotions<'_>) -> Result<Option<Findings>, Fault> {
         let output = self.context.output;
+        promotions.check_slots().await?;
         let plans = self.cutover.make_plans(&|line| output.note(line)).await?;
         let mut findings = self.traffic.list_findings();
         findings
@@ -342,7 +343,7 @@ impl CutoverRun<'_> {
         if let Err(fault) = opened {
             output.warning(&format!(
                 "the old database stays closed, and the same command completes the cutover. To stay there instead, \
-                 make sure that no promotion runs and that nothing has used the new one, and run: {}",
+                 make sure that no promotion runs and that the new one is still a standby or is dropped, and run: {}",
                 self.cutover.write_reopening()
             ));
             return Err(self.explain_paused(

@@ -109,6 +109,11 @@ impl DatabaseRestore {
     }
 
     pub(crate) fn taken_error(&self) -> Fault {
+        let hint = if self.replaces_standby {
+            "give the standby another name with --new-db-name, or drop or rename that database"
+        } else {
+            "restore it under another name with new_db_name, replace the existing database with --replace, or drop or rename that"
+        };
         Fault::new(
             ErrorCode::AlreadyExists,
             format!(
@@ -116,7 +121,7 @@ impl DatabaseRestore {
                 self.name.escape_debug()
             ),
         )
-        .hint("restore it under another name with new_db_name, replace the existing database with --replace, or drop or rename that")
+        .hint(hint)
     }
 
     /// Builds the error for a restored database that was dropped externally.

@@ -1,6 +1,7 @@
 //! Compares what the roles can do in a live database with what they could do after its move. It changes nothing.
 
-use holdfast_postgres_schema::globals::{Globals, StoredSetting};
+use holdfast_postgres_layer::name_list::list;
+use holdfast_postgres_schema::globals::{Globals, ServerRole, StoredSetting};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use super::comparison::{Cause, Comparison, Differences};
 use super::live::LiveDatabase;
 use super::report::{RoleProblem, list_problems};
-use super::rights::{Access, ObjectKind, Rights};
+use super::rights::{Access, ObjectKind, Privilege, Rights};
 use super::roles::RoleGraph;
 use crate::plan::globals::find_prepared_roles;
 use crate::plan::needed_roles::add_members;
@@ -48,6 +49,7 @@ pub(crate) struct RoleForecast {
     /// The settings of the old database, for one role or for all.
     pub(crate) settings: Vec<(Option<String>, StoredSetting)>,
     pub(crate) problems: Vec<RoleProblem>,
+    pub(crate) remarks: Vec<String>,
 }
 
 impl RoleForecast {
@@ -62,18 +64,23 @@ impl RoleForecast {
         let present = LiveDatabase::read(old).await?;
         let old_globals = Globals::capture(old).await?;
         let new_globals = Globals::capture(new).await?;
-        let share = ProviderShare::of(
+        let mut share = ProviderShare::of(
             Provider::find(old).await?,
             &old_globals,
             &list_table_owners(&present.access),
         );
+        share.count_as_used(connected);
         let mut users = list_named_roles(&present);
         add_members(&old_globals, &mut users);
+        let of_policies = query_rows(old, "cannot read the policies", POLICY_ROLES).await?;
+        let of_policies: BTreeSet<String> = of_policies.iter().map(|row| row.text(0)).collect();
         let mut created = BTreeSet::new();
         let mut prepared = BTreeSet::new();
         if transfer.creates_roles {
             prepared = find_prepared_roles(new, &old_globals, &share).await?;
             created = users.clone();
+            // Of the provider's roles, only those that policies name are created.
+            created.retain(|name| !share.has_role(name) || of_policies.contains(name));
             created.retain(|name| !new_globals.roles.iter().any(|role| role.name == *name));
         }
         users.extend(connected.iter().cloned());
@@ -86,6 +93,7 @@ impl RoleForecast {
                     &old_globals,
                     &created,
                     &prepared,
+                    &new.info().user,
                 )),
                 &new.info().user,
                 transfer,
@@ -119,8 +127,6 @@ impl RoleForecast {
             }
         }
         let mut problems = list_problems(&differences);
-        let of_policies = query_rows(old, "cannot read the policies", POLICY_ROLES).await?;
-        let of_policies: BTreeSet<String> = of_policies.iter().map(|row| row.text(0)).collect();
         let is_customers =
             |group: &str| present.access.roles.role(group).is_some() && !share.has_role(group);
         for role in logins
@@ -130,7 +136,19 @@ impl RoleForecast {
             let graphs = [&present.access.roles, &moved.access.roles];
             problems.extend(compare_groups(role, graphs, is_customers, &of_policies));
         }
+        let mut remarks = Vec::new();
+        for role in logins.intersection(connected) {
+            let access = [&present.access, &moved.access];
+            problems.extend(find_hidden_rows(
+                role,
+                access,
+                &share,
+                [&old.info().database, &new.info().user],
+            ));
+            remarks.extend(find_lost_groups(role, access, &share));
+        }
         Ok(Self {
+            remarks,
             old: old_globals,
             new: new_globals,
             created,
@@ -185,6 +203,72 @@ fn compare_groups(
         .collect()
 }
 
+/// Finds the provider's tables with the customer's rows, such as Supabase's `auth.users`, in which a role that is in
+/// use will no longer see all rows. A restore cannot know that the role serves the application, and is silent.
+fn find_hidden_rows(
+    role: &str,
+    [old, new]: [&Access; 2],
+    share: &ProviderShare,
+    [database, keeper]: [&str; 2],
+) -> Option<RoleProblem> {
+    let before = old.roles.find_powers(role, &old.database_owner);
+    let after = new.roles.find_powers(role, &new.database_owner);
+    let mut tables = Vec::new();
+    for (name, rights) in &old.objects {
+        let has_customers_rows = !share
+            .profile()
+            .has_table(database, &name.schema, &name.name);
+        let saw_all =
+            before.allow(name.kind, rights, Privilege::Select) && before.see_all_rows(rights);
+        let sees_all = new
+            .objects
+            .get(name)
+            .is_none_or(|rights| after.see_all_rows(rights));
+        if rights.has_row_security
+            && share.is_staff(&rights.owner)
+            && has_customers_rows
+            && saw_all
+            && !sees_all
+        {
+            tables.push(format!("{}.{}", name.schema, name.name));
+        }
+    }
+    (!tables.is_empty()).then(|| RoleProblem {
+        roles: BTreeSet::from([role.to_owned()]),
+        what: format!(
+            "role {} will see no rows, or fewer, because row security applies to it in these tables: {}",
+            role.escape_debug(),
+            list(&tables)
+        ),
+        remedy: format!("ALTER ROLE {0} BYPASSRLS; or GRANT {1} TO {0};", quote(role), quote(keeper)),
+    })
+}
+
+/// Names the provider's roles for applications that a role in use can no longer become.
+fn find_lost_groups(role: &str, [old, new]: [&Access; 2], share: &ProviderShare) -> Option<String> {
+    let groups = old
+        .roles
+        .memberships_of(role)
+        .iter()
+        .map(|grant| &grant.group);
+    let is_lost = |group: &&String| {
+        let is_kept = new
+            .roles
+            .memberships_of(role)
+            .iter()
+            .any(|grant| grant.group == **group);
+        share.profile().application_roles.has(group) && !is_kept
+    };
+    let lost: Vec<&String> = groups.filter(is_lost).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "if the application uses SET ROLE, role {} needs these roles on the new server: {}",
+            role.escape_debug(),
+            list(&lost)
+        )
+    })
+}
+
 fn list_table_owners(access: &Access) -> BTreeSet<String> {
     let objects = access.objects.iter();
     let tables = objects.filter(|(name, _)| name.kind == ObjectKind::Table);
@@ -213,13 +297,23 @@ fn add_created(
     old: &Globals,
     created: &BTreeSet<String>,
     prepared: &BTreeSet<String>,
+    keeper: &str,
 ) -> Globals {
     let is_new = |role: &String| created.contains(role) || prepared.contains(role);
     let mut all = new.clone();
     let roles = old.roles.iter().filter(|role| created.contains(&role.name));
-    all.roles.extend(roles.cloned());
+    // A role can only give the attributes that it has.
+    let keeper = new.roles.iter().find(|role| role.name == keeper);
+    all.roles.extend(roles.map(|role| ServerRole {
+        superuser: role.superuser && keeper.is_some_and(|keeper| keeper.superuser),
+        bypass_rls: role.bypass_rls
+            && keeper.is_some_and(|keeper| keeper.superuser || keeper.bypass_rls),
+        ..role.clone()
+    }));
     for grant in &old.memberships {
-        if is_new(&grant.member) || is_new(&grant.group) {
+        let has_group =
+            grant.group.starts_with("pg_") || all.roles.iter().any(|role| role.name == grant.group);
+        if has_group && (is_new(&grant.member) || is_new(&grant.group)) {
             all.memberships.push(grant.clone());
         }
     }

@@ -41,6 +41,19 @@ fn check_roles(standby: &Standby, target: &TargetFacts, own_role: &str) -> Resul
     }
 }
 
+/// A session cannot rename its own database, which building, swapping and promoting a standby need.
+fn check_own_database(standby: &str, maintenance: &str) -> Result<(), Fault> {
+    if standby != maintenance {
+        return Ok(());
+    }
+    let message = format!(
+        "the standby cannot be the database {}, because the server's address names that",
+        standby.escape_debug()
+    );
+    Err(Fault::precondition(message)
+        .hint("register the server with another database in its address, such as postgres, or use --new-db-name"))
+}
+
 /// Returns the name of the standby that a job's database has replaced.
 fn name_former(hidden: &str) -> String {
     format!("{hidden}_former")
@@ -78,6 +91,7 @@ impl Restorer {
         definitions.check_passive()?;
         let hidden = RestoreName::new(restore.job, database.number);
         if !is_standby(&maintenance, &database.name).await? {
+            check_own_database(&database.name, &maintenance.info().database)?;
             scheduled_jobs::check_name_is_free(&maintenance, database).await?;
             return Ok(true);
         }

@@ -32,7 +32,9 @@ pub(super) fn describe_place(name: &str, server: &RestoreServer) -> String {
 
 pub(super) fn refuse_non_standby(name: &str) -> Fault {
     let message = format!("database {} is not a standby", name.escape_debug());
-    Fault::precondition(message).hint("it may be promoted already")
+    Fault::precondition(message).hint(
+        "it may be promoted already; if the old database is open as well, both accept writes, so close or drop one of them",
+    )
 }
 
 impl DatabaseMove {

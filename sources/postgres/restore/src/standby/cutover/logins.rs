@@ -147,6 +147,10 @@ pub(super) async fn check(
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
         let (what, remedy) = match judge(presence, reception, stored) {
             LoginOutcome::Works => continue,
+            // It is tried once the role exists.
+            LoginOutcome::Unproved if login.is_some() && presence == Presence::WillBeCreated => {
+                continue;
+            }
             LoginOutcome::Unproved => {
                 unproved.push(name);
                 continue;

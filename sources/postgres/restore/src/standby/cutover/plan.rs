@@ -126,9 +126,15 @@ impl DatabaseMove {
         let forecast = self.foresee_roles(&old, options).await?;
         let mends_roles = describe_transfer(options).mends_roles();
         let mut findings = settings::compare(&old, &self.session, &forecast, mends_roles).await?;
-        findings
-            .differences
-            .extend(forecast.problems.into_iter().map(Difference::from));
+        findings.remarks.extend(forecast.remarks);
+        for problem in forecast.problems {
+            let mut difference = Difference::from(problem);
+            if !mends_roles {
+                // Nobody can change a standby's objects by hand.
+                "leave out --no-owner and --no-grants".clone_into(&mut difference.remedy);
+            }
+            findings.differences.push(difference);
+        }
         Ok(findings)
     }
 
