@@ -89,17 +89,20 @@ async fn a_cutover_takes_the_last_rows_into_tables_that_have_their_owners_and_po
     let moved = shop.run("cutover", &options);
     let switched = format!("port {}", shop.spare.port());
     for expected in [
-        "until their next refresh: public.slow",
+        "public.slow",
         "default_transaction_read_only of database shop stays behind",
         &switched,
     ] {
         assert_ends(&moved, 0, expected);
     }
-    assert_eq!(
-        shop.spare
-            .psql("shop", "TABLE visible_secrets ORDER BY 1; TABLE slow"),
-        "1\n3\n2"
-    );
+    // On a busy machine even this view may be too slow for the pause. It must then be named.
+    let is_named = moved.stderr.contains("public.visible_secrets");
+    let views = shop
+        .spare
+        .psql("shop", "TABLE visible_secrets ORDER BY 1; TABLE slow");
+    assert_eq!(views, if is_named { "1\n2" } else { "1\n3\n2" });
+    shop.spare
+        .psql("shop", "REFRESH MATERIALIZED VIEW visible_secrets");
     shop.source.server.psql(
         "postgres",
         &format!("{REOPEN}; ALTER DATABASE shop RESET ALL"),

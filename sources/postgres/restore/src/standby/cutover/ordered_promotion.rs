@@ -5,7 +5,7 @@ use futures::FutureExt;
 use holdfast_postgres_server::lock_capacity::{LockCapacity, is_lock_table_full};
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{CutoverPromotion, CutoverTurn, LayerReader, LoggedRestore};
-use holdfast_types::{Fault, JobId, Millis, Timestamp};
+use holdfast_types::{ErrorCode, Fault, JobId, Millis, Timestamp};
 use std::time::Duration;
 
 use super::comparison::sum_standby;
@@ -23,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval between two looks at whether the command still runs, while the job prepares.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
+/// After so many states behind the standby, the collection is not the one that it follows.
+const MAX_STALE_STATES: u32 = 10;
+
 pub(crate) struct OrderedPromotion<'a> {
     restorer: &'a Restorer,
     /// It is outside the transaction, and has the signal for the standby's job.
@@ -31,6 +34,8 @@ pub(crate) struct OrderedPromotion<'a> {
     progress: JobProgress,
     /// The end of the last state that was too early for the order.
     too_early: Option<Timestamp>,
+    /// How often the standby was past the state that it was to be prepared with.
+    stale_states: u32,
 }
 
 /// How far a job has come with its orders.
@@ -106,6 +111,7 @@ impl<'a> OrderedPromotion<'a> {
             prepared: None,
             progress: JobProgress::default(),
             too_early: None,
+            stale_states: 0,
         }
     }
 
@@ -160,13 +166,7 @@ impl<'a> OrderedPromotion<'a> {
         };
         let restorer = self.restorer;
         let Some(mut prepared) = self.prepared.take() else {
-            Signal::Stay.raise(outside).await?;
-            self.prepared = Some(
-                PreparedPromotion::prepare(restorer, restore, layer_reader)
-                    .boxed()
-                    .await?,
-            );
-            return Ok(());
+            return self.prepare(outside, restore, layer_reader).await;
         };
         let Some(next) = self
             .select_from(time, &prepared.position, restore, layer_reader)
@@ -208,6 +208,30 @@ impl<'a> OrderedPromotion<'a> {
             .begin("waiting for the cutover's command", 0, 0);
         self.progress.answered = Some(order.number);
         self.prepared = Some(prepared);
+        Ok(())
+    }
+
+    async fn prepare(
+        &mut self,
+        outside: &Session,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        Signal::Stay.raise(outside).await?;
+        match PreparedPromotion::prepare(self.restorer, restore, layer_reader)
+            .boxed()
+            .await
+        {
+            Ok(prepared) => self.prepared = Some(prepared),
+            // The standby's job has passed the offered state before it saw the signal.
+            Err(fault)
+                if fault.code == ErrorCode::NotCovered && self.stale_states < MAX_STALE_STATES =>
+            {
+                self.stale_states += 1;
+                tokio::time::sleep(WATCH_INTERVAL).await;
+            }
+            Err(fault) => return Err(fault),
+        }
         Ok(())
     }
 

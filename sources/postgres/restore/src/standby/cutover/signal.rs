@@ -2,9 +2,14 @@
 
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
+use std::time::Duration;
 
 /// The first half of the locks' keys.
 const CLASS: u32 = u32::from_be_bytes(*b"Hold");
+
+/// The server needs a moment to notice that the last holder has died.
+const MAX_ATTEMPTS: u32 = 30;
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy)]
 pub(in crate::standby) enum Signal {
@@ -22,8 +27,11 @@ impl Signal {
             "SELECT pg_catalog.pg_try_advisory_lock({CLASS}, {})",
             self as u8
         );
-        if session.query_one(&sql, &[]).await?.get(0) {
-            return Ok(());
+        for _ in 0..MAX_ATTEMPTS {
+            if session.query_one(&sql, &[]).await?.get(0) {
+                return Ok(());
+            }
+            tokio::time::sleep(ATTEMPT_INTERVAL).await;
         }
         let message = "another cutover to this standby is running";
         match self {
