@@ -15,7 +15,8 @@ mod partitioned_keys;
 
 use futures::FutureExt;
 use holdfast_postgres_server::layout::{Handling, WholeReason};
-use holdfast_postgres_server::lock_capacity::is_lock_table_full;
+use holdfast_postgres_server::lock_capacity::{LockCapacity, is_lock_table_full};
+use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, NEXT_STEP, OPEN_EARLY, RowSum, write_time_note};
 
@@ -57,6 +58,15 @@ async fn report_missing_rows(
         reporter.problem(&what, Some("restore that table"))?;
     }
     Ok(())
+}
+
+/// Returns whether one transaction can lock all relations and large objects of the session's database. Filling the
+/// lock table would also harm the server's other databases.
+async fn can_lock_all(session: &Session) -> Result<bool, Fault> {
+    const OBJECTS: &str = "SELECT (SELECT count(*) FROM pg_catalog.pg_class WHERE oid >= 16384)
+        + (SELECT count(*) FROM pg_catalog.pg_largeobject_metadata)";
+    let objects: i64 = session.query_one(OBJECTS, &[]).await?.get(0);
+    Ok(objects < LockCapacity::read(session).await?.locks)
 }
 
 /// Words the line for which a script waits. It names whatever a query may still miss.
@@ -122,18 +132,9 @@ impl Restorer {
             self.prepare_server(restore, &claimed.next, layer_reader)
                 .boxed()
                 .await?;
-            match self
-                .open_at_once(restore, &mut claimed, layer_reader)
+            self.commit_last_step(restore, &mut claimed, layer_reader)
                 .boxed()
-                .await
-            {
-                Err(fault) if is_lock_table_full(&fault) => {
-                    self.take_last_step_alone(restore, layer_reader)
-                        .boxed()
-                        .await?;
-                }
-                opened => opened?,
-            }
+                .await?;
         }
         let next = &claimed.next;
         let database = next.database();
@@ -179,6 +180,38 @@ impl Restorer {
         Ok(RowSum::default())
     }
 
+    /// Takes the last step, together with the opening if the server has enough locks for that.
+    async fn commit_last_step(
+        &self,
+        restore: &LoggedRestore,
+        claimed: &mut ClaimedStandby,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        if !can_lock_all(&self.enter_standby(find_name(restore)?).await?).await? {
+            return self
+                .take_last_step_alone(restore, claimed, layer_reader)
+                .boxed()
+                .await;
+        }
+        match self
+            .open_at_once(restore, claimed, layer_reader)
+            .boxed()
+            .await
+        {
+            // The last step may have brought many objects.
+            Err(fault) if is_lock_table_full(&fault) => {}
+            opened => return opened,
+        }
+        match self.claim_standby(restore, layer_reader).boxed().await? {
+            Some(mut again) if !again.position.is_promoted => {
+                self.take_last_step_alone(restore, &mut again, layer_reader)
+                    .boxed()
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Takes the last step and opens the database, in one transaction.
     async fn open_at_once(
         &self,
@@ -208,7 +241,12 @@ impl Restorer {
             add_needed(&late, restore, next, layer_reader).await?;
             late.record(OPENED).await
         };
-        readers::overrule(&self.target, &session, true, adding.boxed()).await?;
+        let added = readers::overrule(&self.target, &session, true, adding.boxed()).await;
+        if added.as_ref().is_err_and(is_lock_table_full) {
+            // No other session can even connect until these locks are free.
+            change(&session, "ROLLBACK").await?;
+        }
+        added?;
         readers::commit(&self.target, &session, &position, OldSnapshots::Wrong).await
     }
 
@@ -217,15 +255,11 @@ impl Restorer {
     async fn take_last_step_alone(
         &self,
         restore: &LoggedRestore,
+        claimed: &mut ClaimedStandby,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let claimed = self.claim_standby(restore, layer_reader).await?;
-        let Some(mut claimed) = claimed.filter(|claimed| !claimed.position.is_promoted) else {
-            return Ok(());
-        };
-        let (session, mut position, snapshots) = self
-            .begin_promotion(restore, &mut claimed, layer_reader)
-            .await?;
+        let (session, mut position, snapshots) =
+            self.begin_promotion(restore, claimed, layer_reader).await?;
         end_standby(
             self,
             &session,
