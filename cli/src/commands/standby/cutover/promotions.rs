@@ -172,7 +172,7 @@ impl<'a> Promotions<'a> {
                 return fault;
             }
             let is_idle = |job: &&v1::Job| job.running_status.contains("waiting for the cutover");
-            if let (true, Some(job)) = (shows_progress, jobs.iter().min_by_key(is_idle)) {
+            if shows_progress && let Some(job) = jobs.iter().min_by_key(is_idle) {
                 progress.show(job);
             }
         }

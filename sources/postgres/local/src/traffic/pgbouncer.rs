@@ -207,7 +207,8 @@ impl PgBouncer {
         let is_listed = databases
             .iter()
             .any(|row| read_cell(row, "name") == names.old);
-        if let (false, Some(file)) = (is_listed, &self.file)
+        if !is_listed
+            && let Some(file) = &self.file
             && let Some(line) = pgbouncer_file::find_entry(file, &names.old)
                 .map_err(|fault| fault.hint(OTHER_WAY))?
         {

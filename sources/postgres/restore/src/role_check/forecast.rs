@@ -181,7 +181,8 @@ fn compare_groups(
         .difference(&new.roles)
         .filter(|group| of_policies.contains(*group) && is_customers(group));
     let describe = |group: &String, has_joined: bool| {
-        let (member, named) = (quote(role), quote(group));
+        let member = quote(role);
+        let named = quote(group);
         let (place, remedy) = if has_joined {
             ("new", format!("REVOKE {named} FROM {member};"))
         } else {

@@ -20,7 +20,9 @@ pub(super) async fn find(database: &OldDatabase) -> Result<Findings, Fault> {
          WHERE datoid = {oid} AND NOT temporary AND NOT starts_with(slot_name, '{PREFIX}') ORDER BY 1"
     );
     for row in ask(session, &slots).await? {
-        let (slot, consumer, is_active) = (row.text(0), row.text(1), row.flag(2));
+        let slot = row.text(0);
+        let consumer = row.text(1);
+        let is_active = row.flag(2);
         let reader = match (is_active, consumer.as_str()) {
             (false, _) => "nobody reads it now".to_owned(),
             (true, "") => "a consumer reads it".to_owned(),

@@ -96,8 +96,11 @@ async fn list_tables(session: &Session, database: &OldDatabase) -> Result<Guarde
             oid: row.oid(0)?,
             name: row.text(1),
         };
-        let (schema, name, owner) = (row.text(2), row.text(3), row.text(4));
-        let (is_of_extension, is_configuration) = (row.flag(7), row.flag(8));
+        let schema = row.text(2);
+        let name = row.text(3);
+        let owner = row.text(4);
+        let is_of_extension = row.flag(7);
+        let is_configuration = row.flag(8);
         let traits = TableTraits {
             may_lock: row.flag(5),
             may_read: row.flag(6),

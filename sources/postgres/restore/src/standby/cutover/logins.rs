@@ -142,7 +142,8 @@ pub(super) async fn check(
         let reception = knock(&database.server, name, login).await;
         let gets_hash = takes_hashes && !passwordless.contains(&name.escape_debug().to_string());
         let stored = compare_passwords(forecast, name, gets_hash);
-        let (role, shown) = (quote(name), name.escape_debug());
+        let role = quote(name);
+        let shown = name.escape_debug();
         let setting = format!("on the new server, ALTER ROLE {role} PASSWORD '…';");
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
         let (what, remedy) = match judge(presence, reception, stored) {

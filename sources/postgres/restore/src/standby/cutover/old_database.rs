@@ -88,7 +88,9 @@ impl OldDatabase {
             self.oid
         );
         for row in ask(&self.outside, &sql).await? {
-            let (is_owner, owner, is_followed) = (row.flag(0), row.text(1), row.flag(2));
+            let is_owner = row.flag(0);
+            let owner = row.text(1);
+            let is_followed = row.flag(2);
             if !is_followed {
                 return Err(Fault::precondition(
                     "the old server is not a primary whose own log is followed",

@@ -81,7 +81,7 @@ fn explain_giving_up() -> Fault {
 }
 
 /// Looks at the command first. If it has died, the order that is read afterwards is its last.
-async fn look(
+async fn read_order_and_react(
     session: &Session,
     job: JobId,
     progress: JobProgress,
@@ -95,7 +95,7 @@ async fn look(
 async fn watch_command(session: &Session, job: JobId, progress: JobProgress) -> Fault {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
-        match look(session, job, progress).await {
+        match read_order_and_react(session, job, progress).await {
             Ok((Reaction::GiveUp, _)) => return explain_giving_up(),
             Ok(_) => {}
             Err(fault) => return fault,
@@ -123,7 +123,7 @@ impl<'a> OrderedPromotion<'a> {
     ) -> Result<CutoverTurn, Fault> {
         let mut is_state_fresh = true;
         let order = loop {
-            match look(outside, restore.job, self.progress).await? {
+            match read_order_and_react(outside, restore.job, self.progress).await? {
                 (Reaction::CarryOut, Some(order)) => break order,
                 (Reaction::GiveUp, _) => return Err(explain_giving_up()),
                 _ => tokio::time::sleep(POLL_INTERVAL).await,

@@ -59,7 +59,8 @@ pub(super) struct PreparedPromotion {
 fn split_by_budget<T>(mut filled: Vec<(T, Duration)>, budget: Duration) -> (Vec<T>, Vec<T>) {
     filled.sort_by_key(|(_, took)| *took);
     let mut spent = Duration::ZERO;
-    let (mut quick, mut slow) = (Vec::new(), Vec::new());
+    let mut quick = Vec::new();
+    let mut slow = Vec::new();
     for (view, took) in filled {
         spent += took;
         if spent <= budget {
