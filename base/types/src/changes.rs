@@ -137,6 +137,66 @@ impl SchemaChange {
     }
 }
 
+/// One thing that a transaction did to the definition of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Alteration {
+    /// The table got another name or schema.
+    Renamed {
+        /// Its new `schema.table`.
+        to: String,
+    },
+    /// A column was added.
+    AddedColumn {
+        /// The column's name.
+        column: String,
+    },
+    /// A column was dropped.
+    DroppedColumn {
+        /// The column's name.
+        column: String,
+    },
+    /// A column got another name.
+    RenamedColumn {
+        /// Its former name.
+        from: String,
+        /// Its new name.
+        to: String,
+    },
+    /// A column got another type, or its values were computed anew.
+    RetypedColumn {
+        /// The column's name.
+        column: String,
+        /// Its former type.
+        from: String,
+        /// Its new type.
+        to: String,
+    },
+    /// Something else of a column was changed, such as its default.
+    AlteredColumn {
+        /// The column's name.
+        column: String,
+    },
+}
+
+impl fmt::Display for Alteration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Renamed { to } => write!(f, "renamed to {to}"),
+            Self::AddedColumn { column } => write!(f, "added column {column}"),
+            Self::DroppedColumn { column } => write!(f, "dropped column {column}"),
+            Self::RenamedColumn { from, to } => write!(f, "renamed column {from} to {to}"),
+            Self::RetypedColumn { column, from, to } if from == to => {
+                write!(f, "rewrote column {column}")
+            }
+            Self::RetypedColumn { column, from, to } => {
+                write!(f, "changed column {column} from {from} to {to}")
+            }
+            Self::AlteredColumn { column } => write!(f, "altered column {column}"),
+        }
+    }
+}
+
 /// What one transaction changed. Changes that the log lacks have a *stand-in* without a commit,
 /// which covers the time between two looks at the database.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +219,9 @@ pub struct TransactionSummary {
     /// By the objects' names.
     #[serde(skip_serializing_if = "is_default")]
     pub schema: BTreeMap<String, SchemaChange>,
+    /// For the altered tables in `schema`, what is known to have been done to them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub alterations: BTreeMap<String, Vec<Alteration>>,
 }
 
 impl TransactionSummary {

@@ -216,6 +216,9 @@ pub struct UndoPlan {
     /// An estimate of how long the undo locks its rows.
     #[serde(default)]
     pub lock_time: Millis,
+    /// The statements with which the undo changes the schema, in the same transaction as the rows.
+    #[serde(default)]
+    pub statements: Vec<String>,
 }
 
 /// A chain that follows the one of an undo, and has more of its period.
