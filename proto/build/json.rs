@@ -138,7 +138,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("TableUndo", &[]),
     ("Transaction", &[(NULL, "id commit since")]),
     ("UndoConflict", &[]),
-    ("UndoPlan", &[(SKIP, "script continuation")]),
+    ("UndoPlan", &[(SKIP, "script continuation next_conflicts")]),
     ("Standby", &[(NULL_IF_NEGATIVE, "lag_seconds")]),
     ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),
     ("Target", &[]),

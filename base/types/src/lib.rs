@@ -63,6 +63,7 @@ mod spec;
 pub mod standby;
 mod target_index;
 mod time;
+pub mod transaction_list;
 pub mod undo;
 mod units;
 mod user;

@@ -187,6 +187,9 @@ pub struct Conflict {
     pub reason: String,
     /// Whether the undo sets it back all the same.
     pub is_overwritten: bool,
+    /// Whether only the columns in the reason keep a later value, and the others are set back.
+    #[serde(default)]
+    pub is_merged: bool,
 }
 
 /// What an undo would do to the live rows as they are now.
@@ -219,6 +222,18 @@ pub struct UndoPlan {
     /// The statements with which the undo changes the schema, in the same transaction as the rows.
     #[serde(default)]
     pub statements: Vec<String>,
+    /// The [`PlanExtras::conflicts_after`] of the next page, or 0 if no conflicts follow.
+    #[serde(default)]
+    pub next_conflicts: u64,
+}
+
+/// What a plan has only on request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PlanExtras {
+    /// Whether it has the script.
+    pub with_script: bool,
+    /// Lists a long page of conflicts: the first for 0, and otherwise that of a plan's `next_conflicts`.
+    pub conflicts_after: Option<u64>,
 }
 
 /// A chain that follows the one of an undo, and has more of its period.

@@ -3,7 +3,8 @@
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, ValueHint};
 use holdfast_types::AsOf;
-use holdfast_types::changes::{ChangeKind, TransactionId};
+use holdfast_types::changes::ChangeKind;
+use holdfast_types::transaction_list::TransactionList;
 use holdfast_types::undo::OnConflict;
 
 use super::help::{CLUSTER, HERE};
@@ -12,9 +13,10 @@ use super::{CollectionChoice, RawAddress, times};
 /// Selects changes in a collection.
 #[derive(Debug, Args)]
 pub struct ScopeArgs {
-    /// Only this transaction, by its number or the LSN of its commit; may be repeated
-    #[arg(long, value_name = "ID", value_delimiter = ',', conflicts_with_all = ["since", "until"])]
-    pub transaction: Vec<TransactionId>,
+    /// Only this transaction, by its number or the LSN of its commit; may be repeated, or be a list
+    /// with commas, spaces or lines
+    #[arg(long, value_name = "ID", conflicts_with_all = ["since", "until"])]
+    pub transaction: Vec<TransactionList>,
     /// After this time, such as "2 hours ago" or 06:00, in this machine's time zone
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::as_of)]
     pub since: Option<AsOf>,

@@ -27,6 +27,8 @@ impl ScopeArgs {
                 .transpose()
                 .map(wire_text)
         };
+        let ids = self.transaction.iter().flat_map(|list| &list.0);
+        let ids: Vec<String> = ids.map(ToString::to_string).collect();
         let (collection, more_collections) = chosen.stores;
         Ok(v1::ChangeScope {
             collection,
@@ -37,7 +39,7 @@ impl ScopeArgs {
             tables: self.table.clone(),
             since: time(self.since)?,
             until: time(self.until)?,
-            transaction: Vec::from_iter(self.transaction.iter().map(ToString::to_string)).join(","),
+            transaction: ids.join(","),
             continuation: String::new(),
         })
     }

@@ -1,6 +1,8 @@
 //! `holdfast undo`.
 
-use holdfast_client::changes::{count_conflicts, count_rows, pin_to_plan, plan_undo};
+use holdfast_client::changes::{
+    count_conflicts, describe_writes, is_empty_plan, pin_to_plan, plan_undo,
+};
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::Fault;
@@ -76,11 +78,12 @@ async fn plan_and_submit(
         columns: arguments.filter.column.clone(),
         condition: arguments.filter.condition.clone().unwrap_or_default(),
         dropped_columns: arguments.dropped_column.clone(),
+        conflicts_after: None,
     };
     let mut plan = plan_undo(api, request.clone()).await?;
     check_release(&request, &plan)?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
-    let will_run = arguments.yes && obstacle.is_none() && !plan.tables.is_empty();
+    let will_run = arguments.yes && obstacle.is_none() && !is_empty_plan(&plan);
     // Standard output has one document: the script, the job, or else the plan.
     if arguments.sql.as_deref() == Some("-") || will_run && output.is_json() {
         output.note(undo_plan_text(&plan));
@@ -92,7 +95,7 @@ async fn plan_and_submit(
         return Ok(Progress::Ended(Exit::Ok));
     }
     obstacle.map_or(Ok(()), Err)?;
-    if plan.tables.is_empty() {
+    if is_empty_plan(&plan) {
         let is_whole = plan.problems.is_empty();
         return Ok(Progress::Ended(if is_whole {
             Exit::Ok
@@ -100,10 +103,7 @@ async fn plan_and_submit(
             Exit::Problems
         }));
     }
-    let question = format!(
-        "Write these {} rows to the live database?",
-        count_rows(&plan)
-    );
+    let question = format!("{}?", describe_writes(&plan, |rows| rows.to_string()));
     if !will_run && !context.confirm(question).await {
         output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
         return Ok(Progress::Ended(Exit::Ok));

@@ -2,7 +2,7 @@
 
 use holdfast_client::changes::{
     count_conflicts, describe_action, describe_chosen, describe_column, describe_lock_time,
-    is_of_columns,
+    describe_object_change, describe_outcome, is_empty_plan, is_of_columns,
 };
 use holdfast_client::{Zone, v1};
 use holdfast_types::printable;
@@ -101,10 +101,15 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
                 String::new(),
                 String::new(),
                 String::new(),
-                other(&it.change),
+                other(&describe_object_change(it)),
             ]
         });
-        let mut lines = Vec::from_iter(rows.chain(objects));
+        // A migration's few definitions must not be cut off behind its rows.
+        let mut lines: Vec<_> = if transaction.id.is_empty() {
+            rows.chain(objects).collect()
+        } else {
+            objects.chain(rows).collect()
+        };
         if transactions.len() > 1 && lines.len() > MAX_LINES {
             let more = lines.split_off(MAX_LINES - 1).len();
             lines.push([
@@ -193,6 +198,13 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     if !plan.chosen.is_empty() {
         parts.push(list_transactions(&plan.chosen));
     }
+    if !plan.statements.is_empty() {
+        let statements = plan.statements.iter();
+        let lines: String = statements
+            .map(|statement| format!("\n  {}", printable(statement)))
+            .collect();
+        parts.push(format!("The undo runs these statements:{lines}"));
+    }
     let mut counts = Table::new(&["table", "put back", "set back", "remove", "conflicts"]);
     let mut samples = Table::new(&["sample", "table", "row", "values"]);
     for table in &plan.tables {
@@ -214,16 +226,11 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     }
     let mut conflicts = Table::new(&["conflict in", "row", "reason", "then"]);
     for conflict in &plan.conflicts {
-        let then = if conflict.overwritten {
-            "overwritten"
-        } else {
-            "left as it is"
-        };
         conflicts.row([
             conflict.table.clone(),
             conflict.key.clone(),
             conflict.reason.clone(),
-            then.to_owned(),
+            describe_outcome(conflict).to_owned(),
         ]);
     }
     parts.extend(
@@ -238,7 +245,7 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
         .then(|| format!("{unlisted} more conflicts are not listed: a script lists all"))
         .into_iter();
     let lines = lines.chain(
-        (plan.tables.is_empty() && plan.problems.is_empty() && plan.blockers.is_empty())
+        (is_empty_plan(plan) && plan.problems.is_empty() && plan.blockers.is_empty())
             .then(|| "nothing to undo: every row is as it was before".to_owned()),
     );
     let lines = lines.chain(

@@ -2,6 +2,7 @@
 
 use holdfast_proto::v1;
 use holdfast_types::changes::{ChangeFilter, ChangeKind, ChangeScope, TransactionId};
+use holdfast_types::transaction_list::TransactionList;
 use holdfast_types::{AsOf, Exclusions, Fault, MemberName, Millis, Timestamp};
 use std::fmt;
 use std::time::Duration;
@@ -100,15 +101,15 @@ pub(crate) fn check_patterns(tables: &[String]) -> Result<(), Fault> {
 }
 
 fn read_transactions(text: &str) -> Result<Vec<TransactionId>, Fault> {
-    let ids = text.split(',').filter(|_| !text.is_empty());
-    if ids.clone().count() > MAX_TRANSACTIONS {
+    if text.is_empty() {
+        return Ok(Vec::new());
+    }
+    let TransactionList(ids) = text.parse()?;
+    if ids.len() > MAX_TRANSACTIONS {
         let message = format!("more than {MAX_TRANSACTIONS} transactions are named");
         return Err(Fault::invalid(message).hint("choose them by a period and filters"));
     }
-    let mut ids: Vec<TransactionId> = ids.map(str::parse).collect::<Result<_, _>>()?;
-    ids.sort_unstable();
-    ids.dedup();
-    Ok(ids)
+    Ok(ids.into_iter().collect())
 }
 
 pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {

@@ -29,6 +29,9 @@ pub(crate) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1
         .map(|(object, change)| v1::ObjectChange {
             object: object.clone(),
             change: change.as_str().to_owned(),
+            alterations: (summary.alterations.get(object).into_iter().flatten())
+                .map(ToString::to_string)
+                .collect(),
         });
     v1::Transaction {
         id: text(summary.id()),
@@ -95,6 +98,7 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         key: it.key,
         reason: it.reason,
         overwritten: it.is_overwritten,
+        merged: it.is_merged,
     });
     v1::UndoPlan {
         database: plan.database,
@@ -107,6 +111,8 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         chosen_count: plan.chosen_count,
         chosen,
         lock_millis: plan.lock_time.0,
+        statements: plan.statements,
+        next_conflicts: plan.next_conflicts,
         ..v1::UndoPlan::default()
     }
 }

@@ -1,7 +1,7 @@
 //! Asks about the changes in a collection, for as long as the answer takes.
 
 use holdfast_proto::v1;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, count_of};
 
 use crate::ControlApi;
 
@@ -42,11 +42,26 @@ pub async fn show_row(
     }
 }
 
-/// Compares an undo with the live rows.
+/// Compares an undo with the live rows. With `conflicts_after`, it joins all pages of conflicts.
 ///
 /// # Errors
 /// Those of the call.
 pub async fn plan_undo(
+    api: &dyn ControlApi,
+    mut request: v1::UndoRequest,
+) -> Result<v1::UndoPlan, Fault> {
+    let mut plan = plan_page(api, request.clone()).await?;
+    request.script = false;
+    while plan.next_conflicts > 0 {
+        request.conflicts_after = Some(plan.next_conflicts);
+        let page = plan_page(api, request.clone()).await?;
+        plan.conflicts.extend(page.conflicts);
+        plan.next_conflicts = page.next_conflicts;
+    }
+    Ok(plan)
+}
+
+async fn plan_page(
     api: &dyn ControlApi,
     mut request: v1::UndoRequest,
 ) -> Result<v1::UndoPlan, Fault> {
@@ -80,6 +95,46 @@ pub fn count_rows(plan: &v1::UndoPlan) -> u64 {
         .iter()
         .map(|table| table.put_back + table.set_back + table.removed)
         .sum()
+}
+
+/// Whether a plan has neither rows, conflicts nor statements.
+#[must_use]
+pub fn is_empty_plan(plan: &v1::UndoPlan) -> bool {
+    plan.tables.is_empty() && plan.statements.is_empty()
+}
+
+/// Says what a plan does, as an order: `Write 5 rows to the live database`.
+#[must_use]
+pub fn describe_writes(plan: &v1::UndoPlan, show_count: fn(u64) -> String) -> String {
+    let statements = count_of(plan.statements.len(), "statement");
+    let rows = show_count(count_rows(plan));
+    match (plan.statements.len(), count_rows(plan)) {
+        (0, _) => format!("Write {rows} rows to the live database"),
+        (_, 0) => format!("Run {statements} in the live database"),
+        _ => format!("Run {statements} and write {rows} rows in the live database"),
+    }
+}
+
+/// Says what happened to an object: `dropped column note; added column memo`, or only `altered`.
+#[must_use]
+pub fn describe_object_change(change: &v1::ObjectChange) -> String {
+    if change.alterations.is_empty() {
+        change.change.clone()
+    } else {
+        change.alterations.join("; ")
+    }
+}
+
+/// Says what an undo does with a row that has a conflict.
+#[must_use]
+pub fn describe_outcome(conflict: &v1::UndoConflict) -> &'static str {
+    if conflict.merged {
+        "that value stays"
+    } else if conflict.overwritten {
+        "overwritten"
+    } else {
+        "left as it is"
+    }
 }
 
 /// Counts the transactions that a plan has chosen, and says which of them it lists.

@@ -218,6 +218,14 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
             div.actions { a.button href=(ui::href(&undo, &fields)) data-step { "Undo all that match" } }
         }
         div.card { details.more {
+            summary { "Undo a list of transactions" }
+            form.stack.pad method="get" action=(undo) data-step {
+                input type="hidden" name="from" value=(cx.param("from"));
+                (ui::field("Their ids", "With commas, spaces or lines between them", html! { textarea name="transaction" rows="3" spellcheck="false" required {} }))
+                div { button.button { "Plan their undo" } }
+            }
+        } }
+        div.card { details.more {
             summary { "Bring back a dropped column" }
             form.stack.pad method="get" action=(undo) data-step {
                 input type="hidden" name="from" value=(cx.param("from"));
@@ -252,7 +260,10 @@ pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
                 }
             }
             @for object in transaction.schema_changes.iter().take(MAX_TABLES) {
-                li { span.mono { (object.object) } (ui::status(Tone::Warn, &object.change)) }
+                li {
+                    span.mono { (object.object) } (ui::status(Tone::Warn, &object.change))
+                    @if !object.alterations.is_empty() { span.wrap { (object.alterations.join("; ")) } }
+                }
             }
             @if more > 0 { li.muted { "and " (more) " more" } }
         }
@@ -282,6 +293,7 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         ("transaction", &transaction.commit),
     ];
     let patterns = Vec::from_iter(transaction.tables.iter().map(|it| quote_pattern(&it.table)));
+    let has_undo = !transaction.commit.is_empty() || !transaction.tables.is_empty();
     if transaction.commit.is_empty() {
         undo.extend([
             ("since", transaction.since.as_str()),
@@ -296,7 +308,7 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
             td { (render_changes(transaction)) }
             td { @if cx.may(Role::Restorer, source) { div.actions {
                 a.button href=(restore) { "Restore to before" }
-                @if !transaction.tables.is_empty() { a.button href=(ui::href(&path_of(source, "undo"), &undo)) data-step { "Undo" } }
+                @if has_undo { a.button href=(ui::href(&path_of(source, "undo"), &undo)) data-step { "Undo" } }
             } } }
         }
     }

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::changes::{
     count_conflicts, count_rows, describe_action, describe_chosen, describe_lock_time,
-    is_of_columns,
+    describe_outcome, describe_writes, is_empty_plan, is_of_columns,
 };
 use holdfast_client::v1;
 use holdfast_types::{Fault, Role};
@@ -108,7 +108,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             &[&own[..], &[("continuation", &plan.continuation)]].concat(),
         )));
     }
-    let rows = count_rows(&plan);
+    let is_idle = count_rows(&plan) == 0 && plan.statements.is_empty();
     let conflicts = count_conflicts(&plan);
     let is_stopped = conflicts > 0 && ["", "stop"].contains(&request.on_conflict.as_str());
     let title = match &plan.transaction {
@@ -149,8 +149,9 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         }))
         @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
         @for problem in &plan.problems { (ui::callout(Tone::Warn, "Not everything comes back", html! { (ui::sentence(problem)) })) }
-        @if plan.tables.is_empty() && plan.problems.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
+        @if is_empty_plan(&plan) && plan.problems.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
         @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
+        @if !plan.statements.is_empty() { (ui::card("The undo runs these statements", html! { ul.lines { @for statement in &plan.statements { li.wrap.mono { (statement) } } } })) }
         @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
         (render_notes(&notes))
@@ -160,7 +161,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             input type="hidden" name="request_key" value=(cx.request_key());
             @for (name, value) in &own { input type="hidden" name=(name) value=(value); }
             @if cx.may(Role::Undoer, &plan.source) {
-                button.button.primary.danger disabled[rows == 0 || is_stopped || !plan.blockers.is_empty()] { "Write " (ui::count(rows)) " rows to the live database" }
+                button.button.primary.danger disabled[is_idle || is_stopped || !plan.blockers.is_empty()] { (describe_writes(&plan, ui::count)) }
             } @else {
                 span.muted { "Only the role undoer on " (plan.source) " may apply this." }
             }
@@ -222,7 +223,7 @@ fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Markup {
                 td.wrap { (conflict.table) }
                 td.wrap.mono { (conflict.key) }
                 td.wrap { (ui::sentence(&conflict.reason)) }
-                td.nowrap { @if conflict.overwritten { "Overwritten" } @else { "Left as it is" } }
+                td.nowrap { (ui::sentence(describe_outcome(conflict))) }
             }
         }
     };

@@ -1,7 +1,8 @@
 //! SHOW CHANGES, SHOW ROW and UNDO.
 
 use holdfast_client::changes::{
-    describe_action, describe_column, describe_lock_time, list_changes, plan_undo, show_row,
+    describe_action, describe_column, describe_lock_time, describe_object_change, list_changes,
+    plan_undo, show_row,
 };
 use holdfast_client::v1;
 use std::str::FromStr;
@@ -200,7 +201,7 @@ impl Execution<'_> {
                         Value::Null,
                         Value::Null,
                         Value::Null,
-                        Value::text(&it.change),
+                        Value::Text(describe_object_change(it)),
                     ],
                 );
             }
@@ -265,6 +266,7 @@ impl Execution<'_> {
             columns: self.option_texts(options, "columns")?,
             condition: self.option_text(options, "where")?.unwrap_or_default(),
             dropped_columns: self.option_texts(options, "dropped_columns")?,
+            conflicts_after: None,
         };
         if !undo.is_dry_run && !request.script {
             let is_detached = self.detached("UNDO", options).await?;
@@ -303,6 +305,9 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
     }
     for transaction in &plan.chosen {
         push("", "transaction", None, &transaction.id, &transaction.time);
+    }
+    for statement in &plan.statements {
+        push("", "statement", None, "", statement);
     }
     for table in &plan.tables {
         let counts = [

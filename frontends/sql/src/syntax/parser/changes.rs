@@ -4,8 +4,34 @@ use super::{ParseResult, Parser};
 use crate::syntax::ast::{ChangeScope, Statement, Undo};
 use crate::syntax::expression::Expr;
 use crate::syntax::options::{self, OptionTable, Options};
+use crate::syntax::token::TokenKind;
 
 impl Parser<'_> {
+    /// Parses an expression, or else a list of literals, which becomes one string.
+    fn transactions(&mut self) -> ParseResult<Expr> {
+        let mut ids = Vec::new();
+        let mut is_list = false;
+        let mut length = 0;
+        loop {
+            match &self.token(length).kind {
+                TokenKind::Number(id) | TokenKind::Text(id) | TokenKind::Name(id) => {
+                    is_list |= !ids.is_empty();
+                    ids.push(id.as_str());
+                }
+                TokenKind::Symbol("," | "[" | "]") => is_list = true,
+                TokenKind::Symbol("(" | ")") => {}
+                TokenKind::Word(_) if is_list => break,
+                _ => return self.operand(),
+            }
+            length += 1;
+        }
+        let list = Expr::Text(ids.join(","));
+        for _ in 0..length {
+            self.advance();
+        }
+        Ok(list)
+    }
+
     /// Parses a scope, up to its options.
     fn change_scope(
         &mut self,
@@ -34,7 +60,7 @@ impl Parser<'_> {
     pub(super) fn show_changes(&mut self) -> ParseResult<Statement> {
         let transaction = self
             .phrase("OF", "TRANSACTION")?
-            .then(|| self.operand())
+            .then(|| self.transactions())
             .transpose()?;
         let mut scope = self.change_scope(transaction, &options::SHOW_CHANGES)?;
         scope.options = self.with_options(&options::SHOW_CHANGES)?;
@@ -51,7 +77,7 @@ impl Parser<'_> {
     pub(super) fn undo(&mut self) -> ParseResult<Statement> {
         let transaction = self
             .word("TRANSACTION")
-            .then(|| self.operand())
+            .then(|| self.transactions())
             .transpose()?;
         if transaction.is_none() {
             self.expect("CHANGES")?;

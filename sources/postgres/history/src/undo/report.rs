@@ -338,6 +338,7 @@ async fn add_values(
             key: shorten(row.text(0)),
             reason: row.text(1),
             is_overwritten: row.flag(2),
+            is_merged: false,
         };
         plan.conflicts
             .extend(ask(session, &sql).await?.into_iter().map(conflict));
