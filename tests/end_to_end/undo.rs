@@ -1,5 +1,6 @@
 //! Finding an accident in the collected changes, and undoing it in the live database.
 
+mod accidents;
 mod crashes;
 mod definitions;
 mod listing;

@@ -1,0 +1,58 @@
+//! Judges a repair by the difference between the database and its twin.
+
+use std::fmt;
+
+use super::database::{Content, find_surplus};
+use super::repair::Repair;
+
+/// The exit code of a command that did its work, and had problems.
+const PROBLEMS: i32 = 8;
+
+/// The number of differing lines that a report shows from each side.
+const SAMPLES: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The database equals its twin.
+    Exact,
+    /// It differs, and the repair has reported problems.
+    Partial,
+    /// It differs, and the repair has failed.
+    Refused,
+    /// It differs, although the repair exits with 0.
+    Wrong,
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            Self::Exact => "exact",
+            Self::Partial => "partial",
+            Self::Refused => "refused",
+            Self::Wrong => "WRONG",
+        })
+    }
+}
+
+pub(super) fn judge_repair(repair: &Repair, live: &Content, twin: &Content) -> Verdict {
+    match repair.code {
+        _ if live == twin => Verdict::Exact,
+        0 => Verdict::Wrong,
+        PROBLEMS => Verdict::Partial,
+        _ => Verdict::Refused,
+    }
+}
+
+/// Prints what the user saw, and some of the differences.
+pub(super) fn print_evidence(repair: &Repair, live: &Content, twin: &Content) {
+    for line in repair.transcript.lines() {
+        println!("    {line}");
+    }
+    for (side, content, other) in [("database", live, twin), ("twin", twin, live)] {
+        let surplus = find_surplus(content, other);
+        println!("    lines that only the {side} has: {}", surplus.len());
+        for line in surplus.iter().take(SAMPLES) {
+            println!("        {line:.300}");
+        }
+    }
+}
