@@ -5,6 +5,7 @@
 
 mod accepted;
 mod loads;
+mod named_tables;
 mod peer;
 pub(crate) mod queries;
 mod standby;
@@ -22,9 +23,11 @@ use crate::group::Group;
 use crate::play::mark::{Mark, Truth};
 use crate::program::{self, Invocation, Output, Program};
 use crate::script::{Reader, Script};
-use crate::servers;
+use crate::servers::{self, DATABASE};
+use crate::session::Session;
 use crate::state::{Difference, ObjectName, Part, State};
 use accepted::Circumstances;
+use named_tables::find_named_tables;
 use peer::Peer;
 
 /// How often a reader is run, each time without the groups that it has refused so far.
@@ -176,14 +179,21 @@ impl<'a> Checker<'a> {
                     .count(Tally::SkippedChecks, &reader.to_string(), 1);
             }
             let count = excluded.len();
-            // An undo goes on without the tables that it names.
-            if reading.state.is_none() || reader == Reader::Undo {
+            let mut left_tables = BTreeSet::new();
+            if reading.state.is_none() {
                 let complaints = reading.complaints.iter();
                 excluded.extend(complaints.flat_map(|it| Group::all_named_in(it)));
+            } else if reader == Reader::Undo {
+                // An undo goes on without the tables that it names.
+                let session = Session::open(self.source, DATABASE)?;
+                left_tables = find_named_tables(&session, &reading.complaints)?;
             }
             let complaints = self.judge(&reading, &circumstances);
             if let Some(state) = &reading.state {
-                let counts = |object: &ObjectName| is_compared(reader, expected, &excluded, object);
+                let counts = |object: &ObjectName| {
+                    is_compared(reader, expected, &excluded, object)
+                        && !left_tables.contains(&object.name)
+                };
                 (truth, differences) = compare(expected, reader, state, counts);
                 self.count_comparison(reader, asked, state.0.keys().filter(|it| counts(it)));
             } else if reader == Reader::Restore {

@@ -16,12 +16,13 @@ use crate::check::Checker;
 use crate::coverage::{Coverage, Tally};
 use crate::finding::{Finding, FindingKind};
 use crate::program::{Invocation, Output, POLL, Program};
-use crate::script::{Address, Event, Job, MarkName, Reader, Script, Step};
+use crate::script::{Address, Event, Job, MarkName, Reader, Script, Statement, Step};
 use crate::servers::{self, DATABASE};
+use crate::session::Session;
 use application::{Application, Effect};
 use cluster::Cluster;
 use directory::PlayDirectory;
-use mark::{Mark, Truth};
+use mark::{Mark, PendingMark, Truth};
 
 /// How long a step waits for Holdfast to reach an edge.
 const EDGE_WAIT: Duration = Duration::from_secs(3);
@@ -67,6 +68,7 @@ struct Play<'a> {
     checker: Checker<'a>,
     jobs: Vec<StartedJob>,
     marks: BTreeMap<MarkName, Mark>,
+    pending_mark: Option<PendingMark>,
     last_end: Option<QuietEnd>,
     /// The place of the present step.
     step: usize,
@@ -92,6 +94,7 @@ pub(crate) fn play(script: &Script, program: &Program) -> Result<Outcome> {
         cluster,
         jobs: Vec::new(),
         marks: BTreeMap::new(),
+        pending_mark: None,
         last_end: None,
         step: 0,
         outcome: Outcome::default(),
@@ -117,6 +120,10 @@ pub(crate) fn play(script: &Script, program: &Program) -> Result<Outcome> {
 
 impl Play<'_> {
     fn take(&mut self, step: &Step) -> Result<()> {
+        // A snapshot does not outlast DDL or a crash.
+        if step.statement().is_none_or(Statement::is_ddl) {
+            self.complete_pending_mark()?;
+        }
         match step {
             Step::Sql(statement) => match self.application.run(statement)? {
                 Effect::AsRehearsed => {}
@@ -135,6 +142,7 @@ impl Play<'_> {
             }
             Step::Start(job, mark) => self.start(*job, mark.as_ref())?,
             Step::Event(event) => self.take_event(*event)?,
+            Step::Mark(name, Address::Before) => self.begin_pending_mark(name)?,
             Step::Mark(name, address) => self.make_mark(name, *address)?,
             Step::Check(reader, name) => self.check(*reader, name)?,
         }
@@ -312,6 +320,10 @@ impl Play<'_> {
                 self.directory,
             )?);
         }
+        self.describe_present(address, truths)
+    }
+
+    fn describe_present(&self, address: Option<Address>, truths: Vec<Truth>) -> Result<Mark> {
         Ok(Mark {
             truths,
             address,
@@ -320,8 +332,39 @@ impl Play<'_> {
             commits: self.application.commits,
             transaction: self.application.last_transaction.clone(),
             is_quiet: true,
-            time: observer.value(NOW)?,
+            time: self.application.observer.value(NOW)?,
         })
+    }
+
+    fn begin_pending_mark(&mut self, name: &MarkName) -> Result<()> {
+        self.pending_mark = Some(PendingMark {
+            name: name.clone(),
+            mark: self.describe_present(Some(Address::Before), Vec::new())?,
+            snapshot: Session::open_snapshot(self.source, DATABASE)?,
+        });
+        Ok(())
+    }
+
+    /// Reads the state of the pending mark. Unless just one transaction has followed, it is asked for by time.
+    fn complete_pending_mark(&mut self) -> Result<()> {
+        let Some(PendingMark {
+            name,
+            mut mark,
+            snapshot,
+        }) = self.pending_mark.take()
+        else {
+            return Ok(());
+        };
+        mark.truths = vec![Truth::read(self.source, &snapshot, &[], self.directory)?];
+        let as_of = match &self.application.last_transaction {
+            Some(next) if self.application.commits == mark.commits + 1 => {
+                format!("before:{}", next.number)
+            }
+            _ => mark.time.clone(),
+        };
+        mark.options = vec![format!("--as-of={as_of}")];
+        self.marks.insert(name, mark);
+        Ok(())
     }
 
     /// Makes a mark, unless commits that the script has not planned leave its state unknown.
@@ -338,7 +381,7 @@ impl Play<'_> {
         let as_of = match (address, &mark.transaction, &self.last_end) {
             (Address::Point, ..) => name.clone(),
             (Address::Latest, ..) => "latest".to_owned(),
-            (Address::Time, ..) => mark.time.clone(),
+            (Address::Time | Address::Before, ..) => mark.time.clone(),
             (Address::Commit, Some(transaction), _) => format!("after:{}", transaction.number),
             (Address::Commit | Address::Lsn, ..) => self
                 .application

@@ -99,6 +99,8 @@ pub(crate) enum Address {
     Lsn,
     /// Just after the last transaction.
     Commit,
+    /// Just before the next transaction. The mark only takes a snapshot, so the next writes follow at once.
+    Before,
     /// A microsecond after the end of the last backup.
     AfterBackup,
 }

@@ -28,6 +28,8 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) struct Session {
     client: Client,
     runtime: Runtime,
+    /// The name of the snapshot in which it reads, if it keeps one.
+    snapshot: Option<String>,
 }
 
 /// The failure of a statement.
@@ -46,6 +48,19 @@ impl Session {
             .map(|setting| format!("-c {}", setting.replace("\\_", "\\ ")))
             .collect();
         Self::connect(server, database, &options.join(" "))
+    }
+
+    /// Opens a session whose queries all see the present rows. A query that fails does not end that.
+    pub(crate) fn open_snapshot(server: &Server, database: &str) -> Result<Self> {
+        let mut session = Self::open(server, database)?;
+        session.run("BEGIN ISOLATION LEVEL REPEATABLE READ")?;
+        session.snapshot = Some(session.value("SELECT pg_export_snapshot()")?);
+        session.run("SAVEPOINT reading")?;
+        Ok(session)
+    }
+
+    pub(crate) fn snapshot(&self) -> Option<&str> {
+        self.snapshot.as_deref()
     }
 
     /// Connects as the superuser, with the settings of the database.
@@ -69,7 +84,11 @@ impl Session {
         let connected = runtime.block_on(config.connect_raw(socket, NoTls));
         let (client, driver) = connected.map_err(SqlError::from)?;
         runtime.spawn(driver);
-        Ok(Self { client, runtime })
+        Ok(Self {
+            client,
+            runtime,
+            snapshot: None,
+        })
     }
 
     pub(crate) fn run(&self, sql: &str) -> std::result::Result<(), SqlError> {
@@ -97,7 +116,11 @@ impl Session {
         &self,
         sql: &str,
     ) -> std::result::Result<Vec<[String; N]>, SqlError> {
-        let messages = self.runtime.block_on(self.client.simple_query(sql))?;
+        let answer = self.runtime.block_on(self.client.simple_query(sql));
+        if answer.is_err() && self.snapshot.is_some() {
+            self.run("ROLLBACK TO reading")?;
+        }
+        let messages = answer?;
         let rows = messages.iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => Some(std::array::from_fn(|column| {
                 row.get(column).unwrap_or("").to_owned()

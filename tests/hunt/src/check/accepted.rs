@@ -10,6 +10,9 @@ use crate::group::Group;
 use crate::play::mark::Mark;
 use crate::script::{Address, Event, Job, Reader, Script, Step};
 
+/// Follows a table's name in the problem of an undo that repairs only the other tables.
+pub(super) const NOT_UNDONE: &str = " is not undone: ";
+
 struct Acceptance {
     reason: &'static str,
     /// The message has one of these.
@@ -17,7 +20,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 8] = [
+const ACCEPTED: [Acceptance; 9] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -37,6 +40,13 @@ const ACCEPTED: [Acceptance; 8] = [
             "was added at about that time",
         ],
         applies: |it, group| it.needs_log && it.has_ddl(group),
+    },
+    Acceptance {
+        reason: "DDL may leave a table in doubt, and an undo names it",
+        texts: &[NOT_UNDONE],
+        applies: |circumstances, group| {
+            circumstances.reader == Reader::Undo && circumstances.has_ddl(group)
+        },
     },
     Acceptance {
         reason: "the log does not say whose partition a short-lived table was",

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::accepted::Circumstances;
+use super::accepted::{Circumstances, NOT_UNDONE};
 use super::{Checker, Reading};
 use crate::Result;
 use crate::coverage::Tally;
@@ -111,13 +111,19 @@ impl Checker<'_> {
                 it["reason"], it["table"]
             )
         });
-        let conflicts: Vec<_> = conflicts.map(|it| it.replace('"', "")).collect();
+        let mut conflicts: Vec<_> = conflicts.map(|it| it.replace('"', "")).collect();
+        // A table that is not undone may keep rows of its group from coming back.
+        let mut doubts = output.complaints();
+        doubts.retain(|complaint| complaint.contains(NOT_UNDONE));
+        let doubtful_groups = Group::all_named_in(&doubts.join("\n"));
         // A transaction that a blocker leaves out looks like a later write.
         let has_blockers = plan["blockers"].as_array().is_some_and(|it| !it.is_empty());
         if !conflicts.is_empty() && !has_blockers {
+            conflicts
+                .retain(|conflict| Group::all_named_in(conflict).is_disjoint(&doubtful_groups));
             return Ok(Reading {
                 state: None,
-                complaints: conflicts,
+                complaints: [doubts, conflicts].concat(),
             });
         }
         if !output.has_result() {

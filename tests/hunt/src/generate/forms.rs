@@ -91,6 +91,21 @@ pub(crate) const WRITES: [&str; 12] = [
         WHEN MATCHED AND V = 1 THEN DELETE WHEN MATCHED THEN UPDATE SET column_name = column_value",
 ];
 
+/// The DDL that deploys usually have.
+pub(crate) const MIGRATIONS: [&str; 10] = [
+    "ALTER TABLE table_name ADD new_column data_type",
+    "ALTER TABLE table_name ADD new_column INT DEFAULT 7 NOT NULL;
+        { ALTER TABLE table_name ALTER new_column SET DEFAULT 8 | }",
+    "ALTER TABLE table_name DROP the_column",
+    "ALTER TABLE table_name DROP the_column; ALTER TABLE table_name ADD the_column data_type",
+    "ALTER TABLE table_name RENAME the_column TO new_column",
+    "ALTER TABLE table_name RENAME TO new_name",
+    "ALTER TABLE table_name ALTER number_column TYPE BIGINT",
+    "ALTER TABLE table_name ALTER the_column TYPE TEXT",
+    "CREATE INDEX ON table_name ( the_column )",
+    TABLES[0],
+];
+
 /// Swaps and reuses names.
 const RENAMES: [&str; 6] = [
     "ALTER TABLE table_name RENAME TO SPARE; ALTER TABLE other_table RENAME TO own_name;

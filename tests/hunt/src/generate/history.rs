@@ -35,6 +35,8 @@ pub(crate) struct Author {
 pub(crate) enum Action {
     Write,
     Change,
+    /// DDL that deploys usually have, whichever forms the group has drawn.
+    Migrate,
     /// Takes back what the latest change did to names, keys, columns and the like.
     ChangeBack,
     /// A statement that concerns the whole database.
@@ -136,9 +138,14 @@ impl History {
         session: usize,
         action: Action,
     ) -> Result<bool> {
+        let migrations;
         let forms = match action {
             Action::Write => &author.ingredients.writes,
             Action::Change => &self.ddl,
+            Action::Migrate => {
+                migrations = forms::MIGRATIONS.map(Form::read).to_vec();
+                &migrations
+            }
             Action::DatabaseWide => &author.ingredients.database_wide,
             Action::ChangeBack => return self.change_back(author, session),
         };

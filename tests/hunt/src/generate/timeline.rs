@@ -488,16 +488,41 @@ impl Timeline {
         Ok(())
     }
 
+    /// Gives most groups DDL, with some writes in between.
+    fn deploy_migrations(&mut self) -> Result<()> {
+        for place in 0..self.histories.len() {
+            for _ in 0..*[0, 1, 1, 2, 3].choose(self.random()).expect("counts") {
+                if self.random().random_ratio(1, 3) {
+                    self.play(Entry::Begin(0, Scope::Anything))?;
+                }
+                let actions = [Action::Migrate, Action::Migrate, Action::Change];
+                let action = *actions.choose(self.random()).expect("actions");
+                self.act(place, action)?;
+                if self.random().random_bool(0.5) {
+                    self.act(place, Action::Write)?;
+                }
+                self.end(0, "COMMIT")?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a last transaction to be listed and undone, or a bug's to be undone.
     fn add_accident(&mut self) -> Result<()> {
         let is_followed = self.protection == Protection::Follower;
+        let is_in_deploy = self.random().random_ratio(3, 4);
         let before = self.make_mark();
-        let address = if is_followed {
+        let address = if is_in_deploy {
+            self.deploy_migrations()?;
+            Address::Before
+        } else if is_followed {
             Address::Point
         } else {
             Address::Time
         };
-        self.author.rehearsal.add(Step::Mark(before, address))?;
+        self.author
+            .rehearsal
+            .add(Step::Mark(before.clone(), address))?;
         let is_bug = self.random().random_bool(0.5);
         if is_bug {
             self.write_beside_a_bug()?;
@@ -512,6 +537,14 @@ impl Timeline {
             self.play(Entry::Mark(Address::Latest))?;
         } else {
             self.author.rehearsal.add(Step::Run(Job::History, None))?;
+        }
+        if is_in_deploy {
+            let mark = if self.random().random_bool(0.5) {
+                before
+            } else {
+                after.clone()
+            };
+            self.checks.push(Step::Check(Reader::Tables, mark));
         }
         if !is_bug {
             self.checks
@@ -541,7 +574,12 @@ impl Timeline {
                 .expect("each period has a mark");
             self.checks.push(Step::Check(reader, mark.clone()));
         }
-        if self.protection != Protection::Fulls && self.random().random_bool(0.5) {
+        let accident_share = if self.protection == Protection::Follower {
+            0.8
+        } else {
+            0.5
+        };
+        if self.protection != Protection::Fulls && self.random().random_bool(accident_share) {
             self.add_accident()?;
         } else if self.protection == Protection::Follower {
             // The log must reach beyond the last mark.

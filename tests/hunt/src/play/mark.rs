@@ -9,7 +9,7 @@ use crate::Result;
 use crate::check::{postgres_tool, queries};
 use crate::group::Group;
 use crate::program;
-use crate::script::{Address, Reader};
+use crate::script::{Address, MarkName, Reader};
 use crate::servers::DATABASE;
 use crate::session::Session;
 use crate::state::State;
@@ -54,6 +54,15 @@ pub(crate) struct Mark {
     pub(crate) time: String,
 }
 
+/// A mark whose state is read later, when the writes that follow it are over.
+#[derive(Debug)]
+pub(crate) struct PendingMark {
+    pub(crate) name: MarkName,
+    pub(crate) mark: Mark,
+    /// A session that still sees the mark's rows.
+    pub(crate) snapshot: Session,
+}
+
 impl Mark {
     /// Whether only the log can give the state.
     pub(crate) fn needs_log(&self) -> bool {
@@ -79,6 +88,7 @@ impl Truth {
             "--no-sync",
         ]);
         pg_dump.args(["--lock-wait-timeout=60s", "--dbname", &source.dsn(DATABASE)]);
+        pg_dump.args(session.snapshot().map(|name| format!("--snapshot={name}")));
         let output = program::run(pg_dump.arg("--file").arg(&dump))?;
         if !output.is_ok() {
             return Err(format!("pg_dump fails on the source: {}", output.stderr.trim()).into());

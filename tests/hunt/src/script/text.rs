@@ -54,6 +54,7 @@ impl Keyword for Address {
         (Self::Time, "time"),
         (Self::Lsn, "lsn"),
         (Self::Commit, "commit"),
+        (Self::Before, "before"),
         (Self::AfterBackup, "after-backup"),
     ];
 }
