@@ -99,6 +99,9 @@ pub struct UndoArgs {
     /// What to do if rows were changed again since: stop, merge, skip or overwrite
     #[arg(long, value_name = "WHAT", default_value = "stop")]
     pub on_conflict: OnConflict,
+    /// List every conflict in the plan, and not only the first 1000
+    #[arg(long, conflicts_with = "sql")]
+    pub all_conflicts: bool,
     /// Let triggers and rules act on the undo's own changes
     #[arg(long)]
     pub fire_triggers: bool,

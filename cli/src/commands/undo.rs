@@ -78,7 +78,7 @@ async fn plan_and_submit(
         columns: arguments.filter.column.clone(),
         condition: arguments.filter.condition.clone().unwrap_or_default(),
         dropped_columns: arguments.dropped_column.clone(),
-        conflicts_after: None,
+        conflicts_after: arguments.all_conflicts.then_some(0),
     };
     let mut plan = plan_undo(api, request.clone()).await?;
     check_release(&request, &plan)?;

@@ -242,7 +242,7 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     let lock_time = describe_lock_time(plan);
     let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
     let lines = (unlisted > 0)
-        .then(|| format!("{unlisted} more conflicts are not listed: a script lists all"))
+        .then(|| format!("{unlisted} more conflicts are not listed: --all-conflicts lists all, also after the undo"))
         .into_iter();
     let lines = lines.chain(
         (is_empty_plan(plan) && plan.problems.is_empty() && plan.blockers.is_empty())
@@ -265,4 +265,32 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     );
     parts.extend((!lines.is_empty()).then(|| lines.join("\n")));
     parts.join("\n\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_migration_without_rows_is_shown_with_its_statements() {
+        let migration = v1::Transaction {
+            id: "798".to_owned(),
+            schema_changes: vec![v1::ObjectChange {
+                object: "public.orders".to_owned(),
+                change: "altered".to_owned(),
+                alterations: vec!["dropped column a".to_owned(), "added column b".to_owned()],
+            }],
+            ..v1::Transaction::default()
+        };
+        let text = undo_plan_text(&v1::UndoPlan {
+            chosen: vec![migration],
+            statements: vec!["ALTER TABLE orders DROP \"\u{1b}\";".to_owned()],
+            ..v1::UndoPlan::default()
+        });
+        assert!(text.contains("dropped column a; added column b"), "{text}");
+        assert!(
+            text.ends_with("statements:\n  ALTER TABLE orders DROP \"\\u{1b}\";"),
+            "{text}"
+        );
+    }
 }

@@ -215,6 +215,7 @@ pub(crate) async fn plan_undo(
     let query = ChangeQuery::Plan {
         undo: resolved.undo.clone(),
         with_script: request.script,
+        conflicts_after: request.conflicts_after,
     };
     let plan: UndoPlan = search.ask(&resolved.member, &query).await?;
     Ok(v1::UndoPlan {

@@ -119,6 +119,9 @@ pub enum ChangeQuery {
         undo: Undo,
         /// Whether the plan includes a script.
         with_script: bool,
+        /// The page of conflicts to list. An earlier release ignores it, and lists the first few.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        conflicts_after: Option<u64>,
     },
     /// A question of which a worker of release 0.3.0 would ignore a part. It cannot decode this one.
     Extended {

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
-use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::undo::{PlanExtras, Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub trait ChangeHistory: Debug + Send + Sync {
     async fn plan_undo(
         &self,
         undo: &Undo,
-        with_script: bool,
+        extras: PlanExtras,
         chains: &[Arc<dyn LayerReader>],
     ) -> Result<UndoPlan, Fault>;
 

@@ -90,7 +90,7 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
     );
     assert_ends(
         &holdfast(&format!("{undo} --on-conflict merge")),
-        0,
+        8,
         "undo of 2 transactions",
     );
     assert_eq!(

@@ -228,8 +228,8 @@ fn a_merge_keeps_every_later_write() {
 
     assert_ends(
         &accident.undo("--on-conflict merge --yes"),
-        0,
-        "later values are kept in 1 row",
+        8,
+        "later values of a are kept in 1 row",
     );
     assert_eq!(accident.rows("t"), "(1,a,b,c) (2,a,b,later) (3,mended,b,c)");
 }

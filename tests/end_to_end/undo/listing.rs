@@ -95,6 +95,15 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
         both.contains("transactions") && both.contains("state: new"),
         "{both}"
     );
+    for list in [
+        format!("({first}, {accident},)"),
+        format!("'{first}\n{accident}\n'"),
+    ] {
+        let pasted = sql(&format!(
+            "UNDO TRANSACTION {list} HERE DRY RUN WITH all_conflicts"
+        ));
+        assert!(pasted.contains("transactions"), "{pasted}");
+    }
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE DRY RUN")).contains("put back"));
     assert!(sql(&format!("UNDO TRANSACTION {accident} HERE")).contains("succeeded"));
     assert_eq!(shop.psql("SELECT count(*) FROM sales"), "200");

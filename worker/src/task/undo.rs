@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_proto::{ChangeOrder, ChangeQuery, Work, to_json};
 use holdfast_source::Notes;
-use holdfast_types::undo::Undo;
+use holdfast_types::undo::{PlanExtras, Undo};
 use holdfast_types::{Fault, RestoreSpec, RowSum};
 
 use super::context::TaskContext;
@@ -38,11 +38,19 @@ pub(crate) async fn answer_change_order(
         }
         ChangeQuery::List(filter) => to_json(&history.list(filter, &layer_reader).await?),
         ChangeQuery::Row(query) => to_json(&history.show_row(query, &layer_reader).await?),
-        ChangeQuery::Plan { undo, with_script } => {
+        ChangeQuery::Plan {
+            undo,
+            with_script,
+            conflicts_after,
+        } => {
+            let extras = PlanExtras {
+                with_script: *with_script,
+                conflicts_after: *conflicts_after,
+            };
             let chains = layer_reader
                 .with_later_chains(shared, &order.spec, later_chains)
                 .await?;
-            to_json(&history.plan_undo(undo, *with_script, &chains).await?)
+            to_json(&history.plan_undo(undo, extras, &chains).await?)
         }
     })
 }

@@ -84,6 +84,7 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
         } else {
             source.to_owned()
         },
+        conflicts_after: cx.param("conflicts_after").parse().ok(),
         ..v1::UndoRequest::default()
     }
 }
@@ -105,11 +106,25 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     if !plan.continuation.is_empty() {
         return Ok(render_waiting(&ui::href(
             &path_of(source, "undo"),
-            &[&own[..], &[("continuation", &plan.continuation)]].concat(),
+            &[
+                &own[..],
+                &[
+                    ("continuation", &plan.continuation),
+                    ("conflicts_after", cx.param("conflicts_after")),
+                ],
+            ]
+            .concat(),
         )));
     }
     let is_idle = count_rows(&plan) == 0 && plan.statements.is_empty();
     let conflicts = count_conflicts(&plan);
+    let has_more_conflicts = plan.next_conflicts > 0
+        || request.conflicts_after.is_none() && conflicts > plan.conflicts.len() as u64;
+    let next_page = plan.next_conflicts.to_string();
+    let more_conflicts = ui::href(
+        &path_of(source, "undo"),
+        &[&own[..], &[("conflicts_after", &next_page)]].concat(),
+    );
     let is_stopped = conflicts > 0 && ["", "stop"].contains(&request.on_conflict.as_str());
     let title = match &plan.transaction {
         Some(transaction) => format!(
@@ -154,6 +169,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         @if !plan.statements.is_empty() { (ui::card("The undo runs these statements", html! { ul.lines { @for statement in &plan.statements { li.wrap.mono { (statement) } } } })) }
         @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
+        @if has_more_conflicts { div.actions { a.button href=(more_conflicts) data-step { "List more conflicts" } } }
         (render_notes(&notes))
         div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty()] { summary { "Options" } (choices) } }
         form.actions method="post" action=(path_of(source, "undo/apply")) data-step {
@@ -228,7 +244,11 @@ fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Markup {
         }
     };
     let title = if total > plan.conflicts.len() as u64 {
-        format!("The first of {} conflicts", ui::count(total))
+        format!(
+            "{} of {} conflicts",
+            ui::count(plan.conflicts.len() as u64),
+            ui::count(total)
+        )
     } else {
         "Conflicts".to_owned()
     };

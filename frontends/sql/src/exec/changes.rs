@@ -266,7 +266,7 @@ impl Execution<'_> {
             columns: self.option_texts(options, "columns")?,
             condition: self.option_text(options, "where")?.unwrap_or_default(),
             dropped_columns: self.option_texts(options, "dropped_columns")?,
-            conflicts_after: None,
+            conflicts_after: (options.has("all_conflicts") && !options.has("script")).then_some(0),
         };
         if !undo.is_dry_run && !request.script {
             let is_detached = self.detached("UNDO", options).await?;
@@ -339,7 +339,9 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
     for conflict in &plan.conflicts {
         push(
             &conflict.table,
-            if conflict.overwritten {
+            if conflict.merged {
+                "keep"
+            } else if conflict.overwritten {
                 "overwrite"
             } else {
                 "conflict"

@@ -333,6 +333,7 @@ pub(crate) static UNDO: OptionTable = OptionTable {
         option("where", Text),
         option("dropped_columns", Texts),
         option("on_conflict", Text),
+        option("all_conflicts", Flag),
         option("fire_triggers", Flag),
         option("other_database", Flag),
         option("exclude_tables", Texts),

@@ -116,11 +116,12 @@ impl Projection {
 
 /// The names of the `int8` that precede the values of a row in a [`TableDifference`]: a number that
 /// pairs it with the other side, the number of its copies, and its [`RowMarks`].
-pub(crate) const LEADING_COLUMNS: [&str; 4] = [
+pub(crate) const LEADING_COLUMNS: [&str; 5] = [
     "holdfast_row",
     "holdfast_copies",
     "holdfast_group",
     "holdfast_other_change",
+    "holdfast_rewritten",
 ];
 
 /// What the log shows to have happened to a row besides the changes to undo.
@@ -155,6 +156,11 @@ impl ColumnSet {
         let bits = attnums.into_iter().map(|it| 1 << it.clamp(0, Self::LAST));
         Self(bits.fold(0, |all, bit| all | bit))
     }
+
+    /// Returns the set of one column, for a set that goes by their places in a projected row.
+    pub(crate) fn of_place(place: usize) -> Self {
+        Self::of([i16::try_from(place).unwrap_or(Self::LAST)])
+    }
 }
 
 /// What the two states alone do not show of a row.
@@ -165,6 +171,8 @@ pub(crate) struct RowMarks {
     pub(crate) other_change: OtherChange,
     /// The columns that got their earlier value back, and then that of the changes again.
     pub(crate) repaired: ColumnSet,
+    /// The places of the columns that others wrote between two of the changes, over a value of theirs.
+    pub(crate) rewritten: ColumnSet,
 }
 
 /// Marks a projected row, given its key in the log. It returns `None` for one that is left out.
@@ -195,6 +203,8 @@ pub(crate) struct TableDifference {
     pub(crate) has_new_base: bool,
     /// Whether any row is in a [group](RowMarks::group).
     pub(crate) has_groups: bool,
+    /// The [rewritten](RowMarks::rewritten) columns of all rows.
+    pub(crate) rewritten: ColumnSet,
     _scratch: ScratchDir,
 }
 
@@ -323,7 +333,8 @@ impl DifferenceBuilder {
         };
         self.count += 1;
         let order = [&[side as u8][..], &self.count.to_be_bytes()].concat();
-        let key = Key::join(&[Some(identity.bytes()), Some(&order)])?;
+        let rewritten = marks.rewritten.0.to_be_bytes();
+        let key = Key::join(&[Some(identity.bytes()), Some(&order), Some(&rewritten)])?;
         let mut entry = make_entry(Oid(0), key, Op::Put { row, origin: None });
         // No key is repeated, so the position is free to carry the marks.
         entry.version.position = ChangePosition {
@@ -345,6 +356,7 @@ impl DifferenceBuilder {
             counts: RowCounts::default(),
             updated_columns: BTreeSet::new(),
             has_groups: false,
+            rewritten: ColumnSet::default(),
         };
         pairs.add_all(self.fold.finish()?.rows())?;
         let rows = pairs.fold.finish()?;
@@ -355,6 +367,7 @@ impl DifferenceBuilder {
             updated_columns: pairs.updated_columns,
             has_new_base: self.has_new_base,
             has_groups: pairs.has_groups,
+            rewritten: pairs.rewritten,
             _scratch: self.scratch,
         })
     }
@@ -466,6 +479,7 @@ struct RowPair {
     sides: [Option<(Tuple, u64)>; 2],
     /// Their encoded marks together.
     marks: ChangePosition,
+    rewritten: ColumnSet,
 }
 
 /// Keeps the pairs whose sides differ.
@@ -479,6 +493,7 @@ struct Pairs {
     counts: RowCounts,
     updated_columns: BTreeSet<usize>,
     has_groups: bool,
+    rewritten: ColumnSet,
 }
 
 impl Pairs {
@@ -500,6 +515,8 @@ impl Pairs {
             pair.sides[usize::from(is_after)].get_or_insert((row, 0)).1 += 1;
             pair.marks.commit = pair.marks.commit.max(version.position.commit);
             pair.marks.ordinal |= version.position.ordinal;
+            let rewritten = parts.next().and_then(<[u8]>::first_chunk);
+            pair.rewritten.0 |= rewritten.copied().map_or(0, u64::from_be_bytes);
         }
         self.add(pair)
     }
@@ -509,6 +526,7 @@ impl Pairs {
         RowPair {
             mut sides,
             mut marks,
+            rewritten,
         }: RowPair,
     ) -> Result<(), Fault> {
         if let [Some((old, _)), Some((new, _))] = &mut sides {
@@ -522,7 +540,7 @@ impl Pairs {
         }
         // Another row may have taken the key, and have the same values.
         let group = marks.commit.0;
-        let is_equal = sides[0] == sides[1];
+        let is_equal = sides[0] == sides[1] && rewritten.0 == 0;
         if is_equal && group == 0 || self.only_deleted && before < after {
             return Ok(());
         }
@@ -533,6 +551,7 @@ impl Pairs {
             marks.ordinal |= ADDED_SINCE;
         }
         self.has_groups |= group > 0;
+        self.rewritten.0 |= rewritten.0;
         self.counts.deleted += before.saturating_sub(after);
         self.counts.inserted += after.saturating_sub(before);
         if let ([Some((old, _)), Some((new, _))], true) = (&sides, self.has_key && !is_equal) {
@@ -547,7 +566,8 @@ impl Pairs {
         self.count += 1;
         for (side, rows) in Side::BOTH.into_iter().zip(sides) {
             let Some((row, copies)) = rows else { continue };
-            let numbers = [self.count, copies, group, marks.ordinal].map(u64::to_be_bytes);
+            let numbers =
+                [self.count, copies, group, marks.ordinal, rewritten.0].map(u64::to_be_bytes);
             let fields = Vec::from_iter(
                 numbers
                     .iter()

@@ -36,7 +36,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_source::{ChangeHistory, LayerReader, LogReader, Notes, Steps};
 use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
-use holdfast_types::undo::{Undo, UndoPlan};
+use holdfast_types::undo::{PlanExtras, Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,11 +151,11 @@ impl ChangeHistory for PostgresHistory {
     async fn plan_undo(
         &self,
         undo: &Undo,
-        with_script: bool,
+        extras: PlanExtras,
         chains: &[Arc<dyn LayerReader>],
     ) -> Result<UndoPlan, Fault> {
         let prepared = self.prepare(undo, chains, &Steps::default()).await?;
-        Box::pin(prepared.plan(with_script)).await
+        Box::pin(prepared.plan(extras)).await
     }
 
     async fn undo(

@@ -12,14 +12,18 @@ mod cells;
 mod checks;
 mod columns;
 mod comparison;
+mod conflict_list;
 mod constraint_checks;
 mod departures;
 mod dropped_columns;
 mod groups;
+mod json_merge;
 mod later_rows;
 mod left_out;
 mod live_constraints;
 mod live_tables;
+mod merge_rules;
+mod merge_statements;
 mod moves;
 mod net_steps;
 mod own_keys;
@@ -43,13 +47,14 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{Notes, Steps};
-use holdfast_types::undo::{OnConflict, UndoPlan};
+use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
 use holdfast_types::{Fault, Millis, RowCount};
 
 use self::columns::ColumnMatch;
 use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
+use self::merge_rules::AccidentPeriod;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 
@@ -79,6 +84,7 @@ struct UndoWork {
     tables: Vec<UndoTable>,
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
+    period: AccidentPeriod,
     triggers: TriggerMode,
     /// Under it, the functions of defaults, constraints and indexes find their objects.
     search_path: String,
@@ -118,8 +124,8 @@ impl PreparedUndo {
     }
 
     /// Compares the rows under one snapshot, without locking any.
-    pub(crate) async fn plan(mut self, with_script: bool) -> Result<UndoPlan, Fault> {
-        if with_script {
+    pub(crate) async fn plan(mut self, extras: PlanExtras) -> Result<UndoPlan, Fault> {
+        if extras.with_script {
             self.refuse_blockers()?;
         }
         self.plan.blockers.append(&mut self.missing_rights);
@@ -145,9 +151,15 @@ impl PreparedUndo {
                 }
             }
         }
-        report::add_rows(&self.session, &self.work, &mut self.plan).await?;
+        report::add_rows(
+            &self.session,
+            &self.work,
+            extras.conflicts_after,
+            &mut self.plan,
+        )
+        .await?;
         run(&self.session, CONTEXT, "ROLLBACK").await?;
-        if with_script {
+        if extras.with_script {
             self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
         }
         Ok(self.plan)

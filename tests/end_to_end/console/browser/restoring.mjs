@@ -191,6 +191,14 @@ export async function bugAndDroppedColumn({ page, checkLooks }) {
   await page.getByRole("button", { name: "Filter" }).click();
   await page.getByRole("link", { name: "Undo all that match" }).click();
   await page.getByText("Undo 1 transaction in database shop").waitFor();
+  const id = await page.locator("tbody tr").first().locator("td").nth(1).innerText();
+  await page.goBack();
+  await page.getByText("Undo a list of transactions").click();
+  await page.getByLabel("Their ids").fill(` id\n----\n ${id},\n ${id}\n(2 rows)\n`);
+  await page.getByRole("button", { name: "Plan their undo" }).click();
+  await page.getByText(`Undo transaction ${id} in database shop`).waitFor();
+  await page.goBack();
+  await page.getByRole("link", { name: "Undo all that match" }).click();
   await page.getByText("10 to set back").waitFor();
   await checkLooks();
   await page.getByRole("button", { name: "Write 10 rows to the live database" }).click();

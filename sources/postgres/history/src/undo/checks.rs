@@ -91,6 +91,7 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
     }
     body.push(groups::check_live_rows(work));
     body.push(check_constraints(work, locks));
+    body.extend(work.tables.iter().filter_map(|table| table.fill_kept(work)));
     make_block(&body.concat())
 }
 
@@ -107,7 +108,7 @@ pub(super) fn has_other_change(other_change: OtherChange) -> String {
     )
 }
 
-fn is_same(left: &str, right: &str, name: &String) -> String {
+pub(super) fn is_same(left: &str, right: &str, name: &String) -> String {
     format!("{} = {}", text_of(left, [name]), text_of(right, [name]))
 }
 
@@ -186,16 +187,13 @@ impl UndoTable {
         updated.map(|(_, name)| name)
     }
 
-    /// Returns the condition that each column which the changes have set is as on one of some sides.
-    fn are_set_as(&self, sides: &[&str]) -> String {
+    /// Returns the condition that each column which the changes have set is as on one side.
+    fn are_set_as(&self, side: &str) -> String {
         let is_as = |name: &String| {
-            let sides = sides
-                .iter()
-                .map(|side| format!(" OR {}", is_same("l.", side, name)));
             format!(
-                "({}{})",
+                "({} OR {})",
                 is_same("b.", "a.", name),
-                String::from_iter(sides)
+                is_same("l.", side, name)
             )
         };
         join_all(self.updated_names().map(is_as).chain(["true".to_owned()]))
@@ -235,13 +233,18 @@ impl UndoTable {
         } else {
             String::new()
         };
+        let merged_keys = if merges && !is_set.is_empty() {
+            self.choose_merged_keys(name)
+        } else {
+            String::new()
+        };
         format!(
-            "CASE WHEN b.holdfast_copies IS NULL THEN CASE WHEN l.ctid IS NULL THEN a.{quoted} ELSE l.{quoted} END WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted} ELSE l.{quoted} END AS {quoted}"
+            "CASE WHEN b.holdfast_copies IS NULL THEN CASE WHEN l.ctid IS NULL THEN a.{quoted} ELSE l.{quoted} END WHEN l.ctid IS NULL OR a.holdfast_copies IS NULL{is_set} THEN b.{quoted}{merged_keys} ELSE l.{quoted} END AS {quoted}"
         )
     }
 
     /// Joins both sides with the live rows.
-    fn join_live(&self) -> String {
+    pub(super) fn join_live(&self) -> String {
         format!(
             "{} LEFT JOIN ONLY {} l ON {}",
             self.join_sides(),
@@ -262,17 +265,22 @@ impl UndoTable {
         let [before, after] = ["b.", "a."].map(|alias| text_of(alias, self.names()));
         // For a row that the changes have updated: whether there is anything to do.
         let is_due = if merges {
-            let set = self
+            let whole = self.updated_names().map(|name| is_set_back(name, merges));
+            let keys = self
                 .updated_names()
-                .map(|name| format!(" OR {}", is_set_back(name, merges)));
-            format!("l.ctid IS NOT NULL AND (false{})", String::from_iter(set))
+                .filter_map(|name| self.has_wrong_keys(name));
+            let set: String = whole
+                .chain(keys)
+                .map(|is_set| format!(" OR {is_set}"))
+                .collect();
+            format!("l.ctid IS NOT NULL AND (false{set})")
         } else {
             let is_missing = if self.has_whole_rows {
                 "l.ctid IS NULL OR"
             } else {
                 "l.ctid IS NOT NULL AND"
             };
-            format!("{is_missing} NOT ({})", self.are_set_as(&["b."]))
+            format!("{is_missing} NOT ({})", self.are_set_as("b."))
         };
         let was_deleted = has_other_change(OtherChange::DeletedSince);
         let was_repaired = self.has_repaired_value();
@@ -302,7 +310,7 @@ impl UndoTable {
 FROM {}
 WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
   WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} ELSE {is_due} END",
-            self.are_set_as(&["a."]),
+            self.are_set_as("a."),
             values.join(",\n  "),
             self.join_live(),
         )
@@ -343,13 +351,10 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
         ))
     }
 
-    /// Returns the query for the numbers of updated rows that were deleted since, and of those in which
-    /// an updated column was written again.
-    pub(super) fn count_later_writes(&self) -> String {
+    /// Returns the query for the number of updated rows that were deleted since.
+    pub(super) fn count_deleted_since(&self) -> String {
         format!(
-            "SELECT count(*) FILTER (WHERE l.ctid IS NULL), count(*) FILTER (WHERE l.ctid IS NOT NULL AND NOT ({}))
-FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL",
-            self.are_set_as(&["a.", "b."]),
+            "SELECT count(*) FROM {} WHERE b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL AND l.ctid IS NULL",
             self.join_live()
         )
     }

@@ -20,6 +20,7 @@ use super::departures::Departures;
 use super::dropped_columns::DroppedColumns;
 use super::later_rows::LaterRows;
 use super::live_tables::LiveTable;
+use super::merge_rules::{AccidentPeriod, RowMerger};
 use super::moves::{Commits, RowMoves};
 use super::net_steps::NetSteps;
 use super::own_keys::OwnKeys;
@@ -188,6 +189,7 @@ pub(super) struct UndoComparison<'a> {
     /// Whether the session is in the database that was backed up.
     pub(super) is_same: bool,
     pub(super) on_conflict: OnConflict,
+    pub(super) period: AccidentPeriod,
     pub(super) commits: &'a Commits,
     pub(super) moves: Arc<RowMoves>,
     pub(super) departures: Arc<Departures>,
@@ -463,8 +465,9 @@ impl UndoComparison<'_> {
         let chain = first.history.chain;
         let scratch = chain.scratch_dirs.take().await?;
         let values = SameValues::of(&columns.columns, last.history.newest());
+        let merger = RowMerger::new(&columns.columns, live, self.period);
         let mut net = scratch
-            .blocking(move |it| NetSteps::new(&it, has_key, values))
+            .blocking(move |it| NetSteps::new(&it, has_key, values, merger))
             .await?;
         for stretch in stretches {
             let projection = columns.project_between(layouts, stretch.layout());

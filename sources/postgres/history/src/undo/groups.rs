@@ -74,7 +74,7 @@ pub(super) fn spread_conflicts(work: &UndoWork) -> Vec<String> {
 }
 
 impl UndoTable {
-    fn is_key(&self, name: &String) -> bool {
+    pub(super) fn is_key(&self, name: &String) -> bool {
         self.key_names().any(|key| key == name)
     }
 

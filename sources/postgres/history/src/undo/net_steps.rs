@@ -16,9 +16,10 @@ use holdfast_types::changes::RowCounts;
 use holdfast_types::undo::OnConflict;
 
 use super::departures::Departures;
+use super::merge_rules::RowMerger;
 use super::moves::RowMoves;
 use crate::difference::{
-    DifferenceBuilder, OtherChange, Projection, RowMarks, Side, TableDifference,
+    ColumnSet, DifferenceBuilder, OtherChange, Projection, RowMarks, Side, TableDifference,
 };
 use crate::same_values::SameValues;
 use crate::trails::{KeyedRow, RowStep, RowTrails};
@@ -31,6 +32,7 @@ pub(super) struct NetSteps {
     fold: Fold,
     has_key: bool,
     values: SameValues,
+    merger: RowMerger,
     /// Orders the changes of a table without a key.
     count: u64,
     /// Those that a truncation removed do not count.
@@ -42,11 +44,13 @@ impl NetSteps {
         scratch: &ScratchDir,
         has_key: bool,
         values: SameValues,
+        merger: RowMerger,
     ) -> Result<Self, Fault> {
         Ok(Self {
             fold: new_fold(scratch, KeepVersions::All, "steps")?,
             has_key,
             values,
+            merger,
             count: 0,
             counts: RowCounts::default(),
         })
@@ -156,7 +160,13 @@ impl NetSteps {
             };
             let departure = departures.find_last(table, &key)?;
             let mut net = if self.has_key {
-                add_up_row(&mut read, &self.values, on_conflict, departure.deleted)?
+                add_up_row(
+                    &mut read,
+                    &self.values,
+                    &self.merger,
+                    on_conflict,
+                    departure.deleted,
+                )?
             } else {
                 add_up_copies(&mut read)?
             };
@@ -175,6 +185,7 @@ impl NetSteps {
             let mut marks = RowMarks {
                 group,
                 other_change,
+                rewritten: net.rewritten,
                 ..RowMarks::default()
             };
             if let Some((before, _)) = net.sides[0].as_ref().filter(|_| group == 0) {
@@ -198,6 +209,8 @@ struct NetStep {
     was_changed_between: bool,
     /// A row that was under the key at such a conflict.
     contested: Option<Tuple>,
+    /// The places of the columns whose earlier values may have built on wrong ones.
+    rewritten: ColumnSet,
 }
 
 /// Reads the next entry of a key, with its commit.
@@ -209,11 +222,18 @@ struct NetRow {
     after: Option<Tuple>,
     /// See [`NetStep::contested`].
     contested: Option<Tuple>,
+    /// See [`NetStep::rewritten`].
+    rewritten: ColumnSet,
 }
 
 impl NetRow {
     /// Adds what other transactions have made of the row.
-    fn add_others(&mut self, theirs: Option<Tuple>, on_conflict: OnConflict) -> Result<(), Fault> {
+    fn add_others(
+        &mut self,
+        theirs: Option<Tuple>,
+        merger: &RowMerger,
+        on_conflict: OnConflict,
+    ) -> Result<(), Fault> {
         if theirs == self.after {
             return Ok(());
         }
@@ -224,7 +244,15 @@ impl NetRow {
         if self.before != after && !(on_conflict == OnConflict::Merge && is_mergeable) {
             self.contested = theirs.clone().or_else(|| after.clone());
         }
+        if theirs.is_none() {
+            self.rewritten = ColumnSet::default();
+        }
         self.before = match (self.before.take(), after, theirs) {
+            (Some(before), Some(after), Some(theirs)) if on_conflict == OnConflict::Merge => {
+                let (merged, rewritten) = merger.merge_rows(&before, &after, &theirs)?;
+                self.rewritten.0 |= rewritten.0;
+                Some(merged)
+            }
             (Some(before), Some(after), Some(theirs)) => {
                 Some(add_writes(&before, &after, &theirs, overwrites)?)
             }
@@ -241,6 +269,7 @@ impl NetRow {
 fn add_up_row(
     read: NextOp<'_>,
     values: &SameValues,
+    merger: &RowMerger,
     on_conflict: OnConflict,
     deleted: WalPosition,
 ) -> Result<NetStep, Fault> {
@@ -255,10 +284,11 @@ fn add_up_row(
         before,
         after: read_row()?.and_then(|(_, row)| row),
         contested: None,
+        rewritten: ColumnSet::default(),
     };
     while let Some((commit, theirs)) = read_row()? {
         if (last..commit).contains(&deleted) {
-            sum.add_others(None, on_conflict)?;
+            sum.add_others(None, merger, on_conflict)?;
         }
         // Each stretch has the forms of its own base.
         if let Some(theirs) = &theirs {
@@ -267,7 +297,7 @@ fn add_up_row(
                 *row = respelt.transpose()?;
             }
         }
-        sum.add_others(theirs, on_conflict)?;
+        sum.add_others(theirs, merger, on_conflict)?;
         sum.after = read_row()?.and_then(|(_, row)| row);
         last = commit;
     }
@@ -275,6 +305,7 @@ fn add_up_row(
         sides: [sum.before, sum.after].map(|row| row.map(|row| (row, 1))),
         was_changed_between: sum.contested.is_some(),
         contested: sum.contested,
+        rewritten: sum.rewritten,
     })
 }
 
@@ -323,6 +354,7 @@ fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
         // Others have removed copies that the chosen transactions added.
         was_changed_between: before < 0,
         contested: None,
+        rewritten: ColumnSet::default(),
     })
 }
 
@@ -343,6 +375,7 @@ mod tests {
         let net = add_up_row(
             &mut || Ok(ops.next().map(|op| (WalPosition(1), op))),
             &SameValues::default(),
+            &RowMerger::default(),
             on_conflict,
             WalPosition::ZERO,
         )

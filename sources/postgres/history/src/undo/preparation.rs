@@ -15,6 +15,7 @@ use super::comparison::{Obstacle, UndoComparison, list_having, list_keyless, lis
 use super::departures::{Departures, describe_unseen};
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
+use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
 use super::table_names::TableNames;
@@ -92,6 +93,7 @@ impl PreparedUndo {
             session: &session,
             is_same: is_same == Some(true),
             on_conflict: undo.on_conflict,
+            period: AccidentPeriod::of(&undo.scope),
             commits,
             moves: Arc::new(moves),
             departures: Arc::new(departures),
@@ -125,6 +127,7 @@ impl PreparedUndo {
             triggers: TriggerMode::choose(&session, &tables, undo.fires_triggers).await?,
             tables,
             on_conflict: undo.on_conflict,
+            period: AccidentPeriod::of(&undo.scope),
             search_path,
         };
         report::describe_tables(&work, &mut plan);

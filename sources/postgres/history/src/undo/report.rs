@@ -6,9 +6,10 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, TextRow, ask_within};
 use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
-use holdfast_types::undo::{Conflict, OnConflict, TableUndo, UndoPlan};
+use holdfast_types::undo::{OnConflict, TableUndo, UndoPlan};
 use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
+use super::conflict_list::add_conflicts;
 use super::live_constraints::RuleIndex;
 use super::staging::text_of;
 use super::triggers::TriggerMode;
@@ -16,8 +17,8 @@ use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::values::{MAX_SHOWN, shorten};
 
-/// The number of conflicts that a plan lists.
-const MAX_CONFLICTS: usize = 1000;
+/// How the user of a job gets the rows that it has only counted.
+const LISTING_HINT: &str = "a new plan lists each, and all of them with --all-conflicts";
 
 /// The number of sample rows for each action on a table, and for a whole plan.
 const SAMPLES_PER_ACTION: usize = 3;
@@ -111,7 +112,7 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
     }
 }
 
-async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
+pub(super) async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
     ask_within(LONG_DEADLINE, session, CONTEXT, sql).await
 }
 
@@ -126,8 +127,9 @@ pub(super) async fn count_rows(
             format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{it}')")
         });
         let sql = format!(
-            "SELECT {}, count(holdfast_conflict) FROM {}",
+            "SELECT {}, (SELECT count(*) FROM ({}) c) FROM {}",
             counts.join(", "),
+            table.select_conflicts(work),
             table.target()
         );
         for row in ask(session, &sql).await? {
@@ -153,7 +155,7 @@ pub(super) fn has_rows(table: &TableUndo) -> bool {
     table.rows.weight() + table.conflicts > 0
 }
 
-/// Describes the later writes that a merge keeps.
+/// Describes the later deletions that a merge keeps.
 pub(super) async fn describe_kept(
     session: &Session,
     work: &UndoWork,
@@ -166,17 +168,11 @@ pub(super) async fn describe_kept(
     });
     for table in merged {
         let name = &table.live.name;
-        for row in ask(session, &table.count_later_writes()).await? {
+        for row in ask(session, &table.count_deleted_since()).await? {
             if let deleted @ 1.. = row.number(0)? {
                 notes.push(format!(
                     "{name}: deleted since, and not put back: {}",
                     count_of(deleted, "row")
-                ));
-            }
-            if let written @ 1.. = row.number(1)? {
-                notes.push(format!(
-                    "{name}: later values are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
-                    count_of(written, "row")
                 ));
             }
         }
@@ -184,16 +180,40 @@ pub(super) async fn describe_kept(
     Ok(notes)
 }
 
+/// Describes the later values that a merge keeps, and that may have built on wrong ones.
+async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<String>, Fault> {
+    let mut problems = Vec::new();
+    for table in &work.tables {
+        let Some(kept) = table.find_kept(work) else {
+            continue;
+        };
+        let sql = format!(
+            "SELECT count(*), (SELECT string_agg(DISTINCT n.name, ', ') FROM {kept} k, unnest(k.holdfast_columns) n (name)) FROM {kept}"
+        );
+        for row in ask(session, &sql).await? {
+            if let rows @ 1.. = row.number(0)? {
+                problems.push(format!(
+                    "{}: later values of {} are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
+                    table.live.name,
+                    row.text(1),
+                    count_of(rows, "row")
+                ));
+            }
+        }
+    }
+    Ok(problems)
+}
+
 /// How values are sent to a plan.
 #[derive(Debug, Clone, Copy)]
-enum ValueTransfer {
+pub(super) enum ValueTransfer {
     Plain,
     /// Bytes outside ASCII are escaped, because the connection's encoding may lack their characters.
     Escaped,
 }
 
 impl ValueTransfer {
-    fn spell(self, text: &str) -> String {
+    pub(super) fn spell(self, text: &str) -> String {
         let text = format!("left({text}, {})", MAX_SHOWN + 1);
         match self {
             Self::Plain => text,
@@ -271,9 +291,11 @@ impl UndoTable {
 pub(super) async fn add_rows(
     session: &Session,
     work: &UndoWork,
+    conflicts_after: Option<u64>,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
     plan.tables = count_rows(session, work).await?;
+    plan.problems.extend(describe_doubts(session, work).await?);
     plan.notes.extend(describe_kept(session, work).await?);
     let is_encoded = session.info().server_encoding != "SQL_ASCII";
     let mut spellings = is_encoded
@@ -289,10 +311,11 @@ pub(super) async fn add_rows(
             break;
         };
         let mut with_values = plan.clone();
-        match session
-            .attempt(add_values(session, work, &mut with_values, spelling))
-            .await
-        {
+        let adding = async {
+            add_samples(session, work, &mut with_values, spelling).await?;
+            add_conflicts(session, work, conflicts_after, spelling, &mut with_values).await
+        };
+        match session.attempt(adding).await {
             Ok(Ok(())) => {
                 *plan = with_values;
                 break;
@@ -305,7 +328,7 @@ pub(super) async fn add_rows(
     Ok(())
 }
 
-async fn add_values(
+async fn add_samples(
     session: &Session,
     work: &UndoWork,
     plan: &mut UndoPlan,
@@ -327,21 +350,6 @@ async fn add_values(
                 .extend(table.read_samples(session, kind, spelling).await?);
         }
         samples += counted.samples.len();
-        let sql = format!(
-            "SELECT {}, holdfast_conflict, holdfast_applies FROM {} t WHERE holdfast_conflict IS NOT NULL ORDER BY holdfast_row LIMIT {}",
-            spelling.spell(&table.row_name()),
-            table.target(),
-            MAX_CONFLICTS - plan.conflicts.len()
-        );
-        let conflict = |row: TextRow| Conflict {
-            table: counted.table.clone(),
-            key: shorten(row.text(0)),
-            reason: row.text(1),
-            is_overwritten: row.flag(2),
-            is_merged: false,
-        };
-        plan.conflicts
-            .extend(ask(session, &sql).await?.into_iter().map(conflict));
     }
     Ok(())
 }
@@ -353,6 +361,8 @@ pub(super) struct AttemptPlan {
     conflicts: Vec<(String, bool)>,
     /// See [`describe_kept`].
     kept: Vec<String>,
+    /// See [`describe_doubts`].
+    doubts: Vec<String>,
     /// Whether some rows need nothing.
     is_partly_done: bool,
 }
@@ -394,6 +404,7 @@ impl AttemptPlan {
             tables,
             conflicts,
             kept: describe_kept(session, work).await?,
+            doubts: describe_doubts(session, work).await?,
             is_partly_done,
         })
     }
@@ -438,14 +449,14 @@ impl AttemptPlan {
         if self.tables.is_empty() && self.kept.is_empty() {
             notes.add("every row is already as it was before the changes");
         }
+        for doubt in self.doubts {
+            notes.problem(doubt, Some(LISTING_HINT))?;
+        }
         for (conflicts, is_overwritten) in self.conflicts {
             if is_overwritten {
                 notes.add(format!("overwritten: {conflicts}"));
             } else {
-                notes.problem(
-                    format!("not undone: {conflicts}"),
-                    Some("a new plan lists each"),
-                )?;
+                notes.problem(format!("not undone: {conflicts}"), Some(LISTING_HINT))?;
             }
         }
         Ok(RowCount(

@@ -90,10 +90,10 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
 fn select_conflicts(work: &UndoWork) -> String {
     let select = |table: &UndoTable| {
         format!(
-            "SELECT {} AS \"table\", {} AS \"row\", holdfast_conflict AS conflict, holdfast_applies AS overwritten\n  FROM {} t WHERE holdfast_conflict IS NOT NULL",
+            "SELECT {} AS \"table\", {} AS \"row\", holdfast_conflict AS conflict, holdfast_applies AS overwritten\n  FROM ({}) t",
             literal(&table.live.name.to_string()),
             table.row_name(),
-            table.target()
+            table.select_conflicts(work)
         )
     };
     Vec::from_iter(work.tables.iter().map(select)).join("\nUNION ALL ")

@@ -1,0 +1,92 @@
+//! Lists the conflicts of an undo by their keys, in pages.
+
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use holdfast_types::undo::{Conflict, UndoPlan};
+
+use super::report::{ValueTransfer, ask};
+use super::{UndoTable, UndoWork};
+use crate::values::shorten;
+
+/// The number of conflicts that a plan lists, unless all are asked for.
+const FIRST_CONFLICTS: usize = 1000;
+
+/// The limits of a page of all conflicts. Each page takes a new comparison, and must fit into one
+/// message.
+const PAGE_CONFLICTS: usize = 50_000;
+const PAGE_BYTES: usize = 4 << 20;
+
+/// The bytes that a conflict has in a message besides its texts.
+const FRAME_BYTES: usize = 80;
+
+/// A position in the list has the table's index above these bits, which have `holdfast_row`.
+const ROW_BITS: u32 = 40;
+
+impl UndoTable {
+    /// Returns the query for all conflicts. Each has the columns that name its row, `holdfast_row`,
+    /// `holdfast_conflict`, `holdfast_applies` and `holdfast_merged`.
+    pub(super) fn select_conflicts(&self, work: &UndoWork) -> String {
+        let naming = self
+            .names()
+            .filter(|name| !self.columns.has_key() || self.is_key(name));
+        let columns: String = naming.map(|name| format!(", {}", quote(name))).collect();
+        let kept = self.find_kept(work).map(|kept| {
+            format!(" UNION ALL SELECT holdfast_row, 'written again, perhaps from the wrong value: ' || holdfast_parts, false, true{columns} FROM {kept}")
+        });
+        format!(
+            "SELECT holdfast_row, holdfast_conflict, holdfast_applies, false AS holdfast_merged{columns} FROM {} WHERE holdfast_conflict IS NOT NULL{}",
+            self.target(),
+            kept.unwrap_or_default()
+        )
+    }
+}
+
+/// Adds the first conflicts to a plan, or the page of all that follows the position `after`.
+pub(super) async fn add_conflicts(
+    session: &Session,
+    work: &UndoWork,
+    after: Option<u64>,
+    spelling: ValueTransfer,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    let limit = if after.is_some() {
+        PAGE_CONFLICTS
+    } else {
+        FIRST_CONFLICTS
+    };
+    let mut position = after.unwrap_or_default();
+    let mut bytes = 0;
+    for (index, table) in (0_u64..).zip(&work.tables) {
+        let start = index << ROW_BITS;
+        if position >> ROW_BITS > index {
+            continue;
+        }
+        let sql = format!(
+            "SELECT {}, {}, holdfast_applies, holdfast_merged, holdfast_row FROM ({}) t WHERE holdfast_row > {} ORDER BY holdfast_row LIMIT {}",
+            spelling.spell(&table.row_name()),
+            spelling.spell("holdfast_conflict"),
+            table.select_conflicts(work),
+            position.saturating_sub(start),
+            limit + 1 - plan.conflicts.len()
+        );
+        for row in ask(session, &sql).await? {
+            if plan.conflicts.len() == limit || bytes > PAGE_BYTES {
+                plan.next_conflicts = after.map_or(0, |_| position);
+                return Ok(());
+            }
+            let conflict = Conflict {
+                table: table.live.name.to_string(),
+                key: shorten(row.text(0)),
+                reason: shorten(row.text(1)),
+                is_overwritten: row.flag(2),
+                is_merged: row.flag(3),
+            };
+            bytes +=
+                conflict.table.len() + conflict.key.len() + conflict.reason.len() + FRAME_BYTES;
+            position = start + row.number::<u64>(4)?;
+            plan.conflicts.push(conflict);
+        }
+    }
+    Ok(())
+}
