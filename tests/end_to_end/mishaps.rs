@@ -5,6 +5,8 @@ mod answers;
 mod bugs_and_migrations;
 mod collections;
 mod comparisons;
+mod deploys;
+mod merges;
 mod omissions;
 mod protection;
 mod quiet_times;

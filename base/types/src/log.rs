@@ -151,6 +151,9 @@ impl LogGap {
     /// How the reason of an unreadable table begins. Segments and ledgers store it, so it must not change.
     const UNREADABLE: &str = "it cannot be read: ";
 
+    /// What precedes a statement at the end of a reason.
+    const REMEDY: &str = "; to fix it: ";
+
     /// The reason of an object that no layer has yet.
     pub const NEW: &str = "created since the last backup";
 
@@ -160,7 +163,7 @@ impl LogGap {
     /// Returns the reason of a table that the role cannot read.
     #[must_use]
     pub fn explain_unreadable(why: &str, remedy: Option<&str>) -> String {
-        let remedy = remedy.map(|it| format!("; to fix it: {it}"));
+        let remedy = remedy.map(|it| format!("{}{it}", Self::REMEDY));
         format!("{}{why}{}", Self::UNREADABLE, remedy.unwrap_or_default())
     }
 
@@ -168,6 +171,20 @@ impl LogGap {
     #[must_use]
     pub fn is_unreadable(reason: &str) -> bool {
         reason.starts_with(Self::UNREADABLE)
+    }
+
+    /// Adds the statement after which the log would have the changes of a readable table.
+    pub fn add_remedy(&mut self, statement: &str) {
+        if !Self::is_unreadable(&self.reason) {
+            self.reason = format!("{}{}{statement}", self.reason, Self::REMEDY);
+        }
+    }
+
+    /// Returns the statement that [`Self::add_remedy`] has added to a reason.
+    #[must_use]
+    pub fn find_remedy(reason: &str) -> Option<&str> {
+        let (why, statement) = reason.split_once(Self::REMEDY)?;
+        (!Self::is_unreadable(why)).then_some(statement)
     }
 
     /// Returns the object of a gap that is a whole database. Another database's follower reports it.

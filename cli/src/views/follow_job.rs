@@ -42,7 +42,7 @@ pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
             let until = &gap.restorable_until;
             lines.push(format!(
                 "gap: {name}: {object} after {until} ({})",
-                gap.reason
+                printable(&gap.reason)
             ));
         }
         if let more @ 1.. = database

@@ -1,11 +1,14 @@
 //! The protection of sources, and the problems that need attention.
 
-use holdfast_client::{Level, Problem, part_protected_until, v1};
-use holdfast_types::{Fault, Timestamp};
+use holdfast_client::{Level, Problem, TableAdvice, part_protected_until, v1};
+use holdfast_types::{Fault, Timestamp, printable};
 use serde::Serialize;
 
 use super::{seconds, some};
 use crate::output::Table;
+
+/// The number of statements that the text advises.
+const ADVICE_SHOWN: usize = 3;
 
 /// The latest time to which a source, or a part of it, can be restored.
 #[derive(Debug, Serialize)]
@@ -159,6 +162,8 @@ pub(crate) struct HealthView {
     problems: Vec<ProblemView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     acknowledged: Vec<AcknowledgedView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    advice: Vec<AdviceView>,
 }
 
 #[derive(Debug, Serialize)]
@@ -166,6 +171,15 @@ struct AcknowledgedView {
     #[serde(flatten)]
     problem: ProblemView,
     until: String,
+}
+
+/// A statement after which the log has every change of a table.
+#[derive(Debug, Serialize)]
+struct AdviceView {
+    source: String,
+    member: String,
+    database: String,
+    statement: String,
 }
 
 impl HealthView {
@@ -176,6 +190,7 @@ impl HealthView {
             sources: ProtectionView::of(sources, now),
             problems: problems.into_iter().map(ProblemView::from).collect(),
             acknowledged: Vec::new(),
+            advice: Vec::new(),
         }
     }
 
@@ -185,6 +200,15 @@ impl HealthView {
             until: until.to_string(),
         };
         self.acknowledged.extend(all.into_iter().map(view));
+    }
+
+    pub(crate) fn add_advice(&mut self, all: Vec<TableAdvice>) {
+        self.advice.extend(all.into_iter().map(|advice| AdviceView {
+            source: advice.source,
+            member: advice.member,
+            database: advice.database,
+            statement: advice.statement,
+        }));
     }
 
     /// Builds the view for a cluster that does not respond.
@@ -224,12 +248,31 @@ impl HealthView {
             }
             return table.to_string();
         }
+        sources += &self.describe_advice();
         sources.extend(acknowledged.map(|(problem, level)| format!("{level}: {}\n", problem.what)));
         match (self.healthy, self.sources.as_slice()) {
             (true, []) => "no source is registered, and nothing needs attention".to_owned(),
             (true, _) => format!("{sources}all is well"),
             (false, _) => format!("{sources}{}", ProblemView::list(&self.problems)),
         }
+    }
+
+    fn describe_advice(&self) -> String {
+        if self.advice.is_empty() {
+            return String::new();
+        }
+        let mut text = "advice: with these statements, the log has every change of tables without a primary key:\n".to_owned();
+        for advice in self.advice.iter().take(ADVICE_SHOWN) {
+            let line = format!(
+                "{} -- source {}, database {}",
+                advice.statement, advice.source, advice.database
+            );
+            text += &format!("  {}\n", printable(&line));
+        }
+        if self.advice.len() > ADVICE_SHOWN {
+            text += "  and more: `holdfast source check` lists all\n";
+        }
+        text + "\n"
     }
 
     /// Formats the result as one line, for monitoring programs.

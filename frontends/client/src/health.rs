@@ -4,6 +4,7 @@
 //! use the same figures.
 
 mod acknowledged;
+mod advice;
 mod alerts;
 mod copy;
 mod followers;
@@ -21,6 +22,7 @@ use std::fmt;
 use std::future::Future;
 use std::time::Duration;
 
+pub use self::advice::TableAdvice;
 pub use self::alerts::{Alert, Event};
 pub use self::followers::has_recovery_point;
 use self::protection::restorable_until;

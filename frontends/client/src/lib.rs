@@ -33,7 +33,7 @@ pub use cron::Cron;
 pub use grpc::GrpcClient;
 pub use health::{
     Alert, Event, Health, HealthBySource, Level, Problem, RestoreTestState, SourceState,
-    SourceStatus, describe_standby_problem, has_recovery_point, part_protected_until,
+    SourceStatus, TableAdvice, describe_standby_problem, has_recovery_point, part_protected_until,
     protected_until, restorable_whole, restorable_without_gap,
 };
 pub use holdfast_proto::{RestorableTimes, parse_instant, v1};

@@ -200,6 +200,8 @@ impl PointMaker for ModelPointMaker {
             cost: self.client.env.clock.monotonic().saturating_sub(began),
             schema_cost: Duration::ZERO,
             advice: None,
+            is_spoilt: false,
+            remedies: None,
         }
     }
 }

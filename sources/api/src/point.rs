@@ -6,6 +6,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_types::{CompletePoint, Fault, Timestamp};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::logged::LayerReader;
@@ -29,12 +30,17 @@ pub struct PointAttempt {
     /// Whether all that the log lacks is as at the previous point, and this one says so. It can then
     /// replace that one.
     pub is_unchanged: bool,
+    /// Whether it has failed because definitions were being changed. The next one may then succeed at once.
+    pub is_spoilt: bool,
     /// The time for which the member worked on it.
     pub cost: Duration,
     /// The part of that time that new definitions have caused.
     pub schema_cost: Duration,
     /// The object that cost the most, and how to make it cheaper.
     pub advice: Option<String>,
+    /// By the names of objects, the statements after which the log would have their changes. `None` if the
+    /// attempt has not got as far.
+    pub remedies: Option<BTreeMap<String, String>>,
 }
 
 /// Makes the complete points of one database.

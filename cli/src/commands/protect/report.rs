@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::views::sheet;
 
 /// The number of tables without a key that the plan names.
-const WEAK_TABLES_SHOWN: usize = 3;
+const WEAK_TABLES_SHOWN: usize = 5;
 
 /// Prints the plan. With `--json`, it is the result of a dry run.
 pub(super) fn report_plan(
@@ -84,13 +84,17 @@ fn describe_review(review: &Review) -> String {
             "\nHoldfast scans {} that the log cannot follow. The largest:\n",
             count_of(review.weak_tables.len(), "table")
         );
-        text.extend(
-            review
-                .weak_tables
-                .iter()
-                .take(WEAK_TABLES_SHOWN)
-                .map(|it| format!("  {}\n", it.what)),
-        );
+        for table in review.weak_tables.iter().take(WEAK_TABLES_SHOWN) {
+            text.extend(
+                write_remedy(table)
+                    .trim_end()
+                    .lines()
+                    .map(|line| format!("  {line}\n")),
+            );
+        }
+        if review.weak_tables.len() > WEAK_TABLES_SHOWN {
+            text += "  `holdfast source check` has the statements for all.\n";
+        }
     }
     text
 }

@@ -52,7 +52,7 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
         "the collected log of source {} cannot restore {}{place} ({}){others}",
         job.source,
         printable(&gap.object),
-        gap.reason
+        printable(&gap.reason)
     );
     let cause = match database.hindrance.as_str() {
         "" => "a backup closes the gap of a schema change; a table without a primary key needs one"

@@ -95,11 +95,40 @@ pub(crate) async fn check_names(then: &Session, now: &Session) -> Result<(), Fau
     let Some(((class, oid, part, _), _)) = renamed.next() else {
         return Ok(());
     };
+    if *part > 0
+        && let Some(column) = name_dropped_column(then, now, *oid, *part).await
+    {
+        return Err(describe_late(&format!("{column} was dropped")));
+    }
     // This fails for a name that is not valid text.
     let described = "SELECT pg_catalog.pg_describe_object($1, $2, $3)";
     let described = now.query_one(described, &[class, oid, part]).await.ok();
     let object = described.and_then(|row| row.get::<_, Option<String>>(0));
     Err(altered(object.as_deref().unwrap_or("an object")))
+}
+
+/// Describes a column by its name in the snapshot, if it was dropped since. The server has given it a
+/// placeholder for a name then.
+async fn name_dropped_column(
+    then: &Session,
+    now: &Session,
+    table: u32,
+    number: i32,
+) -> Option<String> {
+    const COLUMN: &str = "SELECT attisdropped, pg_catalog.format('column %I of table %s', attname, attrelid::pg_catalog.regclass)
+        FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attnum = $2::pg_catalog.int4";
+    let is_dropped = format!("SELECT attisdropped FROM ({COLUMN}) AS named");
+    if !now
+        .query_one(&is_dropped, &[&table, &number])
+        .await
+        .ok()?
+        .get::<_, bool>(0)
+    {
+        return None;
+    }
+    // This fails for a name that is not valid text.
+    let named = then.query_one(COLUMN, &[&table, &number]).await;
+    Some(named.map_or("a column".to_owned(), |row| row.get(1)))
 }
 
 /// Returns the low 32 bits of the first transaction id after all that have ended.
@@ -171,9 +200,13 @@ impl ColumnTypes {
 }
 
 fn altered(object: &str) -> Fault {
+    describe_late(&format!("{object} was altered"))
+}
+
+fn describe_late(change: &str) -> Fault {
     Fault::new(
         ErrorCode::HistoryGone,
-        format!("{object} was altered after the snapshot was taken"),
+        format!("{change} after the snapshot was taken"),
     )
     .hint("the final step is retried with a newer snapshot")
 }

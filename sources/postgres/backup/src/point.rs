@@ -17,6 +17,7 @@ mod large_objects;
 mod meter;
 mod sample;
 mod scan;
+mod spoilage;
 mod stored_contents;
 mod table_reads;
 mod unlogged_changes;
@@ -43,7 +44,7 @@ use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target, Timestamp};
 use std::collections::BTreeMap;
 
 use self::base::PointBase;
-use self::definitions::{DumpedSchema, PointDefinitions};
+use self::definitions::{CatalogDigest, DumpedSchema, PointDefinitions};
 use self::large_objects::LargeObjectList;
 use self::meter::{Meter, SharedObject};
 use self::sample::Sampler;
@@ -75,6 +76,8 @@ pub(crate) struct DatabasePoints {
     /// The session for rows, if the database's encoding is not that of the control session.
     data: Option<Session>,
     definitions: Option<PointDefinitions>,
+    /// The catalogs as the last attempt saw them, even if it could not read the definitions.
+    digest: Option<CatalogDigest>,
     schema: Option<DumpedSchema>,
     scanner: Scanner,
     large_objects: LargeObjectList,
@@ -112,6 +115,7 @@ impl DatabasePoints {
             login_digest: 0,
             data: None,
             definitions: None,
+            digest: None,
             schema: None,
             scanner: Scanner::default(),
             large_objects: LargeObjectList::default(),
@@ -168,13 +172,25 @@ impl DatabasePoints {
             sessions: WorkSessions::Named(&control.info().application_name),
             is_cheap: true,
         };
-        let making = self.make_point(&control, meter);
-        let made = Lookout::new(&member).watch(work, making).await;
+        let making = async { Ok(self.make_point(&control, meter).await) };
+        let watched = Lookout::new(&member).watch(work, making).await;
+        let has_yielded = watched.is_err();
+        let made = watched.and_then(|made| made);
+        let mut is_spoilt = has_yielded || made.as_ref().is_err_and(spoilage::is_of_ddl);
         if made.as_ref().is_err_and(is_lock_timeout) {
             meter.refund(control.brief_wait());
         }
         if made.is_ok() || !control.is_spoilt() && control.execute("ROLLBACK").await.is_ok() {
+            if let Some(seen) = &self.digest
+                && made.is_err()
+                && !is_spoilt
+            {
+                is_spoilt = spoilage::has_met_ddl(&control, seen).await == Ok(true);
+            }
             self.control = Some(control);
+        }
+        if is_spoilt {
+            meter.mark_spoilt();
         }
         made
     }
@@ -244,6 +260,7 @@ impl DatabasePoints {
         base.check_continues(snapshot)?;
         let began = meter.cost();
         let digest = definitions::digest(control).await?;
+        self.digest = Some(digest.clone());
         if (self.definitions.as_ref()).is_none_or(|known| known.digest != digest) {
             self.definitions = None;
             let reading = PointDefinitions::read(control, &self.request, base, digest);
@@ -431,7 +448,13 @@ impl PointMaker for DatabasePoints {
         if !self.server.is_seated() {
             self.disconnect();
         }
-        meter.finish(point, self.contents.is_unchanged())
+        PointAttempt {
+            remedies: self
+                .definitions
+                .as_ref()
+                .map(|known| known.remedies.clone()),
+            ..meter.finish(point, self.contents.is_unchanged())
+        }
     }
 
     fn extend_last(&mut self, until: Timestamp) {

@@ -16,6 +16,8 @@ mod value_types;
 pub use databases::{Closure, Database, databases, half_dropped};
 pub use key_operators::read_key_operators;
 pub use partitions::partitions;
-pub use relations::{RelationFacts, RelationPrivileges, read, read_measuring, read_one};
+pub use relations::{
+    BetterIdentity, RelationFacts, RelationPrivileges, read, read_measuring, read_one,
+};
 pub use sizes::{keep_smaller, sizes};
 pub use value_types::read_value_types;

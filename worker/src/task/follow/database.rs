@@ -445,7 +445,7 @@ impl<'a> DatabaseFollower<'a> {
         points: Option<&Points>,
     ) -> Result<BuiltSegment, Halt> {
         self.member.note_attempt(self.id, false, &self.base);
-        let gaps = self.gap_times.gaps(round);
+        let mut gaps = self.gap_times.gaps(round);
         let stored = SegmentGaps {
             base: self.base.end,
             first: gaps.iter().take(STORED_GAPS).cloned().collect(),
@@ -457,6 +457,9 @@ impl<'a> DatabaseFollower<'a> {
         let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
         self.gap_times.record(round, &gaps, segment.until);
+        if let Some(points) = points {
+            points.add_remedies(&mut gaps);
+        }
         let large_changes = &mut self.report.large_changes;
         LargeChange::merge(large_changes, &round.large_changes);
         large_changes.retain(|it| {

@@ -1,5 +1,6 @@
 //! Limits the time that a member spends on the complete points of all its databases.
 
+use holdfast_source::PointAttempt;
 use std::time::Duration;
 
 /// The time that may be saved up. It pays for first copies.
@@ -8,6 +9,32 @@ const MAX_CREDIT: Duration = Duration::from_secs(30);
 /// The time that is saved beyond that, only for new definitions. A recovery point matters most during a
 /// deploy, and `pg_dump` reads all catalogs whatever has changed.
 const MAX_RESERVE: Duration = Duration::from_secs(300);
+
+/// How long the attempts of one database may work in vain during a deploy, without a point in between.
+const MAX_SPOILT: Duration = Duration::from_secs(600);
+
+/// The attempts of one database that DDL has spoilt since its last point. They are free, so that a point
+/// follows as soon as a deploy ends. Only DDL that never ends is paid for like any other failure.
+#[derive(Debug, Default)]
+pub(super) struct SpoiltAttempts {
+    cost: Duration,
+}
+
+impl SpoiltAttempts {
+    /// Records an attempt.
+    pub(super) fn add(&mut self, attempt: &PointAttempt) {
+        if attempt.point.is_ok() {
+            self.cost = Duration::ZERO;
+        } else if attempt.is_spoilt {
+            self.cost = self.cost.saturating_add(attempt.cost);
+        }
+    }
+
+    /// Whether the last attempt costs nothing.
+    pub(super) fn excuses(&self, attempt: &PointAttempt) -> bool {
+        attempt.is_spoilt && self.cost <= MAX_SPOILT
+    }
+}
 
 /// A share of one of the member's cores.
 #[derive(Debug)]
@@ -108,6 +135,25 @@ mod tests {
         assert_eq!(budget.draw_reserve(200 * SECOND, all), Duration::ZERO);
         assert_eq!(budget.draw_reserve(300 * SECOND, SECOND), SECOND);
         assert_eq!(budget.draw_reserve(300 * SECOND, all), 4 * SECOND);
+    }
+
+    #[test]
+    fn only_a_deploy_that_ends_excuses_failures() {
+        let fail = |is_spoilt| PointAttempt {
+            point: Err(holdfast_types::Fault::unavailable("failed")),
+            is_unchanged: false,
+            is_spoilt,
+            cost: 60 * SECOND,
+            schema_cost: Duration::ZERO,
+            advice: None,
+            remedies: None,
+        };
+        let mut spoilt = SpoiltAttempts::default();
+        assert!(!spoilt.excuses(&fail(false)));
+        for minute in 1..=12 {
+            spoilt.add(&fail(true));
+            assert_eq!(spoilt.excuses(&fail(true)), minute <= 10);
+        }
     }
 
     #[test]

@@ -8,19 +8,24 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_format::SegmentPoints;
 use holdfast_source::{LogRound, PointMaker, PointSink};
-use holdfast_types::{CompletePoint, Fault, Millis, RelationId, Timestamp};
+use holdfast_types::{CompletePoint, Fault, LogGap, Millis, RelationId, Timestamp};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
 use super::data_writer::DataWriter;
+use super::point_budget::SpoiltAttempts;
 use super::ticks::next_tick;
 use super::{BaseLayer, MemberFollower};
 use crate::task::logged::point_objects::encode_name;
 
 /// The number of attempts per recovery point after one has failed.
 const RETRIES: u32 = 5;
+
+/// The longest interval of attempts that DDL spoils while somebody waits for a point.
+const REQUESTED_RETRY: Duration = Duration::from_secs(1);
 
 /// The rest between two points while an application waits for them.
 const HURRIED_REST: Duration = Duration::from_millis(20);
@@ -50,6 +55,8 @@ struct PointState {
     /// What the next segment records.
     stored: SegmentPoints,
     waiting: Option<WaitingPoint>,
+    /// Whether DDL has spoilt the last point while it waited, so that the next one is due at once.
+    is_discarded: bool,
     is_making: bool,
     /// Whether a point was made since the last round began.
     needs_round: bool,
@@ -57,6 +64,8 @@ struct PointState {
     extended_until: Option<Timestamp>,
     /// Why the last attempt failed, or the next one has to wait.
     hindrance: Option<String>,
+    /// By the names of objects, the statements after which the log would have their changes.
+    remedies: BTreeMap<String, String>,
     /// Whether points are made without a request.
     is_wanted: bool,
     /// Whether an application waits for the next point, so that neither the cadence nor the budget applies.
@@ -80,10 +89,12 @@ impl Points {
         let state = watch::Sender::new(PointState {
             stored,
             waiting: None,
+            is_discarded: false,
             is_making: false,
             needs_round: false,
             extended_until: None,
             hindrance: None,
+            remedies: BTreeMap::new(),
             is_wanted: false,
             is_hurried: false,
         });
@@ -120,9 +131,9 @@ impl Points {
             state.is_wanted = !round.is_costly || !round.gaps.is_empty();
             // Without gaps, the log alone restores the present.
             state.is_hurried = round.is_hurried && !round.gaps.is_empty();
-            state
-                .waiting
-                .take_if(|it| Some(it.point.time) <= round.spoilt_until);
+            let is_spoilt =
+                |waiting: &mut WaitingPoint| Some(waiting.point.time) <= round.spoilt_until;
+            state.is_discarded |= state.waiting.take_if(is_spoilt).is_some();
             let is_reached =
                 |it: &mut WaitingPoint| it.point.end <= round.end && it.point.time <= round.until;
             let stored = &mut state.stored;
@@ -172,6 +183,16 @@ impl Points {
         state.hindrance.clone().filter(|_| is_overdue)
     }
 
+    /// Gives each gap the statement that would close it, if one is known.
+    pub(super) fn add_remedies(&self, gaps: &mut [LogGap]) {
+        let state = self.state.borrow();
+        for gap in gaps {
+            if let Some(remedy) = state.remedies.get(&gap.object) {
+                gap.add_remedy(remedy);
+            }
+        }
+    }
+
     /// Waits until a round wants points, or somebody asks for one.
     async fn wait_until_wanted(
         &self,
@@ -203,6 +224,7 @@ impl Points {
         let clock = &member.context.shared.env.clock;
         let mut requests = member.requests.subscribe();
         let mut state = self.state.subscribe();
+        let mut spoilt = SpoiltAttempts::default();
         loop {
             self.wait_until_wanted(&mut requests, maker.as_mut()).await;
             let began = clock.monotonic();
@@ -217,15 +239,28 @@ impl Points {
                 maker.extend_last(until);
             }
             let attempt = maker.make(&base.reader, &mut sink).await;
+            spoilt.add(&attempt);
+            let is_free = spoilt.excuses(&attempt);
+            let is_requested = request > state.borrow().stored.request;
+            let retry = member.cadence.period() / RETRIES;
             let interval = match attempt.point {
                 Ok(_) => member.cadence.between_points(),
-                Err(_) => member.cadence.period() / RETRIES,
+                Err(_) if is_free && is_requested => retry.min(REQUESTED_RETRY),
+                Err(_) => retry,
             };
             let now = clock.monotonic();
-            let databases = base.databases.len();
-            let paid = member.budget.lock().draw_reserve(now, attempt.schema_cost);
-            let unpaid = attempt.cost.saturating_sub(paid);
-            let debt = member.budget.lock().spend(now, unpaid, interval, databases);
+            let debt = if is_free {
+                Duration::ZERO
+            } else {
+                let mut budget = member.budget.lock();
+                let paid = budget.draw_reserve(now, attempt.schema_cost);
+                budget.spend(
+                    now,
+                    attempt.cost.saturating_sub(paid),
+                    interval,
+                    base.databases.len(),
+                )
+            };
             let hindrance = match &attempt.point {
                 Ok(_) => attempt.advice,
                 Err(fault) => Some(describe(fault)),
@@ -240,10 +275,20 @@ impl Points {
                 state.needs_round = state.waiting.is_some();
                 state.is_making = false;
                 state.hindrance = hindrance;
+                state.is_discarded = false;
+                if let Some(remedies) = attempt.remedies {
+                    state.remedies = remedies;
+                }
             });
-            let next = next_tick(began, interval).max(now + debt);
             // The sender lives as long as this loop.
             let _ = state.wait_for(|state| state.waiting.is_none()).await;
+            let next = if !state.borrow().is_discarded {
+                next_tick(began, interval).max(now + debt)
+            } else if is_requested {
+                now
+            } else {
+                now + debt
+            };
             let left: Duration = next.saturating_sub(clock.monotonic());
             let hurrying = async {
                 tokio::time::sleep(HURRIED_REST).await;

@@ -25,7 +25,7 @@ use super::table_reads::{TableToScan, read_traits};
 use super::{FollowedServer, large_objects, sample};
 use crate::late_ddl::ColumnTypes;
 use crate::omissions::OmittedObjects;
-use crate::preflight::relation::explain_whole;
+use crate::preflight::relation::{advise_identity, explain_whole};
 use crate::stamps;
 use crate::unreadable_objects::UnreadRelation;
 use crate::yielding_dump::dump_yielding;
@@ -60,6 +60,8 @@ pub(super) struct PointDefinitions {
     /// Its stored form, or nothing.
     encoded: Bytes,
     pub(super) scanned: Vec<TableToScan>,
+    /// By `schema.table`, the statements after which tables would need no scan.
+    pub(super) remedies: BTreeMap<String, String>,
     /// `None` if the role may not read them.
     pub(super) large_object_pages: Option<TableToScan>,
     /// The tables whose sums can be compared with a restore's.
@@ -140,6 +142,14 @@ impl PointDefinitions {
             catalog: read_catalog(session, &base.layer.catalog, entries, omitted.left_out).await?,
             encoded: Bytes::new(),
             scanned,
+            remedies: with_rows()
+                .filter_map(|facts| {
+                    Some((
+                        facts.layout.qualified_name().to_string(),
+                        advise_identity(facts)?,
+                    ))
+                })
+                .collect(),
             large_object_pages: large_objects::find_pages(session).await?,
             sampled: sampled.map(|facts| facts.layout.clone()).collect(),
             sequences,

@@ -20,6 +20,7 @@ pub(super) struct Meter<'a> {
     schema_work: Duration,
     /// The longest step, and the advice about it.
     costliest: Option<(Duration, String)>,
+    is_spoilt: bool,
 }
 
 impl<'a> Meter<'a> {
@@ -32,6 +33,7 @@ impl<'a> Meter<'a> {
             work: Duration::ZERO,
             schema_work: Duration::ZERO,
             costliest: None,
+            is_spoilt: false,
         }
     }
 
@@ -65,6 +67,11 @@ impl<'a> Meter<'a> {
         self.refunded += time;
     }
 
+    /// Records that DDL has made the attempt fail.
+    pub(super) fn mark_spoilt(&mut self) {
+        self.is_spoilt = true;
+    }
+
     /// Records a step that began when the cost was `began`.
     pub(super) fn note(&mut self, began: Duration, object: &str, why: &str) {
         let cost = self.cost().saturating_sub(began);
@@ -94,9 +101,11 @@ impl<'a> Meter<'a> {
         PointAttempt {
             point,
             is_unchanged,
+            is_spoilt: self.is_spoilt,
             cost,
             schema_cost: cost.min(self.schema_work),
             advice: self.costliest.map(|(_, advice)| advice),
+            remedies: None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Checks whether a relation is fully readable, and how its rows are backed up.
 
 use super::report::{Finding, RelationReport, Severity};
-use holdfast_postgres_schema::system_catalog::RelationFacts;
+use holdfast_postgres_schema::system_catalog::{BetterIdentity, RelationFacts};
 use holdfast_postgres_server::identifier::{qualified, quote};
 use holdfast_postgres_server::layout::{DefinitionReason, Handling, WholeReason};
 use holdfast_postgres_server::plugin::Plugin;
@@ -223,5 +223,15 @@ pub(crate) fn explain_whole(
         WholeReason::AccessMethod => ("it is not stored in PostgreSQL's heap", None),
         WholeReason::SnapshotMode => ("snapshot mode", None),
     };
-    (why.to_owned(), remedy)
+    (why.to_owned(), advise_identity(facts).or(remedy))
+}
+
+/// Returns the statement that gives a table without a usable key a replica identity, if one would help.
+pub(crate) fn advise_identity(facts: &RelationFacts) -> Option<String> {
+    let identity = match facts.better_identity.as_ref()? {
+        BetterIdentity::Index(name) => format!("USING INDEX {}", quote(name)),
+        BetterIdentity::Full => "FULL".to_owned(),
+    };
+    let table = qualified(&facts.layout.schema, &facts.layout.name);
+    Some(format!("ALTER TABLE {table} REPLICA IDENTITY {identity};"))
 }

@@ -1,6 +1,6 @@
 //! The relations of a database.
 
-use holdfast_postgres_server::layout::{FileNode, Handling, Layout, Oid};
+use holdfast_postgres_server::layout::{FileNode, Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
@@ -23,6 +23,15 @@ pub struct RelationPrivileges {
     pub row_security: bool,
 }
 
+/// A replica identity under which the log has every change of a table without a usable key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BetterIdentity {
+    /// The unique index with this name, which then serves as the key.
+    Index(String),
+    /// The whole row.
+    Full,
+}
+
 /// The facts about a relation that planning needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelationFacts {
@@ -41,6 +50,8 @@ pub struct RelationFacts {
     pub copy_only: Vec<String>,
     /// The names of the columns of type `oid`, whose values may refer to catalog rows.
     pub oid_columns: Vec<String>,
+    /// The replica identity that it should have, if another one would help.
+    pub better_identity: Option<BetterIdentity>,
     /// The size of the heap, in bytes.
     pub heap_bytes: u64,
     /// The size of the heap and the TOAST table, in bytes.
@@ -51,7 +62,8 @@ pub struct RelationFacts {
 /// objects. A null privilege therefore counts as granted.
 ///
 /// The size is the one from the last `VACUUM`. For an extension's configuration table, the query
-/// also returns its filter condition.
+/// also returns its filter condition. For a table without a usable key, it returns an index that can be its
+/// replica identity.
 const RELATIONS: &str = "
 SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relpersistence, c.relreplident,
        pg_catalog.pg_get_userbyid(c.relowner)::text, coalesce(pg_catalog.pg_has_role(c.relowner, 'USAGE'), false),
@@ -64,7 +76,14 @@ SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relp
        k.indimmediate,
        CASE WHEN k.indexrelid IS NOT NULL
             THEN ARRAY(SELECT k.indkey[i]::int2 FROM pg_catalog.generate_series(0, k.indnkeyatts - 1) AS i ORDER BY i) END,
-       CASE WHEN c.relkind = 'r' THEN c.relpages ELSE 0 END * pg_catalog.current_setting('block_size')::int8
+       CASE WHEN c.relkind = 'r' THEN c.relpages ELSE 0 END * pg_catalog.current_setting('block_size')::int8,
+       CASE WHEN k.indimmediate IS NOT TRUE THEN (
+            SELECT uc.relname::text FROM pg_catalog.pg_index u JOIN pg_catalog.pg_class uc ON uc.oid = u.indexrelid
+            JOIN pg_catalog.pg_am ua ON ua.oid = uc.relam AND ua.amname = 'btree'
+            WHERE u.indrelid = c.oid AND u.indisunique AND u.indimmediate AND u.indisvalid AND u.indpred IS NULL
+              AND u.indnkeyatts = (SELECT count(*) FROM pg_catalog.generate_series(0, u.indnkeyatts - 1) AS i
+                   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = u.indkey[i] AND a.attnotnull AND a.attgenerated = '')
+            ORDER BY u.indnkeyatts, u.indexrelid LIMIT 1) END
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_catalog.pg_am am ON am.oid = c.relam
@@ -134,6 +153,29 @@ async fn select(
     Ok(relations)
 }
 
+fn choose_identity(
+    layout: &Layout,
+    index: Option<String>,
+    plugin: Plugin,
+    access: RelationPrivileges,
+) -> Option<BetterIdentity> {
+    let lacks_key = matches!(
+        layout.handling,
+        Handling::Whole(WholeReason::NoKey | WholeReason::DeferrableKey)
+    );
+    if !lacks_key || !layout.is_multiset() {
+        return None;
+    }
+    match index {
+        Some(name) => {
+            (access.owner || !plugin.needs_publication()).then_some(BetterIdentity::Index(name))
+        }
+        // From 18, FULL would stop the updates of a published table with a generated column.
+        None => (!plugin.needs_publication() && layout.generated.is_empty())
+            .then_some(BetterIdentity::Full),
+    }
+}
+
 /// The OID of the type `oid`.
 const OID_TYPE: Oid = Oid(26);
 
@@ -188,6 +230,7 @@ fn facts(
     }
     Ok(RelationFacts {
         owner: row.get(7),
+        better_identity: choose_identity(&layout, row.get(21), plugin, access),
         access,
         partition_of: row.get::<_, Option<u32>>(12).map(Oid),
         has_children: row.get(13),

@@ -55,7 +55,7 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
     let remedy = remedy
         .and_then(|it| it.remedy.as_deref())
         .expect("a remedy");
-    assert!(remedy.contains("ADD PRIMARY KEY"), "{remedy}");
+    assert!(remedy.contains("REPLICA IDENTITY FULL"), "{remedy}");
     let every = server.psql(
         &database,
         "SELECT n.nspname || '.' || c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace

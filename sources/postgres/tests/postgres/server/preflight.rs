@@ -135,7 +135,7 @@ async fn what_is_handled_is_told() {
         about(&report, "public.keyless")[0]
             .remedy
             .as_deref()
-            .is_some_and(|remedy| remedy.contains("ADD PRIMARY KEY"))
+            .is_some_and(|remedy| remedy.contains("REPLICA IDENTITY FULL"))
     );
     // Four findings: stored as text, recomputed, values of type oid, and role names, which force a
     // full copy.
