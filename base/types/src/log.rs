@@ -163,7 +163,7 @@ impl LogGap {
     /// Returns the reason of a table that the role cannot read.
     #[must_use]
     pub fn explain_unreadable(why: &str, remedy: Option<&str>) -> String {
-        let remedy = remedy.map(|it| format!("{}{it}", Self::REMEDY));
+        let remedy = remedy.map(|remedy| format!("{}{remedy}", Self::REMEDY));
         format!("{}{why}{}", Self::UNREADABLE, remedy.unwrap_or_default())
     }
 

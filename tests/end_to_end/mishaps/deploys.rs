@@ -1,27 +1,42 @@
 //! Complete points during a deploy, and the tables that would need none.
 
-use holdfast_postgres_testing::connect;
-use holdfast_tests::{ShopServer, assert_ends, eventually};
-use holdfast_types::Millis;
+use holdfast_tests::{Process, ShopServer, assert_ends, eventually};
 
-use crate::exactness::follow::clock;
 use crate::exactness::followed_database::FollowedDatabase;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_point_follows_a_deploy_that_has_spoilt_others() {
-    let shop =
-        FollowedDatabase::with("CREATE TABLE loose (n int)", &[("point_budget", "1%")]).await;
-    let migration = connect(shop.server, &shop.database).await;
-    let end = clock(shop.server).plus(Millis(2000));
-    while clock(shop.server) < end {
-        let statements = "BEGIN; ALTER TABLE loose ADD note text; SELECT pg_sleep(0.1); COMMIT; ALTER TABLE loose DROP note";
-        migration
-            .batch_execute(statements)
-            .await
-            .expect("a migration");
-    }
-    let cluster = &shop.followed.system.cluster;
-    cluster.command(&["point", "add", "deployed"]).assert_ok();
+#[tokio::test]
+async fn a_point_follows_a_deploy_that_has_spoilt_the_others() {
+    let shop = ShopServer::new("CREATE TABLE loose (n int, note text)");
+    let [tools, marker, into, state] =
+        ["tools", "deploying", "c", "state"].map(|name| shop.directory.path(name));
+    let programs = shop.server.binaries().display();
+    let server = shop.server.dsn("shop");
+    // During the deploy, a column is dropped after the snapshot of each dump.
+    let wrapper = format!(
+        "#!/bin/sh\ncase \"$*\" in *--snapshot*) test -e {marker} && {programs}/psql -Xq '{server}' -c 'ALTER TABLE loose DROP note, ADD note text';; esac\nexec {programs}/pg_dump \"$@\"\n"
+    );
+    shop.types(&format!("mkdir tools && ln -s {programs}/pg_restore tools"))
+        .assert_ok();
+    std::fs::write(format!("{tools}/pg_dump"), wrapper).expect("a file");
+    shop.types("chmod +x tools/pg_dump").assert_ok();
+    let line = format!(
+        "backup {server} INTO {into} --recovery-point 1s --state-dir {state} --pg-tools {tools}"
+    );
+    let words = line.split(' ').map(String::from).collect();
+    let follower = Process::start("follower", shop.directory.root(), words);
+    shop.wait_for_log().await;
+
+    shop.types("touch deploying").assert_ok();
+    shop.sql("CREATE INDEX ON loose (n)");
+    eventually("the follower names the column", || async {
+        let printed = follower.log();
+        printed
+            .contains("column note of table public.loose was dropped")
+            .then_some(())
+    })
+    .await;
+    shop.types("rm deploying && holdfast point add deployed ./c")
+        .assert_ok();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -467,7 +467,7 @@ impl UndoComparison<'_> {
         let values = SameValues::of(&columns.columns, last.history.newest());
         let merger = RowMerger::new(&columns.columns, live, self.period);
         let mut net = scratch
-            .blocking(move |it| NetSteps::new(&it, has_key, values, merger))
+            .blocking(move |dir| NetSteps::new(&dir, has_key, values, merger))
             .await?;
         for stretch in stretches {
             let projection = columns.project_between(layouts, stretch.layout());

@@ -72,7 +72,7 @@ pub(super) async fn add_conflicts(
         );
         for row in ask(session, &sql).await? {
             if plan.conflicts.len() == limit || bytes > PAGE_BYTES {
-                plan.next_conflicts = after.map_or(0, |_| position);
+                plan.next_conflicts = if after.is_some() { position } else { 0 };
                 return Ok(());
             }
             let conflict = Conflict {
