@@ -88,7 +88,7 @@ fn describe_missing(
     });
     let ids = Vec::from_iter(missing.iter().take(MAX_NAMED).map(ToString::to_string));
     Fault::not_found(format!(
-        "the collection has no transaction {} that changed rows; {}",
+        "the collection has no transaction {} that changed rows or definitions; {}",
         ids.join(" or "),
         why.join("; ")
     ))

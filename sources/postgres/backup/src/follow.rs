@@ -5,6 +5,7 @@
 //! between that layer and the round's end, so the log is all that happened.
 
 mod alerts;
+mod ddl_watch;
 mod feed;
 pub(crate) mod followed_server;
 pub(crate) mod idle;
@@ -23,9 +24,10 @@ mod window_writer;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use holdfast_postgres_layer::catalog::{DatabaseCatalog, split_relation_id, to_json};
-use holdfast_postgres_layer::description::Description;
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json, split_relation_id, to_json};
+use holdfast_postgres_layer::description::{Description, Details};
 use holdfast_postgres_layer::gaps::{BaseState, GapReport};
+use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_log::changes::wait_until_flushed;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::snapshot::{clock, log_end};
@@ -42,9 +44,10 @@ use std::time::Duration;
 
 use crate::PostgresMember;
 use crate::point::DatabasePoints;
+use ddl_watch::{DdlWatch, InheritedSegment};
 use feed::Feed;
 use followed_server::FollowedServer;
-use kept_tables::KeptTables;
+use kept_tables::{KeptScope, KeptTables};
 use observer::Observer;
 use resting::{IdleRound, StillRounds};
 use seats::Seat;
@@ -53,9 +56,9 @@ use unreadable_tables::UnreadableTables;
 use visibility::{OpenWriters, wait_for_logged};
 use window_writer::RoundSummary;
 
-/// The number of times that one round reads the log at most. It reads again after it finds a table
-/// gone, because that table's last changes may follow the end that it chose before. It also does if a
-/// partition may have gone since that end.
+/// The number of times that one round reads the log at most. It reads again after it finds DDL, because
+/// that commit, and the last changes of a dropped table, may follow the end that it chose before. It also
+/// does if a partition may have gone since that end.
 const MAX_READS: u32 = 3;
 
 /// The tables of [`Description::unusable`], which a follower shares with its maker of points.
@@ -121,7 +124,11 @@ pub(crate) async fn start(
     let database = split_relation_id(request.database).0;
     let names = member.hold_names(request.hold, database)?;
     let position = WalPosition(request.start);
-    let unusable = Box::pin(read_unusable(&base.catalog, layer_reader)).await;
+    let inherited = Box::pin(read_last_segment(&base.catalog, layer_reader)).await;
+    let unusable = inherited
+        .as_ref()
+        .map(|last| last.description.unusable.clone());
+    let ddl = DdlWatch::new(&base.catalog, inherited);
     let _visit = member.seats.visit().await?;
     let session = member.control(&base.catalog.facts.name).await?;
     let server = FollowedServer::of(member, &session, &base.catalog).await?;
@@ -136,9 +143,9 @@ pub(crate) async fn start(
     ))
     .await?;
     Ok(Box::new(Follower {
-        observer: Observer::new(&base.catalog, names, request.job_options.globals),
+        observer: Observer::new(&base.catalog, names, request.job_options.globals, ddl),
         kept: KeptTables::default(),
-        summaries: Summaries::new(&base.catalog, position),
+        summaries: Summaries::new(position),
         request: request.clone(),
         server,
         base,
@@ -155,38 +162,40 @@ pub(crate) async fn start(
         gaps: None,
         unreadable: UnreadableTables::default(),
         must_unpublish: false,
-        unusable: Arc::new(Mutex::new(unusable)),
+        unusable: Arc::new(Mutex::new(unusable.unwrap_or_default())),
         spoilt_until: None,
     }))
 }
 
-/// Reads what an earlier follower has found unusable since the newest layer.
-async fn read_unusable(
+/// Reads what an earlier follower has found since the newest layer.
+async fn read_last_segment(
     base: &DatabaseCatalog,
     layer_reader: &dyn LayerReader,
-) -> BTreeMap<Oid, WalPosition> {
+) -> Option<InheritedSegment> {
+    if !base.plugin().prints_text() {
+        return None;
+    }
+    let log = layer_reader.whole_log()?;
     let reading = async {
         let database = base.relation_id(Oid(0));
-        let Some(log) = layer_reader
-            .whole_log()
-            .filter(|_| base.plugin().prints_text())
-        else {
-            return Ok(BTreeMap::new());
+        let mut segments = log.segments(database, base.timeline, base.end.0).await?;
+        let Some(last) = segments.pop() else {
+            return Ok(None);
         };
-        let Some(last) = log
-            .segments(database, base.timeline, base.end.0)
-            .await?
-            .pop()
-        else {
-            return Ok(BTreeMap::new());
-        };
-        let (description, _) = log.description(database, last).await?;
-        Ok(Description::decode(&description)?.unusable)
+        let (description, details) = log.description(database, last).await?;
+        Ok(Some(InheritedSegment {
+            description: Description::decode(&description)?,
+            snapshot: from_json::<Details>(&details)?.snapshot,
+            end: LogMoment {
+                end: WalPosition(last.end),
+                time: last.until,
+            },
+        }))
     };
-    // A restore finds such a change itself. An unreachable store must not stop the follower.
+    // A restore finds an unusable change itself. An unreachable store must not stop the follower.
     reading.await.unwrap_or_else(|fault: Fault| {
         tracing::warn!(%fault, "cannot read the last segment's description");
-        BTreeMap::new()
+        None
     })
 }
 
@@ -209,6 +218,7 @@ async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Re
 struct ReadEnd {
     /// The server's time before the end was chosen.
     now: Timestamp,
+    end: WalPosition,
     is_behind: bool,
     /// The position before which all commits are visible.
     visible_before: WalPosition,
@@ -237,16 +247,25 @@ impl Follower {
             .as_mut()
             .filter(|_| server_end > self.position)
         {
-            let base = &self.base.catalog;
-            Box::pin(self.kept.update(session, &self.request, base, decoder)).await?;
+            let scope = KeptScope {
+                target: &self.request.target,
+                base: &self.base.catalog,
+            };
+            Box::pin(self.kept.update(session, scope, decoder)).await?;
         }
         let reading = (self.feed).read(session, self.position..server_end, &open, sink, read);
         let end = Box::pin(reading).await?;
-        self.position = end;
-        let decoder = self.feed.decoder.as_mut();
-        let unusable = decoder
-            .map(|it| std::mem::take(&mut it.unusable))
-            .unwrap_or_default();
+        let window = std::mem::replace(&mut self.position, end)..end;
+        let mut unusable = BTreeSet::new();
+        if let Some(decoder) = &mut self.feed.decoder {
+            unusable = std::mem::take(&mut decoder.unusable);
+            for transaction in decoder.take_empty(&window) {
+                read.commits.add_empty(transaction);
+                if open.contains(&transaction.xid) {
+                    read.open_committed.insert(transaction.xid);
+                }
+            }
+        }
         let mut is_new = false;
         for table in unusable {
             let earlier = self.unusable.lock().insert(table, end);
@@ -260,6 +279,7 @@ impl Follower {
         let remaining = self.feed.keep_alive_during(waiting).await??;
         Ok(ReadEnd {
             now,
+            end,
             is_behind: end < server_end,
             visible_before: self.writers.visible_before(&remaining),
         })
@@ -277,17 +297,21 @@ impl Follower {
         let read_end = loop {
             Box::pin(self.observer.partitions.begin_read(session)).await?;
             let read_end = Box::pin(self.read_log(session, sink, &mut read)).await?;
-            let describing = Box::pin(self.observer.describe(session));
-            let has_lost_table = self.feed.keep_alive_during(describing).await??;
+            let scope = KeptScope {
+                target: &self.request.target,
+                base: &self.base.catalog,
+            };
+            let describing = Box::pin(self.observer.describe(session, scope, &read_end));
+            let has_ddl = self.feed.keep_alive_during(describing).await??;
             reads += 1;
             let is_unsteady = Box::pin(self.observer.partitions.poll(session)).await?;
-            if !(has_lost_table || is_unsteady) || read_end.is_behind || reads == MAX_READS {
+            if !(has_ddl || is_unsteady) || read_end.is_behind || reads == MAX_READS {
                 break read_end;
             }
         };
         let changes = &mut self.feed.last_changes;
         let base = &self.base.catalog;
-        let ending = (self.observer).end_round(session, base, &read_end, &changes.times);
+        let ending = (self.observer).end_round(session, base, &read_end, &changes.times, &mut read);
         let observation = Box::pin(ending).await?;
         let relations = &self.observer.description().schema.relations;
         changes.end_round(|table| relations.contains_key(&table));
@@ -324,15 +348,13 @@ impl Follower {
         };
         let mut summary = read.changes;
         let mut details = observation.details;
-        let mut times = (read_end.now, read_end.now);
-        if observation.has_new_description {
-            times.1 = clock(session).await?;
+        summary
+            .stand_ins
+            .append(&mut self.summaries.of_points.lock());
+        let migrations = summary.migrations.iter().map(|own| &own.transaction);
+        for transaction in summary.stand_ins.iter().chain(migrations) {
+            read.alerts.add(transaction);
         }
-        let schema = observation
-            .has_new_description
-            .then_some(&self.observer.description().schema);
-        self.summaries.add_stand_ins(&mut summary, schema, times);
-        summary.stand_ins.iter().for_each(|it| read.alerts.add(it));
         details.rollup = self
             .summaries
             .roll_up(summary.clone(), self.position, until);
@@ -341,6 +363,8 @@ impl Follower {
             && !is_hurried
             && observation.is_unchanged
             && summary.stand_ins.is_empty()
+            && summary.migrations.is_empty()
+            && !self.observer.ddl.is_open()
             && details.rollup.is_none()
             && !read_end.is_behind
             && !waiting_backup::is_awaited(session).await?;
@@ -468,6 +492,12 @@ impl LogFollower for Follower {
             return Err(Fault::unavailable(message));
         }
         let has_lag = (base.catalog.relations.iter()).any(|entry| entry.standing.lag.is_some());
+        // The segment that reaches the new layer may still be to come, and needs those since the old one.
+        if let Some(revisions) = &mut self.observer.ddl.revisions
+            && self.base.catalog.end < base.catalog.end
+        {
+            revisions.forget_before(self.base.catalog.end);
+        }
         self.base = base;
         self.still = None;
         if let Some(seated) = self.seated.take_if(|_| has_lag && self.idle.is_none()) {

@@ -124,10 +124,11 @@ impl<'a> JoinedHistory<'a> {
             .flat_map(|history| history.windows.iter().map(|it| history.catalog(it.place)))
     }
 
-    /// Lists the relations of those layers.
+    /// See [`DatabaseHistory::list_layouts`].
     pub(crate) fn list_layouts(&self) -> impl Iterator<Item = &'a Layout> {
-        let entries = self.list_catalogs().flat_map(|it| &it.relations);
-        entries.map(|entry| &entry.layout)
+        self.histories
+            .iter()
+            .flat_map(|history| history.list_layouts())
     }
 
     /// See [`DatabaseHistory::walk`]. A summary may repeat transactions of the chain before.

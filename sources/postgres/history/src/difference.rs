@@ -299,6 +299,8 @@ pub(crate) struct DifferenceBuilder {
     pub(crate) has_new_base: bool,
     /// Finds the rows that get the mark [`ADDED_SINCE`].
     pub(crate) is_added_since: Option<RowTest>,
+    /// The indexes of the columns whose later values only the server knows. With any, no row counts as unchanged.
+    pub(crate) lost_columns: BTreeSet<usize>,
     scratch: ScratchDir,
 }
 
@@ -318,6 +320,7 @@ impl DifferenceBuilder {
                 only_deleted: false,
                 has_new_base: false,
                 is_added_since: None,
+                lost_columns: BTreeSet::new(),
                 scratch,
             })
         };
@@ -354,7 +357,8 @@ impl DifferenceBuilder {
             is_added_since: self.is_added_since,
             count: 0,
             counts: RowCounts::default(),
-            updated_columns: BTreeSet::new(),
+            has_lost_columns: !self.lost_columns.is_empty(),
+            updated_columns: self.lost_columns,
             has_groups: false,
             rewritten: ColumnSet::default(),
         };
@@ -488,6 +492,7 @@ struct Pairs {
     has_key: bool,
     values: SameValues,
     only_deleted: bool,
+    has_lost_columns: bool,
     is_added_since: Option<RowTest>,
     count: u64,
     counts: RowCounts,
@@ -540,7 +545,7 @@ impl Pairs {
         }
         // Another row may have taken the key, and have the same values.
         let group = marks.commit.0;
-        let is_equal = sides[0] == sides[1] && rewritten.0 == 0;
+        let is_equal = sides[0] == sides[1] && rewritten.0 == 0 && !self.has_lost_columns;
         if is_equal && group == 0 || self.only_deleted && before < after {
             return Ok(());
         }

@@ -9,6 +9,7 @@
 //! * `undo` turns a difference around, and writes it to the live database.
 
 mod chains;
+mod courses;
 mod difference;
 mod label_map;
 mod labels;
@@ -41,11 +42,11 @@ use holdfast_types::{Fault, RowCount};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::undo::PreparedUndo;
+use self::undo::{PreparedUndo, UndoRequest};
 use self::windows::DatabaseHistory;
 
-/// How often, and at which interval, an undo looks whether the log has reached the end of its period.
-const LOG_POLLS: u32 = 20;
+/// How long an undo waits for the log to reach the end of its period, or for a complete point.
+const MAX_LOG_WAIT: Duration = Duration::from_secs(20);
 const LOG_POLL: Duration = Duration::from_secs(1);
 
 /// Reads the changes of one server from a chain.
@@ -92,7 +93,7 @@ impl PostgresHistory {
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
         let logs = Vec::from_iter(chains.iter().map(|it| it.whole_log()));
-        let mut polls = 0;
+        let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
         loop {
             let mut opened = Vec::new();
             for (layer_reader, log) in chains.iter().zip(&logs) {
@@ -107,10 +108,20 @@ impl PostgresHistory {
             };
             let is_awaited = databases().any(|it| it.will_reach(until) && !is_reached(it));
             let is_behind = undo.commit.is_none() && is_awaited;
-            if !is_behind || polls == LOG_POLLS {
-                return Box::pin(PreparedUndo::new(&self.env, server, undo, &opened, steps)).await;
+            let has_time = self.env.clock.monotonic() < deadline;
+            if !(is_behind && has_time) {
+                let now = self.env.clock.now();
+                let request = UndoRequest {
+                    env: &self.env,
+                    server,
+                    undo,
+                    steps,
+                    may_await_point: has_time && databases().any(|own| own.will_reach(now)),
+                };
+                if let Some(prepared) = Box::pin(PreparedUndo::new(request, &opened)).await? {
+                    return Ok(prepared);
+                }
             }
-            polls += 1;
             tokio::time::sleep(LOG_POLL).await;
         }
     }

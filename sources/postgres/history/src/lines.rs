@@ -3,7 +3,8 @@
 use futures::TryStreamExt;
 use holdfast_postgres_layer::rows::{read_version_row, relation_range};
 use holdfast_postgres_log::changes::{
-    ChangePosition, ChangeStream, Event, RowChange, Transaction, Truncation,
+    ALWAYS, BoundTable, ChangePosition, ChangeStream, Event, NeededValues, RowChange, Transaction,
+    Truncation,
 };
 use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
@@ -40,6 +41,8 @@ pub(crate) type CommitTest<'a> = &'a (dyn Fn(&Transaction) -> bool + Sync);
 /// The changes to read in a window.
 pub(crate) struct LineRequest<'a> {
     pub(crate) layouts: Vec<Arc<Layout>>,
+    /// Further tables, whose lines DDL has changed. Only the log has those.
+    pub(crate) bound: Vec<BoundTable>,
     pub(crate) commits: Range<WalPosition>,
     pub(crate) is_wanted: CommitTest<'a>,
     pub(crate) reshaped: Reshaped,
@@ -53,13 +56,14 @@ impl DatabaseHistory<'_> {
         sink: S,
     ) -> Result<S, Fault> {
         match &window.segments {
-            Some(segments) => Box::pin(self.read_segments(segments, request, sink)).await,
+            Some(segments) => Box::pin(self.read_segments(window, segments, request, sink)).await,
             None => Box::pin(self.read_versions(window.place + 1, request, sink)).await,
         }
     }
 
     async fn read_segments<S: ChangeSink>(
         &self,
+        window: &HistoryWindow,
         segments: &[SegmentId],
         request: &LineRequest<'_>,
         mut sink: S,
@@ -68,9 +72,19 @@ impl DatabaseHistory<'_> {
         let has_some = |id: &&SegmentId| commits.start.0 < id.end && id.start < commits.end.0;
         let segments = segments.iter().filter(has_some).copied().collect();
         let stored = self.chain.log.changes(self.id, segments);
-        let layouts = request.layouts.iter().cloned();
+        let mut layouts = Vec::new();
+        let mut bound = request.bound.clone();
+        for layout in &request.layouts {
+            match self.follow_layer(window, layout.oid, ALWAYS.end) {
+                Some(own) if request.reshaped != Reshaped::Nothing => {
+                    bound.push(own.bind(Layout::clone(layout), NeededValues::Key));
+                }
+                _ => layouts.push(Arc::clone(layout)),
+            }
+        }
         let mut stream =
             ChangeStream::of_segments(stored, commits.clone(), Timestamp::MAX, layouts);
+        stream.bind(bound);
         match request.reshaped {
             Reshaped::Nothing => {}
             Reshaped::Key => stream.keep_keys(),

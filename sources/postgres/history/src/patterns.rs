@@ -70,6 +70,10 @@ impl TablePatterns {
         self.patterns.is_empty() || self.has(table)
     }
 
+    pub(crate) fn selects_all(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
     /// Whether it selects any table that a summary may mean by a name.
     pub(crate) fn may_select(&self, printed: &str) -> bool {
         self.patterns.is_empty() || QualifiedName::list_readings(printed).any(|it| self.has(&it))

@@ -7,14 +7,15 @@ use holdfast_postgres_layer::catalog::{CommitTimes, Content};
 use holdfast_postgres_layer::description::Description;
 use holdfast_postgres_layer::gaps::find_gaps;
 use holdfast_postgres_layer::rows::{read_version_row, row_key};
-use holdfast_postgres_log::changes::{ChangePosition, ChangeStream, Event, Transaction};
+use holdfast_postgres_log::carry::RowCarrier;
+use holdfast_postgres_log::changes::{ALWAYS, ChangePosition, ChangeStream, Event, Transaction};
 use holdfast_postgres_log::fold::Op;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_schema::definition_marks::ObjectKey;
 use holdfast_postgres_schema::{PG_CLASS, application_path};
 use holdfast_postgres_server::dsn::Dsn;
-use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
+use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_source::successor;
 use holdfast_types::changes::{
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use crate::chains::JoinedHistory;
 use crate::patterns::TablePatterns;
 use crate::states::Cut;
+use crate::stretches::TableStretches;
 use crate::table_rows::{FilledSink, RowSink, read_all};
 use crate::values::{ValueConverter, has_spellings};
 use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
@@ -38,8 +40,7 @@ const UNCHANGED: &str = "(unchanged)";
 /// What one transaction left under the key.
 struct KeyVersion {
     transaction: TransactionSummary,
-    /// The index of the layer that has the row's layout.
-    place: usize,
+    layout: Arc<Layout>,
     /// It may lack unchanged values.
     row: Option<Tuple>,
     /// Whether those are in the key's previous version.
@@ -56,6 +57,56 @@ struct KeyVersions<'a> {
 }
 
 impl KeyVersions<'_> {
+    /// Returns the segments of a window that may have versions in the query's period.
+    fn select_segments<'w>(&self, window: &'w HistoryWindow) -> &'w [SegmentId] {
+        let scope = &self.query.scope;
+        let segments = window.segments.as_deref().unwrap_or_default();
+        let first = segments.partition_point(|id| id.until.plus(CLOCK_SLACK) < scope.since);
+        let count = segments.partition_point(|id| id.until <= scope.until.plus(CLOCK_SLACK)) + 1;
+        segments
+            .get(first..count.min(segments.len()))
+            .unwrap_or_default()
+    }
+
+    /// Adds the versions in a stream. Returns whether all its lines could be read.
+    async fn add_stream(
+        &mut self,
+        mut stream: ChangeStream<'_>,
+        window: &HistoryWindow,
+        layout: &Arc<Layout>,
+    ) -> Result<bool, Fault> {
+        let mut is_whole = true;
+        let mut transaction = TransactionSummary::default();
+        while let Some(event) = stream.next().await? {
+            let (row, continues, is_truncation) = match event {
+                Event::Row(change) if change.key == self.key => {
+                    (change.new, change.old_key.is_none(), false)
+                }
+                Event::Row(change) if change.old_key.as_ref() == Some(&self.key) => {
+                    (None, false, false)
+                }
+                Event::Truncate(_) => (None, false, true),
+                Event::Begin(begun) => {
+                    transaction = summarize(begun, window, true);
+                    continue;
+                }
+                Event::Reshaped { .. } => {
+                    is_whole = false;
+                    continue;
+                }
+                Event::Row(_) | Event::Commit(_) => continue,
+            };
+            self.add(KeyVersion {
+                transaction: transaction.clone(),
+                layout: Arc::clone(layout),
+                row,
+                continues,
+                is_truncation,
+            })?;
+        }
+        Ok(is_whole)
+    }
+
     fn add(&mut self, mut version: KeyVersion) -> Result<(), Fault> {
         let scope = &self.query.scope;
         let time = version.transaction.time;
@@ -107,25 +158,8 @@ pub(crate) async fn find(
         .iter()
         .filter(|it| !it.commits.is_empty() && it.overlaps(scope.since, scope.until))
     {
-        let layout = history.layers[window.place]
-            .relation(table.oid)
-            .map(|entry| &entry.layout);
-        let has_key = |it: &&Layout| {
-            it.is_tracked()
-                && it
-                    .key_columns()
-                    .map(|it| it.type_oid)
-                    .eq(table.key_columns().map(|it| it.type_oid))
-        };
-        let is_whole = match (layout.filter(has_key), &window.segments) {
-            (None, _) => false,
-            (Some(layout), Some(segments)) => {
-                Box::pin(history.read_logged(window, segments, layout, &mut versions)).await?
-            }
-            (Some(layout), None) => {
-                Box::pin(history.read_layered(window, layout, &mut versions)).await?
-            }
-        };
+        let reading = history.read_window(window, table, &mut versions);
+        let is_whole = Box::pin(reading).await?;
         if !is_whole {
             found.notes.push(format!("{} was created or altered between {} and {}, so versions of that time may be missing", table.display_name(), window.since, window.until));
         }
@@ -135,17 +169,12 @@ pub(crate) async fn find(
             "there are earlier versions: raise the limit, or choose an earlier end".to_owned(),
         );
     }
-    // The row before the next version, if it is known, and the layer that has its layout.
-    let mut previous: Option<(usize, Option<Tuple>)> = None;
+    // The row before the next version, if it is known, and its layout.
+    let mut previous: Option<(Arc<Layout>, Option<Tuple>)> = None;
     for mut version in versions.kept {
-        let layout_at = |place: usize| {
-            history.layers[place]
-                .relation(table.oid)
-                .map_or(table, |entry| &entry.layout)
-        };
-        let layout = layout_at(version.place);
-        let is_valid = |(place, _): &(usize, _)| {
-            *place == version.place || found.notes.is_empty() && layout_at(*place).same_form(layout)
+        let layout = &Arc::clone(&version.layout);
+        let is_valid = |(earlier, _): &(Arc<Layout>, _)| {
+            Arc::ptr_eq(earlier, layout) || found.notes.is_empty() && earlier.same_form(layout)
         };
         let before = match previous.take().filter(is_valid) {
             Some((_, row)) => EarlierRow::from(row),
@@ -181,7 +210,7 @@ pub(crate) async fn find(
                 },
             ));
         }
-        previous = Some((version.place, version.row));
+        previous = Some((version.layout, version.row));
     }
     if found.versions.is_empty() && !is_certain {
         found.notes.push(format!(
@@ -389,16 +418,15 @@ impl DatabaseHistory<'_> {
         let Some(commit) = transaction.commit else {
             return Ok(EarlierRow::Unknown);
         };
-        let cut = Cut::Position(WalPosition(commit));
-        let Some(states) = self.select_at(cut, &|it| it.oid == layout.oid).await? else {
+        let commit = WalPosition(commit);
+        let is_wanted = |own: &Layout| own.oid == layout.oid;
+        let states = self.select_at(Cut::Position(commit), &is_wanted).await?;
+        let Some(states) = states else {
             return Ok(EarlierRow::Unknown);
         };
-        let Some(relation) = states
-            .state
-            .relation(layout.oid)
-            .filter(|it| it.layout.same_form(layout))
-        else {
-            return Ok(EarlierRow::Unknown);
+        let relation = states.state.relation(layout.oid);
+        let Some(relation) = relation.filter(|own| own.layout.same_form(layout)) else {
+            return Box::pin(self.find_changed_row(layout, key, commit)).await;
         };
         let table = self.open_table(&states.state, relation).await?;
         let finder = RowFinder {
@@ -412,20 +440,94 @@ impl DatabaseHistory<'_> {
         })
     }
 
+    /// Like [`Self::find_row`], where no state has the table with this layout.
+    async fn find_changed_row(
+        &self,
+        layout: &Layout,
+        key: &Key,
+        commit: WalPosition,
+    ) -> Result<EarlierRow, Fault> {
+        let commits = commit..commit.plus(1);
+        let joined = JoinedHistory::of(self);
+        let stretches = TableStretches::find(&joined, layout.oid, &commits).await?;
+        let Some(stretch) = stretches.0.first() else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let Ok(trails) = stretch.read(Arc::new(|_| true)).await? else {
+            return Ok(EarlierRow::Unknown);
+        };
+        let mut windows = self.windows.iter();
+        let window = windows.find(|window| window.commits.contains(&commit));
+        let course = window.and_then(|own| self.follow_layer(own, layout.oid, ALWAYS.end));
+        let added = course.map(|own| own.base.added).unwrap_or_default();
+        let carrier = RowCarrier::new(stretch.layout(), layout, &added);
+        let key = key.clone();
+        let searching = move || {
+            let mut first = None;
+            trails.pass_steps(&mut |step| {
+                let mut rows = step.old.iter().chain(&step.new);
+                if first.is_none() && rows.any(|row| row.key == key) {
+                    first = Some(step.old.filter(|old| old.key == key));
+                }
+                Ok(())
+            })?;
+            let row = first.flatten().map(|old| carrier.carry_row(&old.row));
+            row.transpose().map(EarlierRow::from)
+        };
+        self.chain.scratch_dirs.env().blocking(searching).await
+    }
+
+    /// Adds the versions in a window. Returns whether that has all of them.
+    async fn read_window(
+        &self,
+        window: &HistoryWindow,
+        table: &Layout,
+        versions: &mut KeyVersions<'_>,
+    ) -> Result<bool, Fault> {
+        let list_types = |layout: &Layout| -> Vec<Oid> {
+            layout.key_columns().map(|column| column.type_oid).collect()
+        };
+        let has_key =
+            |layout: &Layout| layout.is_tracked() && list_types(layout) == list_types(table);
+        if self.follow_layer(window, table.oid, ALWAYS.end).is_some() {
+            let joined = JoinedHistory::of(self);
+            let mut stretches = TableStretches::find(&joined, table.oid, &window.commits).await?;
+            stretches.0.retain(|stretch| has_key(stretch.layout()));
+            let mut is_whole = stretches.cover(&window.commits);
+            for stretch in &stretches.0 {
+                let Some(bound) = stretch.bind() else {
+                    continue;
+                };
+                let layout = Arc::clone(&bound.layout);
+                let segments = versions.select_segments(window).to_vec();
+                let stored = self.chain.log.changes(self.id, segments);
+                let commits = stretch.commits.clone();
+                let mut stream = ChangeStream::of_segments(stored, commits, Timestamp::MAX, []);
+                stream.bind(vec![bound]);
+                is_whole &= versions.add_stream(stream, window, &layout).await?;
+            }
+            return Ok(is_whole);
+        }
+        let entry = self.layers[window.place].relation(table.oid);
+        let Some(entry) = entry.filter(|entry| has_key(&entry.layout)) else {
+            // Without a revision, a table that the layer lacks did not exist yet.
+            return Ok(entry.is_none() && window.courses.is_some());
+        };
+        let layout = Arc::new(entry.layout.clone());
+        match &window.segments {
+            Some(_) => self.read_logged(window, &layout, versions).await,
+            None => self.read_layered(window, &layout, versions).await,
+        }
+    }
+
     /// Adds the versions in a window of the log. Returns whether that has all of them.
     async fn read_logged(
         &self,
         window: &HistoryWindow,
-        segments: &[SegmentId],
-        layout: &Layout,
+        layout: &Arc<Layout>,
         versions: &mut KeyVersions<'_>,
     ) -> Result<bool, Fault> {
-        let scope = &versions.query.scope;
-        let first = segments.partition_point(|id| id.until.plus(CLOCK_SLACK) < scope.since);
-        let count = segments.partition_point(|id| id.until <= scope.until.plus(CLOCK_SLACK)) + 1;
-        let segments = segments
-            .get(first..count.min(segments.len()))
-            .unwrap_or_default();
+        let segments = versions.select_segments(window);
         let Some(last) = segments.last() else {
             return Ok(true);
         };
@@ -434,52 +536,24 @@ impl DatabaseHistory<'_> {
             self.catalog(window.place),
             &Description::decode(&description)?,
         )?;
-        let mut is_whole = gaps
+        let is_whole = gaps
             .iter()
             .all(|gap| gap.key != ObjectKey::new(PG_CLASS, layout.oid));
         let stored = self.chain.log.changes(self.id, segments.to_vec());
-        let mut stream = ChangeStream::of_segments(
+        let stream = ChangeStream::of_segments(
             stored,
             window.commits.clone(),
             Timestamp::MAX,
-            [Arc::new(layout.clone())],
+            [Arc::clone(layout)],
         );
-        let mut transaction = TransactionSummary::default();
-        while let Some(event) = stream.next().await? {
-            let (row, continues, is_truncation) = match event {
-                Event::Row(change) if change.key == versions.key => {
-                    (change.new, change.old_key.is_none(), false)
-                }
-                Event::Row(change) if change.old_key.as_ref() == Some(&versions.key) => {
-                    (None, false, false)
-                }
-                Event::Truncate(_) => (None, false, true),
-                Event::Begin(begun) => {
-                    transaction = summarize(begun, window, true);
-                    continue;
-                }
-                Event::Reshaped { .. } => {
-                    is_whole = false;
-                    continue;
-                }
-                Event::Row(_) | Event::Commit(_) => continue,
-            };
-            versions.add(KeyVersion {
-                transaction: transaction.clone(),
-                place: window.place,
-                row,
-                continues,
-                is_truncation,
-            })?;
-        }
-        Ok(is_whole)
+        Ok(versions.add_stream(stream, window, layout).await? && is_whole)
     }
 
     /// Adds the versions in the history of the layer that ends a window. Returns whether it has one.
     async fn read_layered(
         &self,
         window: &HistoryWindow,
-        layout: &Layout,
+        layout: &Arc<Layout>,
         versions: &mut KeyVersions<'_>,
     ) -> Result<bool, Fault> {
         let layer = &self.layers[window.place + 1];
@@ -535,7 +609,7 @@ impl DatabaseHistory<'_> {
                 };
                 versions.add(KeyVersion {
                     transaction: summarize(begun, window, false),
-                    place: window.place,
+                    layout: Arc::clone(layout),
                     row,
                     continues,
                     is_truncation: op.is_none(),

@@ -1,10 +1,11 @@
 //! Selects the rows of some tables at a moment of a database's history.
 
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, RelationEntry, RelationStamp};
+use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_layer::point::PointDetails;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
-use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, find_in_point};
+use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, read_point_catalog};
 use holdfast_postgres_state::quiet_period::QuietPeriod;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableReader};
@@ -218,6 +219,28 @@ impl DatabaseHistory<'_> {
         }
     }
 
+    /// Reads the catalog of a whole state.
+    pub(crate) async fn read_catalog(&self, state: &WholeState) -> Result<LayerCatalog, Fault> {
+        let Some((segment, _)) = &state.point else {
+            return Ok(self.layers[state.place].clone());
+        };
+        let layers = &self.layers[..=state.place];
+        read_point_catalog(self.chain, layers, state.time, *segment).await
+    }
+
+    /// Returns a table in a whole state.
+    pub(crate) async fn find_in_state(
+        &self,
+        state: &WholeState,
+        table: Oid,
+    ) -> Result<Option<WholeTable>, Fault> {
+        let catalog = self.read_catalog(state).await?;
+        Ok(catalog.relation(table).map(|entry| WholeTable {
+            state: state.clone(),
+            entry: entry.clone(),
+        }))
+    }
+
     /// Returns a table at the end of a layer.
     pub(crate) fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
         Some(WholeTable {
@@ -242,10 +265,8 @@ impl DatabaseHistory<'_> {
             let middle = low.midpoint(high);
             let is_late = match self.read_point(segments[middle]).await? {
                 Some(state) if state.place == place => {
-                    let layers = &self.layers[..=place];
-                    let finding =
-                        find_in_point(self.chain, layers, state.time, segments[middle], table);
-                    let entry = Box::pin(finding).await?;
+                    let catalog = Box::pin(self.read_catalog(&state)).await?;
+                    let entry = catalog.relation(table).cloned();
                     let is_late = is_late(&state, entry.as_ref());
                     found[usize::from(is_late)] = entry.map(|entry| WholeTable { state, entry });
                     is_late

@@ -1,18 +1,23 @@
 //! Finds the stretches of a table's history in which every version of its rows is known.
 //!
-//! A stretch starts at a layer or a complete point, and lasts while the table keeps its columns. So
-//! DDL leaves out only the seconds until the next point.
+//! A stretch starts at a layer, at a complete point, or where the table was created. It lasts through all
+//! DDL that its [course](crate::courses) can follow. In a log without revisions, it ends at any change of
+//! the table's columns.
 
 use holdfast_postgres_layer::catalog::{Content, RelationEntry, split_relation_id};
 use holdfast_postgres_layer::description::{Description, RelationState};
 use holdfast_postgres_layer::gaps::has_own_lines;
+use holdfast_postgres_log::changes::{BoundTable, LineBinding, NeededValues};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_types::{Fault, Mismatch, SegmentId};
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::chains::{JoinedHistory, OwnWindow};
+use crate::courses::{BasedCourse, RowBase};
+use crate::labels::StampedLabels;
 use crate::lines::{LineRequest, Reshaped};
 use crate::states::{WholeState, WholeTable};
 use crate::trails::{RowTrails, StepTest, TrailBuilder};
@@ -21,7 +26,13 @@ use crate::windows::{DatabaseHistory, HistoryWindow};
 /// A table in a whole state, and the changes that continue it.
 pub(crate) struct TableStretch<'a> {
     pub(crate) history: &'a DatabaseHistory<'a>,
-    pub(crate) base: WholeTable,
+    base: RowBase,
+    /// It has every column that the table had in the stretch.
+    layout: Arc<Layout>,
+    /// `None` if the lines have the names of the layout.
+    binding: Option<Arc<LineBinding>>,
+    /// The labels of its enum types.
+    pub(crate) labels: StampedLabels,
     /// From the base on.
     windows: Vec<&'a HistoryWindow>,
     /// The commits that it is asked about.
@@ -40,7 +51,7 @@ impl<'a> TableStretches<'a> {
         let mut all: Vec<TableStretch<'a>> = Vec::new();
         for own in joined.list_windows(commits) {
             let found = match &own.window.segments {
-                Some(segments) => Box::pin(own.find_logged(segments, table)).await?,
+                Some(segments) => Box::pin(own.find_in_log(segments, table)).await?,
                 None => Vec::from_iter(own.find_layered(table)),
             };
             let chain = own.history.chain;
@@ -64,6 +75,29 @@ impl<'a> TableStretches<'a> {
         Ok(Self(all))
     }
 
+    /// Whether they have all commits in a range.
+    pub(crate) fn cover(&self, commits: &Range<WalPosition>) -> bool {
+        let mut reached = commits.start;
+        for stretch in &self.0 {
+            if stretch.commits.start <= reached {
+                reached = reached.max(stretch.commits.end);
+            }
+        }
+        commits.end <= reached
+    }
+
+    /// Adds other stretches of the table. No commit is then in two of them.
+    pub(crate) fn append(&mut self, others: &mut Self) {
+        self.0.append(&mut others.0);
+        self.0.sort_by_key(|stretch| stretch.commits.start);
+        let mut reached = WalPosition::ZERO;
+        for stretch in &mut self.0 {
+            stretch.commits.start = stretch.commits.start.max(reached);
+            reached = reached.max(stretch.commits.end);
+        }
+        self.0.retain(|stretch| !stretch.commits.is_empty());
+    }
+
     pub(crate) fn has(&self, commit: u64) -> bool {
         self.0
             .iter()
@@ -76,8 +110,44 @@ impl<'a> OwnWindow<'a> {
         TableStretch {
             history: self.history,
             commits: base.state.end.max(self.commits.start)..end,
-            base,
+            layout: Arc::new(base.entry.layout.clone()),
+            binding: None,
+            labels: base.entry.standing.labels.clone(),
+            base: base.into(),
             windows: vec![self.window],
+        }
+    }
+
+    async fn find_in_log(
+        &self,
+        segments: &[SegmentId],
+        table: Oid,
+    ) -> Result<Vec<TableStretch<'a>>, Fault> {
+        let listing = self
+            .history
+            .list_courses(self.window, table, self.commits.end);
+        let courses = listing.await?;
+        if courses.is_empty() {
+            return self.find_unaltered(segments, table).await;
+        }
+        let stretches = courses.iter().map(|own| self.begin_course(own));
+        Ok(stretches
+            .filter(|stretch| !stretch.commits.is_empty())
+            .collect())
+    }
+
+    fn begin_course(&self, own: &BasedCourse) -> TableStretch<'a> {
+        let start = own.base.state.end.max(self.commits.start);
+        let first_break = own.course.find_break(|_| true);
+        let end = first_break.map_or(self.commits.end, |ddl| ddl.commits.start);
+        TableStretch {
+            history: self.history,
+            base: own.base.clone(),
+            layout: Arc::new(own.course.widest_layout(start)),
+            binding: Some(Arc::new(own.course.binding())),
+            labels: own.labels(),
+            windows: vec![self.window],
+            commits: start..end.min(self.commits.end),
         }
     }
 
@@ -91,7 +161,7 @@ impl<'a> OwnWindow<'a> {
     }
 
     /// Goes back from the end, and looks for a base whenever the table was another.
-    async fn find_logged(
+    async fn find_unaltered(
         &self,
         segments: &[SegmentId],
         table: Oid,
@@ -194,19 +264,42 @@ impl<'a> OwnWindow<'a> {
 
 impl TableStretch<'_> {
     pub(crate) fn layout(&self) -> &Layout {
-        &self.base.entry.layout
+        &self.layout
+    }
+
+    /// Whether its table had a name in some of its commits.
+    pub(crate) fn has_name(&self, name: &QualifiedName) -> bool {
+        let Some(binding) = &self.binding else {
+            return self.layout.qualified_name() == *name;
+        };
+        binding.names.iter().any(|span| {
+            span.name == *name
+                && span.commits.start < self.commits.end
+                && self.commits.start < span.commits.end
+        })
+    }
+
+    /// Returns what its lines are read as, if DDL has changed them.
+    pub(crate) fn bind(&self) -> Option<BoundTable> {
+        Some(BoundTable {
+            layout: Arc::clone(&self.layout),
+            binding: Arc::clone(self.binding.as_ref()?),
+            needs: NeededValues::All,
+        })
     }
 
     /// Whether the next stretch needs no base of its own.
     fn leads_to(&self, next: &Self) -> bool {
         let [own, other] = [self, next].map(TableStretch::layout);
         std::ptr::eq(self.history, next.history)
+            && self.binding.is_none()
+            && next.binding.is_none()
             && self.commits.end == next.windows[0].commits.start
             && self.commits.end == next.base.state.end
             && (&own.schema, &own.name, &own.columns)
                 == (&other.schema, &other.name, &other.columns)
             && (&own.key, own.handling) == (&other.key, other.handling)
-            && self.base.entry.standing.labels == next.base.entry.standing.labels
+            && self.labels == next.labels
     }
 
     /// Whether a later layer found that the chain may be wrong here.
@@ -230,8 +323,13 @@ impl TableStretch<'_> {
         let is_wanted = Arc::new(move |commit| own.contains(&commit) && is_wanted(commit));
         let mut trails = TrailBuilder::new(history.chain, self.layout(), is_wanted).await?;
         for window in &self.windows {
+            let (layouts, bound) = match self.bind() {
+                Some(bound) => (Vec::new(), vec![bound]),
+                None => (vec![Arc::clone(&self.layout)], Vec::new()),
+            };
             let request = LineRequest {
-                layouts: vec![Arc::new(self.layout().clone())],
+                layouts,
+                bound,
                 commits: window.commits.start..window.commits.end.min(self.commits.end),
                 is_wanted: &|it| !self.base.state.has_commit(it.commit, Some(it.xid)),
                 reshaped: Reshaped::Nothing,

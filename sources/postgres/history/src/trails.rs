@@ -4,6 +4,7 @@
 //! into *trails*: all versions of one row, beginning with the one in the base. A trail follows its row
 //! to another key. Without a key, it has the copies of one content.
 
+use holdfast_postgres_log::carry::RowCarrier;
 use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
 use holdfast_postgres_log::fold::{
     ChangedKeys, Fold, FoldEntry, History, KeepVersions, Op, Version,
@@ -20,9 +21,9 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::courses::RowBase;
 use crate::lines::ChangeSink;
 use crate::same_values::SameValues;
-use crate::states::WholeTable;
 use crate::table_rows::{FilledSink, RowSink, read_all};
 use crate::windows::DatabaseHistory;
 
@@ -52,6 +53,7 @@ pub(crate) struct RowStep {
 
 /// Sorts changes into trails.
 pub(crate) struct TrailBuilder {
+    layout: Layout,
     versions: Fold,
     /// The trails with a wanted change.
     wanted: Fold,
@@ -84,8 +86,10 @@ impl TrailBuilder {
         is_wanted: StepTest,
     ) -> Result<Self, Fault> {
         let has_key = !layout.is_multiset();
+        let layout = layout.clone();
         let creating = move |scratch| {
             Ok(Self {
+                layout,
                 versions: new_fold(&scratch, KeepVersions::All, "versions")?,
                 wanted: new_fold(&scratch, KeepVersions::Last, "wanted")?,
                 is_wanted,
@@ -159,7 +163,7 @@ impl TrailBuilder {
     pub(crate) async fn finish(
         self,
         history: &DatabaseHistory<'_>,
-        base: &WholeTable,
+        base: &RowBase,
     ) -> Result<Result<RowTrails, String>, Fault> {
         if let Some(why) = self.lack {
             return Ok(Err(why));
@@ -170,16 +174,21 @@ impl TrailBuilder {
             .scratch
             .blocking(move |_| wanted.finish()?.touched())
             .await?;
-        if self.needs_all_rows || !wanted.is_empty() {
-            let table = match history.open_whole(base).await? {
+        let catalog = history.catalog(base.state.place);
+        if let Some(whole) = base.whole_table()
+            && (self.needs_all_rows || !wanted.is_empty())
+        {
+            let table = match history.open_whole(&whole).await? {
                 Ok(table) => table,
                 Err(why) => return Ok(Err(why)),
             };
             let rows = BaseRows {
                 versions,
                 wanted: Some(wanted).filter(|_| !self.needs_all_rows),
-                identity: table.identity.clone(),
-                columns: table.layout.columns.len(),
+                identity: catalog.identity_of(&self.layout),
+                carrier: (table.layout.columns != self.layout.columns)
+                    .then(|| RowCarrier::new(&table.layout, &self.layout, &base.added)),
+                columns: self.layout.columns.len(),
                 count: 0,
             };
             versions = match read_all(history.chain, &table, rows).await? {
@@ -194,10 +203,7 @@ impl TrailBuilder {
                 .await?,
             is_wanted: self.is_wanted,
             has_key: self.has_key,
-            values: SameValues::of(
-                &base.entry.layout.columns,
-                history.catalog(base.state.place),
-            ),
+            values: SameValues::of(&self.layout.columns, catalog),
             truncations: self.truncations,
             _scratch: self.scratch,
         }))
@@ -229,12 +235,18 @@ struct BaseRows {
     /// `None` for all.
     wanted: Option<ChangedKeys>,
     identity: RowIdentity,
+    /// `None` if the base has the columns of the trails.
+    carrier: Option<RowCarrier>,
     columns: usize,
     count: u64,
 }
 
 impl RowSink for BaseRows {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
+        let row = match &self.carrier {
+            Some(carrier) => carrier.carry_row(&row)?,
+            None => row,
+        };
         let key = self.identity.key_of(row.bytes())?;
         if let Some(wanted) = &self.wanted
             && !wanted.contains(Oid(0), &key)?

@@ -6,14 +6,19 @@
 //! twice changes nothing, and no record of the first run is needed. The later log shows the rows that
 //! only look untouched (`departures`, `repairs`, `later_rows`).
 //!
+//! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
+//!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
 
 mod cells;
 mod checks;
+mod column_repair;
 mod columns;
+mod compared_tables;
 mod comparison;
 mod conflict_list;
 mod constraint_checks;
+mod deleted_parents;
 mod departures;
 mod dropped_columns;
 mod groups;
@@ -22,15 +27,19 @@ mod later_rows;
 mod left_out;
 mod live_constraints;
 mod live_tables;
+mod lost_columns;
 mod merge_rules;
 mod merge_statements;
+mod migrations;
 mod moves;
 mod net_steps;
 mod own_keys;
 mod preparation;
 mod repairs;
 mod report;
+mod reversal;
 mod rights;
+mod schema_work;
 mod script;
 mod staging;
 mod state_pairs;
@@ -38,6 +47,7 @@ mod table_names;
 mod transaction_set;
 mod triggers;
 mod undone_changes;
+mod unnamed_deletions;
 mod writes;
 mod yielding;
 
@@ -50,6 +60,9 @@ use holdfast_source::{Notes, Steps};
 use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
 use holdfast_types::{Fault, Millis, RowCount};
 
+pub(crate) use self::preparation::UndoRequest;
+
+use self::column_repair::ColumnRepair;
 use self::columns::ColumnMatch;
 use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
@@ -73,8 +86,10 @@ struct UndoTable {
     difference: TableDifference,
     /// Whether the undo has all columns of its rows, and so can put one back.
     has_whole_rows: bool,
-    /// The number of rows whose dropped values were lost track of.
-    lost_rows: u64,
+    /// What the comparison could not make exact.
+    doubt: Option<String>,
+    /// What gives the values that a migration has destroyed their columns again.
+    repair: ColumnRepair,
     /// The state that has the dropped values, if it is older than the drop.
     stale: Option<StaleState>,
 }
@@ -103,6 +118,24 @@ pub(crate) struct PreparedUndo {
     missing_rights: Vec<String>,
 }
 
+/// How one attempt to write has ended.
+enum Attempt {
+    Committed(report::AttemptPlan),
+    /// The server has refused a statement that finishes a column, as when a newer row breaks its constraint.
+    Refused {
+        statement: String,
+        fault: Fault,
+    },
+}
+
+/// Whether a statement has failed because the application was in the way.
+fn is_contention(fault: &Fault) -> bool {
+    matches!(
+        sql_state(fault),
+        Some("55P03" | "40001" | "40P01" | "57014")
+    )
+}
+
 impl PreparedUndo {
     /// Begins the transaction in which the rows are compared. It yields to the application's locks,
     /// and ends if this process freezes.
@@ -129,11 +162,12 @@ impl PreparedUndo {
             self.refuse_blockers()?;
         }
         self.plan.blockers.append(&mut self.missing_rights);
+        let views = self.work.look_through_views();
         let mut backoff = LockBackoff::default();
         loop {
             self.begin("REPEATABLE READ").await?;
             let began = self.env.clock.monotonic();
-            let compare = checks::compare_rows(&self.work, false);
+            let compare = views.clone() + &checks::compare_rows(&self.work, false);
             match self
                 .yield_to_migrations(run(&self.session, CONTEXT, &compare))
                 .await
@@ -159,6 +193,8 @@ impl PreparedUndo {
         )
         .await?;
         run(&self.session, CONTEXT, "ROLLBACK").await?;
+        self.work.look_at_tables();
+        self.plan.statements = self.work.list_statements().cloned().collect();
         if extras.with_script {
             self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
         }
@@ -174,10 +210,17 @@ impl PreparedUndo {
         let outcome = loop {
             match self.yield_to_migrations(Box::pin(self.write())).await {
                 Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
-                Ok(outcome) => break outcome,
+                Ok(Attempt::Committed(outcome)) => break outcome,
+                Ok(Attempt::Refused { statement, fault }) => {
+                    run(&self.session, CONTEXT, "ROLLBACK").await?;
+                    self.work.give_up(&statement, &fault, &mut self.plan);
+                }
             }
         };
         steps.clear();
+        for statement in self.work.list_statements() {
+            notes.add(format!("ran {statement}"));
+        }
         self.plan.notes.iter().for_each(|note| notes.add(note));
         self.plan
             .problems
@@ -186,36 +229,48 @@ impl PreparedUndo {
         outcome.note(notes)
     }
 
-    async fn write(&self) -> Result<report::AttemptPlan, Fault> {
+    async fn write(&self) -> Result<Attempt, Fault> {
         let session = &self.session;
         let work = &self.work;
         self.begin("READ COMMITTED").await?;
         if let Some(sql) = work.stop_triggers() {
             run(session, CONTEXT, &sql).await?;
         }
+        for statement in work.list_opening() {
+            run(session, CONTEXT, statement)
+                .await
+                .map_err(without_values)?;
+        }
         run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
         let outcome = report::AttemptPlan::read(session, work).await?;
         if work.on_conflict == OnConflict::Stop {
             outcome.refuse_conflicts()?;
         }
-        let writing = format!(
-            "{}{} COMMIT",
-            writes::write_rows(work, ""),
-            work.restart_triggers()
-        );
+        let writing = writes::write_rows(work, "") + &work.restart_triggers();
         run(session, CONTEXT, &writing)
             .await
             .map_err(without_values)?;
-        Ok(outcome)
+        for statement in work.list_finishing() {
+            match session.execute(statement).await {
+                Ok(()) => {}
+                Err(fault) if is_contention(&fault) || fault.is_retryable() => return Err(fault),
+                Err(fault) => {
+                    return Ok(Attempt::Refused {
+                        statement: statement.clone(),
+                        fault: without_values(fault),
+                    });
+                }
+            }
+        }
+        run(session, CONTEXT, "COMMIT")
+            .await
+            .map_err(without_values)?;
+        Ok(Attempt::Committed(outcome))
     }
 
     /// Rolls back. Returns after a pause if the application was in the way, and that may pass.
     async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
-        let is_contention = matches!(
-            sql_state(&fault),
-            Some("55P03" | "40001" | "40P01" | "57014")
-        );
-        if self.session.execute("ROLLBACK").await.is_err() || !is_contention {
+        if self.session.execute("ROLLBACK").await.is_err() || !is_contention(&fault) {
             return Err(fault);
         }
         if backoff.pause().await {

@@ -8,7 +8,9 @@ use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_layer::rows::relation_range;
 use holdfast_postgres_layer::schema_changes::NamedMarks;
 use holdfast_postgres_log::changes::CollectedMessages;
-use holdfast_postgres_log::summary::{OtherTransactions, Rollup, Summary, TransactionCounter};
+use holdfast_postgres_log::summary::{
+    Migration, OtherTransactions, Rollup, Summary, TransactionCounter,
+};
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_source::Change;
 use holdfast_types::changes::{RowCounts, TransactionSummary};
@@ -69,17 +71,32 @@ impl HistoryPart {
 
     /// Passes on the summary of exactly this part. Returns `false` instead if it does not suffice.
     fn pass_summary(&self, summary: &Summary, visitor: &mut dyn Visitor) -> bool {
-        let suffices = summary
-            .others
-            .as_ref()
-            .is_none_or(|others| visitor.take_others(others, &summary.largest, self));
-        let named = summary
-            .largest
-            .iter()
-            .chain(&summary.stand_ins)
-            .filter(|_| suffices);
-        named.for_each(|transaction| self.pass(transaction.clone(), visitor));
-        suffices
+        let is_named = |migration: &Migration| {
+            let commit = migration.transaction.commit;
+            !migration.has_rows || summary.largest.iter().any(|own| own.commit == commit)
+        };
+        if !summary.migrations.iter().all(is_named) {
+            return false;
+        }
+        if let Some(others) = &summary.others
+            && !visitor.take_others(others, &summary.largest, self)
+        {
+            return false;
+        }
+        for transaction in &summary.largest {
+            self.pass(summary.add_definitions(transaction.clone()), visitor);
+        }
+        self.pass_unlogged(summary, visitor);
+        true
+    }
+
+    /// Passes on what only a summary has, because it changed no rows in the log.
+    fn pass_unlogged(&self, summary: &Summary, visitor: &mut dyn Visitor) {
+        let migrations = summary.migrations.iter().filter(|own| !own.has_rows);
+        let migrations = migrations.map(|own| &own.transaction);
+        for transaction in summary.stand_ins.iter().chain(migrations) {
+            self.pass(transaction.clone(), visitor);
+        }
     }
 }
 
@@ -183,11 +200,9 @@ impl DatabaseHistory<'_> {
                 {
                     continue;
                 }
-                summary
-                    .into_iter()
-                    .flat_map(|it| it.stand_ins)
-                    .for_each(|it| visitor.take(it));
-                self.count_segment(*id, part, visitor).await?;
+                let summary = summary.unwrap_or_default();
+                part.pass_unlogged(&summary, visitor);
+                self.count_segment(*id, part, &summary, visitor).await?;
             }
         }
         Ok(())
@@ -202,6 +217,7 @@ impl DatabaseHistory<'_> {
         &self,
         id: SegmentId,
         part: &HistoryPart,
+        summary: &Summary,
         visitor: &mut dyn Visitor,
     ) -> Result<(), Fault> {
         let layer = self
@@ -217,7 +233,7 @@ impl DatabaseHistory<'_> {
         let mut messages = CollectedMessages::new(stored, part.commits.clone(), Timestamp::MAX);
         while let Some(message) = messages.next().await? {
             if let Some(transaction) = counter.count(&message)? {
-                part.pass(transaction, visitor);
+                part.pass(summary.add_definitions(transaction), visitor);
             }
         }
         Ok(())

@@ -1,12 +1,15 @@
 //! Finds what has a database's changes after each of its layers.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::course::Courses;
+use holdfast_postgres_layer::description::Description;
 use holdfast_postgres_layer::lineage::{LayerCatalog, read_all};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_types::changes::ChangeScope;
 use holdfast_types::{Fault, Millis, RelationId, SegmentId, Timestamp};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// How long before a scope the log is listed. The complete point before it may be that old.
 const LOOK_BACK: Millis = Millis(15 * 60_000);
@@ -41,6 +44,8 @@ pub(crate) struct HistoryWindow {
     pub(crate) until: Timestamp,
     /// The segments that have it. `None` if the next layer's history has it.
     pub(crate) segments: Option<Vec<SegmentId>>,
+    /// Its DDL, if the segments have recorded that.
+    pub(crate) courses: Option<Arc<Courses>>,
 }
 
 impl HistoryWindow {
@@ -96,12 +101,23 @@ impl<'a> DatabaseHistory<'a> {
         self.catalog(self.layers.len() - 1)
     }
 
-    /// Lists the relations of each layer that a window follows.
+    /// Lists the relations of each layer that a window follows, and those that DDL has made of them.
     pub(crate) fn list_layouts(&self) -> impl Iterator<Item = &Layout> {
-        let catalogs = self.windows.iter().map(|window| self.catalog(window.place));
-        catalogs
-            .flat_map(|it| &it.relations)
-            .map(|entry| &entry.layout)
+        self.windows.iter().flat_map(|window| {
+            let entries = self.catalog(window.place).relations.iter();
+            let revised = window.courses.iter().flat_map(|all| all.list_layouts());
+            entries.map(|entry| &entry.layout).chain(revised)
+        })
+    }
+
+    /// Whether the log has a line for every change in some commits, even in a table without a key.
+    pub(crate) fn has_all_lines(&self, commits: &Range<WalPosition>) -> bool {
+        let has_some = |window: &&HistoryWindow| {
+            window.commits.start < commits.end && commits.start < window.commits.end
+        };
+        self.windows.iter().filter(has_some).all(|window| {
+            window.segments.is_some() && self.catalog(window.place).plugin().prints_text()
+        })
     }
 
     /// Whether its log is about to reach a time.
@@ -130,7 +146,14 @@ impl<'a> DatabaseHistory<'a> {
                     .segments(self.id, layer.timeline, layer.end.0)
                     .await?;
             }
-            let window = choose_window(place, layer, next, &run);
+            let mut window = choose_window(place, layer, next, &run);
+            if let Some(last) = window.segments.iter().flatten().last()
+                && layer.plugin().prints_text()
+            {
+                let (description, _) = self.chain.log.description(self.id, *last).await?;
+                let description = Description::decode(&description)?;
+                window.courses = Courses::of(layer, description).map(Arc::new);
+            }
             self.windows.push(window);
         }
         Ok(())
@@ -203,5 +226,6 @@ fn choose_window(
         since: layer.ended_at,
         until,
         segments,
+        courses: None,
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use crate::catalog::{PublicationMark, RelationStamp, from_json};
+use crate::revisions::Revisions;
 
 /// The newest version of a description.
 pub const VERSION: u32 = 1;
@@ -35,6 +36,9 @@ pub struct Description {
     /// round that saw one. Only a layer that reaches it covers the table again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unusable: BTreeMap<Oid, WalPosition>,
+    /// What DDL did to the tables. `None` with a publication, and from releases that did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revisions: Option<Revisions>,
 }
 
 /// The part of a description that only DDL changes.
@@ -193,6 +197,17 @@ mod tests {
         for field in ["summary", "rollup"] {
             assert_eq!(written[field], kept[field]);
         }
+    }
+
+    #[test]
+    fn migrations_are_read_and_written_as_ever() {
+        let kept = include_str!("../../../../tests/compat/postgres-migrations-v1.json");
+        let summary: Summary = from_json(kept.as_bytes()).expect("a summary");
+        let migration = &summary.migrations[0].transaction;
+        assert_eq!(migration.alterations["public.orders"].len(), 6);
+        let written = serde_json::to_value(&summary).expect("JSON");
+        let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+        assert_eq!(written, kept);
     }
 
     #[test]

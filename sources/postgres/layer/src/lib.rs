@@ -1,6 +1,7 @@
 //! What a layer stores about a database. Backups write it, and restores read it.
 
 pub mod catalog;
+pub mod course;
 pub mod definitions;
 pub mod description;
 pub mod entry_writer;
@@ -12,6 +13,7 @@ pub mod name_list;
 pub mod omissions;
 pub mod point;
 pub mod read_groups;
+pub mod revisions;
 pub mod row_balance;
 pub mod rows;
 pub mod scanned_rows;

@@ -1,7 +1,7 @@
 //! Names the objects whose definitions differ between two states of a database.
 
 use holdfast_postgres_schema::PG_CLASS;
-use holdfast_postgres_schema::definition_marks::{DefinitionState, ObjectKey};
+use holdfast_postgres_schema::definition_marks::{DefinitionMark, DefinitionState, ObjectKey};
 use holdfast_types::changes::SchemaChange;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,30 +55,62 @@ impl NamedMarks {
         }
     }
 
-    /// Returns what has changed since an earlier state.
-    pub fn changes_since(&self, then: &Self) -> BTreeMap<String, SchemaChange> {
-        let describe = |key: ObjectKey| {
-            let has = |state: &Self| state.marks.objects.contains_key(&key);
-            let change = match (has(then), has(self)) {
-                (true, true) => SchemaChange::Altered,
-                (false, _) => SchemaChange::Created,
-                (true, false) if then.tables.contains(&key) => SchemaChange::DroppedTable,
-                (true, false) => SchemaChange::Dropped,
-            };
-            let name = then.names.get(&key).or(self.names.get(&key));
-            (
-                name.map_or(key.describe(), String::as_str).to_owned(),
-                change,
-            )
-        };
-        let mut changes = Vec::from_iter(
-            self.marks
-                .changed_since(&then.marks)
-                .into_iter()
-                .map(describe),
-        );
-        changes.sort_by_key(|(_, change)| *change != SchemaChange::DroppedTable);
-        // Of two objects with one name, the dropped table counts.
-        changes.into_iter().take(MAX_OBJECTS).rev().collect()
+    /// Returns an object's mark, if the object exists.
+    pub fn mark_of(&self, key: &ObjectKey) -> Option<DefinitionMark> {
+        self.marks.objects.get(key).copied()
     }
+
+    /// Lists the objects that have changed since an earlier state. Dropped tables come first.
+    pub fn list_changes(&self, then: &Self) -> Vec<ChangedObject> {
+        let describe = |key: ObjectKey| {
+            let change = match (then.mark_of(&key), self.mark_of(&key)) {
+                (Some(_), Some(_)) => SchemaChange::Altered,
+                (None, _) => SchemaChange::Created,
+                (Some(_), None) if then.tables.contains(&key) => SchemaChange::DroppedTable,
+                (Some(_), None) => SchemaChange::Dropped,
+            };
+            ChangedObject {
+                name: then.names.get(&key).or(self.names.get(&key)).cloned(),
+                key,
+                change,
+            }
+        };
+        let keys = self.marks.changed_since(&then.marks);
+        let mut changes: Vec<ChangedObject> = keys.into_iter().map(describe).collect();
+        changes.sort_by_key(|object| object.change != SchemaChange::DroppedTable);
+        changes
+    }
+
+    /// Returns what has changed since an earlier state, by the objects' names.
+    pub fn changes_since(&self, then: &Self) -> BTreeMap<String, SchemaChange> {
+        name_changes(self.list_changes(then).iter())
+    }
+}
+
+/// An object whose definition has changed.
+#[derive(Debug, Clone)]
+pub struct ChangedObject {
+    pub key: ObjectKey,
+    /// Its earlier name, or else its later one.
+    pub name: Option<String>,
+    pub change: SchemaChange,
+}
+
+impl ChangedObject {
+    pub fn display_name(&self) -> &str {
+        self.name.as_deref().unwrap_or(self.key.describe())
+    }
+}
+
+/// Names the first of some objects, as a summary has them.
+pub fn name_changes<'a>(
+    objects: impl Iterator<Item = &'a ChangedObject>,
+) -> BTreeMap<String, SchemaChange> {
+    let mut named = BTreeMap::new();
+    for object in objects.take(MAX_OBJECTS) {
+        // Of two objects with one name, the first counts.
+        let name = object.display_name().to_owned();
+        named.entry(name).or_insert(object.change);
+    }
+    named
 }

@@ -119,7 +119,7 @@ impl RowCarrier {
         }
     }
 
-    fn carry_row(&self, row: &Tuple) -> Result<Tuple, Fault> {
+    pub fn carry_row(&self, row: &Tuple) -> Result<Tuple, Fault> {
         let old: Vec<Field<'_>> = row.fields().collect();
         Tuple::build(self.sources.iter().map(|source| match source {
             ValueSource::Column(index) => old.get(*index).copied().unwrap_or(Field::Unchanged),

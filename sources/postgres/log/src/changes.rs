@@ -5,8 +5,10 @@
 //! yields the same events at the same positions. Each event is passed on as soon as its position
 //! is known, so a consumer that stores events must tolerate duplicates.
 
+mod bound_tables;
 mod cell_map;
 mod event;
+mod line_binding;
 mod reader;
 mod row_changes;
 mod signatures;
@@ -16,10 +18,12 @@ mod time_cut;
 mod transaction_queue;
 mod translator;
 
+pub use bound_tables::{BoundTable, NeededValues};
 pub use cell_map::CarriedColumns;
 pub use event::{
     ChangePosition, Event, RowChange, RowTally, Transaction, Truncation, UnplannedRelation,
 };
+pub use line_binding::{ALWAYS, ColumnSpan, LineBinding, NameSpan};
 pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
     wait_until_flushed, wait_until_free,

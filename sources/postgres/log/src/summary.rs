@@ -4,6 +4,7 @@
 //! that the bounds exclude need not look further.
 
 mod counter;
+mod migrations;
 
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::Timestamp;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 pub use counter::TransactionCounter;
+pub use migrations::{Migration, has_orm_record, is_orm_record};
 
 /// The number of transactions that a summary names.
 const MAX_NAMED: usize = 24;
@@ -32,6 +34,9 @@ pub struct Summary {
     /// All changes that were noticed meanwhile, and that the log lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stand_ins: Vec<TransactionSummary>,
+    /// The transactions that changed definitions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub migrations: Vec<Migration>,
 }
 
 /// The transactions that a summary does not name.
@@ -85,9 +90,20 @@ impl Summary {
     pub fn merge(&mut self, other: Self) {
         other.largest.into_iter().for_each(|it| self.add(it));
         self.stand_ins.extend(other.stand_ins);
+        self.migrations.extend(other.migrations);
         if let Some(others) = other.others {
             self.add_others(others);
         }
+    }
+
+    /// Gives one of its transactions what that did to definitions.
+    pub fn add_definitions(&self, mut transaction: TransactionSummary) -> TransactionSummary {
+        let mut migrations = self.migrations.iter().map(|own| &own.transaction);
+        if let Some(migration) = migrations.find(|own| own.commit == transaction.commit) {
+            transaction.schema.clone_from(&migration.schema);
+            transaction.alterations.clone_from(&migration.alterations);
+        }
+        transaction
     }
 
     fn add_other(&mut self, transaction: TransactionSummary) {

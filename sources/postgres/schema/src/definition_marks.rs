@@ -189,28 +189,28 @@ WITH passing AS MATERIALIZED (
     LEFT JOIN pg_catalog.pg_depend s ON c.relkind = 'S' AND s.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND s.objid = c.oid
          AND s.objsubid = 0 AND s.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND s.deptype IN ('a', 'i')
     WHERE c.relpersistence <> 't' AND c.relnamespace NOT IN (SELECT oid FROM passing)
-), part(catalog, home, mark, version, file) AS (
+), part(catalog, home, mark, version, file, writer) AS (
     SELECT r.catalog, r.home,
            hashtextextended(ROW(c.oid, r.owned, c.relname, c.relnamespace, c.relowner, c.relam, c.reltablespace, c.relpersistence, c.relkind,
                c.relnatts, c.relchecks, c.relrowsecurity, c.relforcerowsecurity, c.relreplident, c.relispartition, c.relacl, c.reloptions,
                c.relpartbound)::text, 0),
            CASE c.relkind WHEN 'm' THEN 0 ELSE hashtextextended(c.oid || ' ' || c.xmin, 0) END,
-           hashtextextended(c.oid || ' ' || c.relfilenode, 0)
+           hashtextextended(c.oid || ' ' || c.relfilenode, 0), c.xmin
     FROM relation r JOIN pg_catalog.pg_class c ON c.oid = r.oid
     UNION ALL
-    SELECT 'pg_catalog.pg_foreign_server'::pg_catalog.regclass, m.srvid, hashtextextended(m::text, 0), 0, 0 FROM pg_catalog.pg_user_mappings m
+    SELECT 'pg_catalog.pg_foreign_server'::pg_catalog.regclass, m.srvid, hashtextextended(m::text, 0), 0, 0, NULL FROM pg_catalog.pg_user_mappings m
     UNION ALL
     SELECT 'pg_catalog.pg_subscription'::pg_catalog.regclass, 0,
-           hashtextextended(ROW(s.subname, s.subowner, s.subenabled, s.subpublications)::text, 0), 0, 0
+           hashtextextended(ROW(s.subname, s.subowner, s.subenabled, s.subpublications)::text, 0), 0, 0, NULL
     FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()
     UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('d ' || d.xmin, 0), 0, 0
+    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('d ' || d.xmin, 0), 0, 0, d.xmin
     FROM pg_catalog.pg_database d WHERE d.datname = pg_catalog.current_database()
     UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('s ' || s.setrole || ' ' || s.xmin, 0), 0, 0
+    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('s ' || s.setrole || ' ' || s.xmin, 0), 0, 0, s.xmin
     FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase AND d.datname = pg_catalog.current_database()
     UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('c ' || s.xmin, 0), 0, 0
+    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('c ' || s.xmin, 0), 0, 0, s.xmin
     FROM pg_catalog.pg_shdescription s JOIN pg_catalog.pg_database d ON d.oid = s.objoid AND d.datname = pg_catalog.current_database()
     WHERE s.classoid = 'pg_catalog.pg_database'::pg_catalog.regclass";
 
@@ -220,17 +220,24 @@ const END: &str = "
 )
 SELECT (CASE WHEN is_own THEN 0 ELSE coalesce(e.refclassid, p.catalog)::int8 END)::oid,
        (CASE WHEN is_own THEN 0 ELSE coalesce(e.refobjid, p.home)::int8 END)::oid,
-       bit_xor(p.mark), bit_xor(p.version), bit_xor(p.file)
+       $RESULT
 FROM (SELECT *, home BETWEEN 1 AND 16383 AND catalog NOT IN ('pg_catalog.pg_namespace'::pg_catalog.regclass,
                                                              'pg_catalog.pg_database'::pg_catalog.regclass) AS is_own FROM part) p
 LEFT JOIN pg_catalog.pg_depend e ON e.classid = p.catalog AND e.objid = p.home AND e.objsubid = 0 AND e.deptype = 'e'
      AND e.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass
 GROUP BY 1, 2";
 
+/// The `$RESULT` that is an object's mark.
+const MARK: &str = "bit_xor(p.mark), bit_xor(p.version), bit_xor(p.file)";
+
+/// The `$RESULT` that lists the writers of an object's rows, from the transaction `$1` on.
+const WRITERS: &str = "array_agg(DISTINCT p.writer::text::int8)
+    FILTER (WHERE pg_catalog.age(p.writer) BETWEEN 0 AND pg_catalog.age($1::text::xid))";
+
 /// The first `PostgreSQL` version that can publish whole schemas.
 const PUBLISHES_SCHEMAS: u32 = 15;
 
-fn statement(major: u32) -> String {
+fn statement(major: u32, result: &str) -> String {
     let mut sql = BEGIN.to_owned();
     let mut add = |catalog: &str, home: &str, name: &str, which: &str, from: &str, rows: &str| {
         // Writing to a string cannot fail.
@@ -238,7 +245,7 @@ fn statement(major: u32) -> String {
             sql,
             "
     UNION ALL
-    SELECT {catalog}, {home}, hashtextextended('{name} ' || {which} || ' ' || x.xmin, 0), 0, 0
+    SELECT {catalog}, {home}, hashtextextended('{name} ' || {which} || ' ' || x.xmin, 0), 0, 0, x.xmin
     FROM pg_catalog.{name} x {from} WHERE {rows}"
         );
     };
@@ -289,7 +296,7 @@ fn statement(major: u32) -> String {
     ] {
         add(catalog, home, name, which, from, &rows);
     }
-    sql + END
+    sql + &END.replace("$RESULT", result)
 }
 
 /// Reads the marks of all objects under the session's snapshot.
@@ -298,7 +305,7 @@ fn statement(major: u32) -> String {
 /// The query fails.
 pub async fn read(session: &Session) -> Result<BTreeMap<ObjectKey, DefinitionMark>, Fault> {
     let rows = session
-        .query(&statement(session.info().major()), &[])
+        .query(&statement(session.info().major(), MARK), &[])
         .await?;
     let object = |row: &tokio_postgres::Row| {
         (
@@ -307,6 +314,28 @@ pub async fn read(session: &Session) -> Result<BTreeMap<ObjectKey, DefinitionMar
         )
     };
     Ok(rows.iter().map(object).collect())
+}
+
+/// Reads, for each object, the transactions from `oldest` on that wrote its rows last. A subtransaction
+/// has a number of its own, and a deleted row leaves no trace.
+///
+/// # Errors
+/// The query fails.
+pub async fn read_writers(
+    session: &Session,
+    oldest: u32,
+) -> Result<BTreeMap<ObjectKey, BTreeSet<u32>>, Fault> {
+    let sql = statement(session.info().major(), WRITERS);
+    let mut writers = BTreeMap::new();
+    for row in session.query(&sql, &[&oldest.to_string()]).await? {
+        let Some(numbers) = row.get::<_, Option<Vec<i64>>>(2) else {
+            continue;
+        };
+        let numbers = numbers.into_iter().filter_map(|xid| xid.try_into().ok());
+        let key = ObjectKey::new(Oid(row.get(0)), Oid(row.get(1)));
+        writers.insert(key, numbers.collect());
+    }
+    Ok(writers)
 }
 
 /// The catalogs that the marks read beside those in the tables above.

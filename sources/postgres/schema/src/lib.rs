@@ -19,6 +19,7 @@ pub mod sequences;
 mod statement;
 mod subset;
 pub mod system_catalog;
+pub mod table_items;
 
 pub use lookup::{Lookup, Lookups, Uses, application_path};
 pub use matviews::MaterializedView;

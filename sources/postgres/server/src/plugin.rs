@@ -5,9 +5,10 @@ use serde::Serialize;
 
 use crate::session::{is_undefined_function, sql_state};
 
-/// The options of `test_decoding`.
+/// The options of `test_decoding`. DDL prints no line of its own, so a migration may be an empty
+/// transaction.
 pub const TEST_DECODING_OPTIONS: [(&str, &str); 2] =
-    [("include-timestamp", "on"), ("skip-empty-xacts", "on")];
+    [("include-timestamp", "on"), ("skip-empty-xacts", "off")];
 
 /// An output plugin of logical decoding. A chain keeps the one that it starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

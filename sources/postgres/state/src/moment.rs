@@ -3,7 +3,7 @@
 //! A restore is also refused for the objects that a table needs, such as its sequences. Here only a
 //! table's own gaps count, and they do not stop the other tables.
 
-use holdfast_postgres_layer::catalog::{Content, RelationEntry, end_after};
+use holdfast_postgres_layer::catalog::{Content, end_after};
 use holdfast_postgres_layer::gaps::{ALTERED, find_gaps};
 use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
@@ -203,19 +203,18 @@ impl TableStates {
     }
 }
 
-/// Returns a table's entry in the complete point with a time, which a segment names.
-pub async fn find_in_point(
+/// Returns the catalog of the complete point with a time, which a segment names.
+pub async fn read_point_catalog(
     chain: ChainReader<'_>,
     layers: &[LayerCatalog],
     time: Timestamp,
     segment: SegmentId,
-    table: Oid,
-) -> Result<Option<RelationEntry>, Fault> {
+) -> Result<LayerCatalog, Fault> {
     let state = DatabaseState::new(layers.to_vec());
     let Probe::Usable(point) = state.probe_point(chain, segment, Some(time)).await? else {
         return Err(broken("a complete point does not continue its layer"));
     };
-    Ok(point.layer.relation(table).cloned())
+    Ok(point.layer)
 }
 
 fn find_tables(layer: &LayerCatalog, is_wanted: TableTest<'_>) -> BTreeSet<Oid> {

@@ -1,11 +1,12 @@
 //! What a segment of the collected log says about its database.
 
 use holdfast_postgres_layer::catalog::from_json;
-use holdfast_postgres_layer::description::{Description, Details};
+use holdfast_postgres_layer::description::{Description, Details, RelationState};
+use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_schema::PG_CLASS;
-use holdfast_postgres_schema::definition_marks::ObjectKey;
+use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_schema::sequences::SequenceValue;
-use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_source::LogReader;
 use holdfast_types::{Fault, RelationId, SegmentId, Timestamp};
 use std::collections::BTreeSet;
@@ -36,19 +37,44 @@ impl SegmentState {
         })
     }
 
-    /// Returns the state at a time in the segment. It has the tables that were dropped later.
+    /// Returns the state at a time in the segment. It has the tables as they were before later DDL, as
+    /// far as that is known.
     pub fn at(mut self, time: Timestamp) -> Self {
-        let schema = &mut self.description.schema;
-        let dropped = std::mem::take(&mut self.details.dropped).into_iter();
-        for (oid, table) in dropped.filter(|(_, table)| time <= table.until) {
-            let relation = table.relation;
-            (self.revived).insert((relation.schema.clone(), relation.name.clone()));
-            schema
-                .marks
-                .insert(ObjectKey::new(PG_CLASS, oid), table.mark);
-            schema.relations.insert(oid, relation);
+        for (oid, table) in std::mem::take(&mut self.details.dropped) {
+            if time <= table.until {
+                self.revive(oid, table.mark, table.relation);
+            }
         }
+        self.revive_former(|until| time <= until.time);
         self
+    }
+
+    /// Lists the last times at which [`Self::at`] has a table as it was before DDL.
+    pub fn list_last_times(&self) -> impl Iterator<Item = Timestamp> {
+        let revisions = self.description.revisions.iter();
+        let revisions = revisions.flat_map(|all| all.tables.values().flatten());
+        let former = revisions.filter_map(|revision| Some(revision.before.as_ref()?.until?.time));
+        let dropped = self.details.dropped.values();
+        dropped.map(|table| table.until).chain(former)
+    }
+
+    fn revive_former(&mut self, includes: impl Fn(LogMoment) -> bool) {
+        let Some(revisions) = self.description.revisions.take() else {
+            return;
+        };
+        for (oid, former) in revisions.list_former(includes) {
+            // The lines themselves show whether they fit the former table.
+            self.description.unusable.remove(&oid);
+            self.revive(oid, former.mark, former.relation.clone());
+        }
+        self.description.revisions = Some(revisions);
+    }
+
+    fn revive(&mut self, oid: Oid, mark: DefinitionMark, relation: RelationState) {
+        let schema = &mut self.description.schema;
+        (self.revived).insert((relation.schema.clone(), relation.name.clone()));
+        schema.marks.insert(ObjectKey::new(PG_CLASS, oid), mark);
+        schema.relations.insert(oid, relation);
     }
 
     /// Returns whether a sequence was dropped with its table after the moment.
@@ -79,8 +105,9 @@ impl SegmentState {
         segment: SegmentId,
         upto: WalPosition,
     ) -> Result<Option<Self>, Fault> {
-        let own = Self::read(log, database, segment).await?;
+        let mut own = Self::read(log, database, segment).await?;
         if own.details.visible_before >= upto {
+            own.revive_former(|until| upto <= until.end);
             return Ok(Some(own));
         }
         // Any of them is proof, but an early one has fewer unrelated gaps.
@@ -94,6 +121,7 @@ impl SegmentState {
                 state.end = own.end;
                 state.description.sequences = own.description.sequences;
                 state.details.sequences = own.details.sequences;
+                state.revive_former(|until| upto <= until.end);
                 return Ok(Some(state));
             }
         }

@@ -32,8 +32,11 @@ pub(super) async fn repair_accident(
         incident.transactions.join(",\n "),
     );
     let mut repair = Repair::default();
-    let first = &incident.transactions[0];
-    let search = format!("holdfast changes ./c --database {name} --transaction {first}");
+    let mut search = format!("holdfast changes ./c --database {name}");
+    // The catalogs do not say which transaction has dropped a table.
+    if !accident.repair.contains("holdfast restore") {
+        search += &format!(" --transaction {}", incident.transactions[0]);
+    }
     repair.record_command(&search, &shop.types(&search));
     if repair.code != 0 {
         return repair;

@@ -160,7 +160,7 @@ impl Feed {
             plugin,
             decoder: plugin
                 .prints_text()
-                .then(|| TextDecoder::new(slot, &member.scratch_dirs)),
+                .then(|| TextDecoder::with_empty_transactions(slot, &member.scratch_dirs)),
             names,
             filter: MessageFilter::new(start),
             counter: TransactionCounter::default(),

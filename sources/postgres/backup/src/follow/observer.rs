@@ -7,7 +7,9 @@ use holdfast_postgres_layer::description::{
     Description, Details, DroppedTable, PartitionState, RelationState, SchemaState, SequenceState,
     VERSION,
 };
+use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_log::hold::HoldNames;
+use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::system_catalog::{self, Closure};
@@ -21,7 +23,10 @@ use holdfast_types::{Fault, Globals as Scope, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReadEnd;
+use super::ddl_watch::DdlWatch;
+use super::kept_tables::KeptScope;
 use super::partition_watch::PartitionWatch;
+use super::window_writer::RoundSummary;
 use crate::stamps;
 
 /// The number of sequences that one statement reads.
@@ -79,12 +84,18 @@ pub(super) struct Observer {
     /// The tables that have left the description in this round, as it had them.
     lost: BTreeMap<Oid, (DefinitionMark, RelationState)>,
     pub(super) partitions: PartitionWatch,
+    pub(super) ddl: DdlWatch,
     /// The server's databases that the role cannot enter, by name.
     closed_databases: BTreeMap<String, Closure>,
 }
 
 impl Observer {
-    pub(crate) fn new(base: &DatabaseCatalog, names: HoldNames, scope: Scope) -> Self {
+    pub(crate) fn new(
+        base: &DatabaseCatalog,
+        names: HoldNames,
+        scope: Scope,
+        ddl: DdlWatch,
+    ) -> Self {
         Self {
             names,
             plugin: base.plugin(),
@@ -105,6 +116,7 @@ impl Observer {
             is_new: true,
             lost: BTreeMap::new(),
             partitions: PartitionWatch::default(),
+            ddl,
             closed_databases: BTreeMap::new(),
         }
     }
@@ -147,16 +159,27 @@ impl Observer {
             .collect()
     }
 
-    /// Describes the database as of now. `session` must be outside a transaction. Returns whether
-    /// a table was dropped since the last call.
-    pub(crate) async fn describe(&mut self, session: &Session) -> Result<bool, Fault> {
+    /// Describes the database as of now. `session` must be outside a transaction. Returns whether the
+    /// log should be read again, because a table was dropped or there was other DDL since the last call.
+    pub(super) async fn describe(
+        &mut self,
+        session: &Session,
+        scope: KeptScope<'_>,
+        read_end: &ReadEnd,
+    ) -> Result<bool, Fault> {
         let lost_before = self.lost.len();
+        let mut has_ddl = false;
         let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
         session.execute(begin).await?;
         let snapshot = definition_marks::snapshot(session).await?;
+        let ids: SnapshotIds = snapshot.parse()?;
         if snapshot != self.details.snapshot {
             if let Some(before) = self.update_schema(session).await? {
                 self.is_new = true;
+                let comparing = self
+                    .ddl
+                    .compare(session, scope, &self.description.schema, &ids);
+                has_ddl = Box::pin(comparing).await?;
                 let now = &self.description.schema.relations;
                 for (oid, relation) in before.relations {
                     let mark = before.marks.get(&ObjectKey::new(PG_CLASS, oid));
@@ -170,19 +193,25 @@ impl Observer {
         }
         session.execute("COMMIT").await?;
         self.details.snapshot = snapshot;
-        Ok(self.lost.len() > lost_before)
+        let seen = LogMoment {
+            end: read_end.end,
+            time: read_end.now,
+        };
+        self.ddl.confirm(&ids, seen);
+        Ok(has_ddl || self.lost.len() > lost_before)
     }
 
     /// Reads the sequences, and encodes the round's last description. `changed` has the times until
-    /// which tables kept the previous round's definition.
+    /// which tables kept the previous round's definition. The round's summary gets its DDL.
     pub(super) async fn end_round(
         &mut self,
         session: &Session,
         base: &DatabaseCatalog,
         end: &ReadEnd,
         changed: &BTreeMap<Oid, Timestamp>,
+        round: &mut RoundSummary,
     ) -> Result<Observation, Fault> {
-        let is_new = std::mem::take(&mut self.is_new);
+        let mut is_new = std::mem::take(&mut self.is_new);
         let lost = std::mem::take(&mut self.lost).into_iter();
         let dropped = lost.filter_map(|(oid, (mark, relation))| {
             let table = DroppedTable {
@@ -195,8 +224,17 @@ impl Observer {
         let mut values = read_sequences(session, &self.sequences).await?;
         let has_restart = self.remove_restarted(&mut values, end);
         if is_new {
-            self.description.sequences.clone_from(&values);
             self.description.schema.names = names(session, &self.description.schema, base).await;
+        }
+        let schema = &self.description.schema;
+        self.ddl
+            .end_round(&mut round.commits, end.end, schema, &mut round.changes);
+        if self.description.revisions != self.ddl.revisions {
+            self.description.revisions.clone_from(&self.ddl.revisions);
+            is_new = true;
+        }
+        if is_new {
+            self.description.sequences.clone_from(&values);
             self.encoded = to_json(&self.description)?;
         }
         let known = &self.description.sequences;

@@ -113,7 +113,7 @@ impl Follower {
                 .await
                 .map(|()| None);
         }
-        self.summaries.skip_to(activity.time);
+        self.observer.ddl.skip_to(activity.time);
         idle.round.until = activity.time;
         Ok(Some(self.idle.insert(idle).round.clone()))
     }

@@ -1,8 +1,5 @@
 //! Summarises the changes of a follower's rounds.
 
-use holdfast_postgres_layer::catalog::DatabaseCatalog;
-use holdfast_postgres_layer::description::SchemaState;
-use holdfast_postgres_layer::schema_changes::NamedMarks;
 use holdfast_postgres_log::summary::{Rollup, Summary};
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::Timestamp;
@@ -16,21 +13,15 @@ pub(crate) type PointChanges = Arc<Mutex<Vec<TransactionSummary>>>;
 /// What a follower remembers from round to round.
 pub(super) struct Summaries {
     pub(super) of_points: PointChanges,
-    /// The definitions as of `described_at`.
-    marks: Option<NamedMarks>,
-    described_at: Timestamp,
     rollup: Rollup,
     /// The latest time of the rounds so far.
     until: Option<Timestamp>,
 }
 
 impl Summaries {
-    /// Schema changes while nobody followed are found by comparing with `base`.
-    pub(super) fn new(base: &DatabaseCatalog, start: WalPosition) -> Self {
+    pub(super) fn new(start: WalPosition) -> Self {
         Self {
             of_points: PointChanges::default(),
-            marks: NamedMarks::of_layer(base),
-            described_at: base.ended_at,
             rollup: Rollup {
                 window: start..start,
                 since: Timestamp::default(),
@@ -38,37 +29,6 @@ impl Summaries {
             },
             until: None,
         }
-    }
-
-    /// Adds the stand-ins to a round's summary. The round began at `began`, and has described the
-    /// database by `now`. `schema` is given if it is new.
-    pub(super) fn add_stand_ins(
-        &mut self,
-        summary: &mut Summary,
-        schema: Option<&SchemaState>,
-        (began, now): (Timestamp, Timestamp),
-    ) {
-        summary.stand_ins = std::mem::take(&mut self.of_points.lock());
-        let since = std::mem::replace(&mut self.described_at, began);
-        let Some((then, schema)) = self.marks.as_mut().zip(schema) else {
-            return;
-        };
-        let marks = then.with_schema(schema);
-        let schema = marks.changes_since(then);
-        *then = marks;
-        if !schema.is_empty() {
-            summary.stand_ins.push(TransactionSummary {
-                time: now,
-                since: Some(since),
-                schema,
-                ..TransactionSummary::default()
-            });
-        }
-    }
-
-    /// Notes that the definitions were still the same at a time.
-    pub(super) fn skip_to(&mut self, time: Timestamp) {
-        self.described_at = time;
     }
 
     /// Adds a round, and returns the rollup that it completes, unless that is empty. The round

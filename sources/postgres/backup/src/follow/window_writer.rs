@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::alerts::AlertCandidates;
+use super::ddl_watch::RoundCommits;
 use super::last_changes::LastChanges;
 
 /// The bytes of messages that are passed to the sink at once.
@@ -38,6 +39,7 @@ pub(super) struct RoundSummary {
     pub(super) open_committed: BTreeSet<u32>,
     pub(super) changes: Summary,
     pub(super) alerts: AlertCandidates,
+    pub(super) commits: RoundCommits,
 }
 
 /// Passes the messages of a window to a sink.
@@ -187,6 +189,7 @@ impl WindowWriter<'_> {
         let is_new = |it: &TransactionSummary| it.commit >= Some(self.window.start.0);
         if let Some(counted) = self.counter.count(message)?.filter(is_new) {
             self.summary.alerts.add(&counted);
+            self.summary.commits.add(&counted);
             self.summary.changes.add(counted);
         }
         if message.first() == Some(&b'C') {

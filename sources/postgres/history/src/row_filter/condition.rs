@@ -109,7 +109,7 @@ impl Condition {
     ) -> Result<NamedValues, Fault> {
         let mut labels = LabelChanges::default();
         if self.is_same {
-            let stamped = &stretch.base.entry.standing.labels;
+            let stamped = &stretch.labels;
             labels = LabelChanges::find(&self.session, stretch.history, layout.oid, stamped, true)
                 .await?;
         }

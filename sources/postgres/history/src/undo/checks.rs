@@ -69,6 +69,7 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
         );
     }
     for table in &work.tables {
+        body.extend(table.adopt_added_values());
         let rows = if table.columns.has_key() {
             table.compare_by_key(work.on_conflict)
         } else {
@@ -221,7 +222,7 @@ impl UndoTable {
         let name = &column.column.name;
         let quoted = quote(name);
         if self.columns.place_of(name).is_none() {
-            return match column.evaluate().filter(|_| !column.is_generated) {
+            return match column.first_value() {
                 Some(default) => format!(
                     "CASE WHEN l.ctid IS NULL THEN {default} ELSE l.{quoted} END AS {quoted}"
                 ),
@@ -371,8 +372,7 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
             .map(|name| format!("coalesce(b.{0}, a.{0}) AS {0}", quote(name)));
         let values = self.live.columns.iter().map(|it| {
             let name = quote(&it.column.name);
-            let default = it.evaluate().filter(|_| !it.is_generated);
-            match (self.columns.place_of(&it.column.name), default) {
+            match (self.columns.place_of(&it.column.name), it.first_value()) {
                 (Some(_), _) => format!("c.{name}"),
                 (None, Some(default)) => format!("{default} AS {name}"),
                 (None, None) => format!("(NULL::{table}).{name}"),

@@ -48,7 +48,7 @@ impl ColumnMatch {
         let mut places = Vec::new();
         for (earlier, old) in before.columns.iter().enumerate() {
             let later = after.column(old.attnum);
-            let now = later.and_then(|(_, new)| find_live(live, new));
+            let now = later.and_then(|(_, new)| live.find_column(new));
             let (Some((later, new)), Some(now)) = (later, now) else {
                 own.dropped.push(old.name.clone());
                 continue;
@@ -84,7 +84,7 @@ impl ColumnMatch {
         live: &LiveTable,
     ) -> Result<Self, String> {
         let mut own = Self::default();
-        let keys = stored.key_columns().map(|it| (it, find_live(live, it)));
+        let keys = stored.key_columns().map(|it| (it, live.find_column(it)));
         let find_namesake =
             |old: &Column| live.columns.iter().find(|it| it.column.name == old.name);
         for (old, now) in keys.chain(dropped.iter().map(|it| (it, find_namesake(it)))) {
@@ -187,7 +187,7 @@ impl ColumnMatch {
     ) {
         let columns = after.columns.iter().enumerate();
         for (later, new) in columns.filter(|(_, it)| before.column(it.attnum).is_none()) {
-            let Some(now) = find_live(live, new) else {
+            let Some(now) = live.find_column(new) else {
                 self.dropped.push(new.name.clone());
                 continue;
             };
@@ -299,17 +299,7 @@ impl ColumnMatch {
     }
 }
 
-fn find_live<'a>(live: &'a LiveTable, stored: &Column) -> Option<&'a LiveColumn> {
-    live.columns.iter().find(|it| {
-        if live.is_original {
-            it.column.attnum == stored.attnum
-        } else {
-            it.column.name == stored.name
-        }
-    })
-}
-
-fn integer_bytes(column: &Column) -> Option<usize> {
+pub(super) fn integer_bytes(column: &Column) -> Option<usize> {
     match Type::from_oid(column.type_oid.0)? {
         Type::INT2 => Some(2),
         Type::INT4 => Some(4),

@@ -1,6 +1,9 @@
 //! Finds the rows of each table that differ before and after the changes, in the columns of the live
 //! table.
 
+mod destroyed_values;
+mod steps;
+
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_server::identifier::literal;
@@ -15,25 +18,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::UndoTable;
+use super::column_repair::ColumnRepair;
 use super::columns::ColumnMatch;
 use super::departures::Departures;
-use super::dropped_columns::DroppedColumns;
 use super::later_rows::LaterRows;
 use super::live_tables::LiveTable;
-use super::merge_rules::{AccidentPeriod, RowMerger};
+use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
-use super::net_steps::NetSteps;
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
+use super::reversal::ReverseStep;
 use super::state_pairs::TablePair;
-use super::transaction_set::TableSteps;
 use super::undone_changes::TableChanges;
 use crate::difference::{
     DifferenceBuilder, RowMarker, RowMarks, Side, TableDifference, TableState,
 };
 use crate::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
-use crate::same_values::SameValues;
-use crate::stretches::TableStretch;
 use crate::windows::DatabaseHistory;
 
 /// Why a table is not undone.
@@ -46,7 +46,31 @@ pub(super) enum Obstacle {
     NotDropped(String),
     /// The user must add columns first, with these statements.
     MissingColumns(Vec<String>),
+    /// The user must do or decide something first. The text says what.
+    Advice(String),
+    /// It needs a whole state after the changes.
+    NoPoint,
     Failure(Fault),
+}
+
+/// The rows of a table that differ.
+struct ComparedRows {
+    columns: ColumnMatch,
+    difference: TableDifference,
+    /// See [`UndoTable::doubt`].
+    doubt: Option<String>,
+    repair: ColumnRepair,
+}
+
+impl ComparedRows {
+    fn new(columns: ColumnMatch, difference: TableDifference) -> Self {
+        Self {
+            columns,
+            difference,
+            doubt: None,
+            repair: ColumnRepair::default(),
+        }
+    }
 }
 
 impl From<Fault> for Obstacle {
@@ -101,15 +125,13 @@ impl TableChanges<'_> {
             }
             Self::Steps(steps) => {
                 let stretches = &steps.stretches.0;
-                let labels = &stretches[0].base.entry.standing.labels;
+                let labels = &stretches[0].labels;
                 StoredTable {
                     history: stretches[0].history,
                     layout: stretches[0].layout(),
                     labels: Some(labels),
                     point_time: None,
-                    has_one_stamp: stretches
-                        .iter()
-                        .all(|it| it.base.entry.standing.labels == *labels),
+                    has_one_stamp: stretches.iter().all(|it| it.labels == *labels),
                 }
             }
             Self::Columns(dropped) => {
@@ -124,6 +146,13 @@ impl TableChanges<'_> {
                     has_one_stamp: true,
                 }
             }
+            Self::Lost(lost) => StoredTable {
+                history: lost.history,
+                layout: &lost.layout,
+                labels: Some(&lost.labels),
+                point_time: None,
+                has_one_stamp: true,
+            },
         })
     }
 
@@ -132,7 +161,7 @@ impl TableChanges<'_> {
         match self {
             Self::States(pair) => pair.expected,
             Self::Steps(steps) => steps.expected,
-            Self::Columns(_) => None,
+            Self::Columns(_) | Self::Lost(_) => None,
         }
     }
 
@@ -174,7 +203,9 @@ pub(super) fn list_keyless(
         let layout = changes.describe()?.layout;
         let end = match changes {
             TableChanges::States(pair) => pair.end()?,
-            TableChanges::Steps(_) | TableChanges::Columns(_) => commits.range.end,
+            TableChanges::Steps(_) | TableChanges::Columns(_) | TableChanges::Lost(_) => {
+                commits.range.end
+            }
         };
         if !layout.is_tracked() {
             ends.insert(layout.oid, end);
@@ -198,15 +229,18 @@ pub(super) struct UndoComparison<'a> {
 }
 
 impl UndoComparison<'_> {
+    /// `earlier` are the tables that were compared before. What the undo will run itself is taken out of
+    /// `reversal`.
     pub(super) async fn compare(
         &self,
         changes: &TableChanges<'_>,
-        number: usize,
+        earlier: &[UndoTable],
+        reversal: &mut Vec<ReverseStep>,
     ) -> Result<UndoTable, Obstacle> {
         let stored = changes.describe()?;
         let layout = stored.layout;
         let live = LiveTable::read(self.session, layout, self.is_same).await?;
-        let live = live.ok_or(Obstacle::Missing)?;
+        let mut live = live.ok_or(Obstacle::Missing)?;
         let mut labels = LabelChanges::default();
         let mut stamp = None;
         if let Some(time) = stored.point_time {
@@ -223,16 +257,23 @@ impl UndoComparison<'_> {
             )
             .await?;
         }
-        let mut lost_rows = 0;
-        let (columns, difference) = match changes {
+        let ComparedRows {
+            columns,
+            difference,
+            doubt,
+            repair,
+        } = match changes {
             TableChanges::States(pair) => {
                 Box::pin(self.compare_states(pair, &live, &labels)).await?
             }
             TableChanges::Steps(steps) => {
-                Box::pin(self.add_up_steps(steps, &live, &labels)).await?
+                Box::pin(self.compare_steps(steps, &live, &labels, earlier)).await?
             }
             TableChanges::Columns(dropped) => {
-                Box::pin(self.read_dropped(dropped, &live, &labels, &mut lost_rows)).await?
+                Box::pin(self.read_dropped(dropped, &live, &labels)).await?
+            }
+            TableChanges::Lost(lost) => {
+                Box::pin(self.compare_lost(lost, &mut live, &labels, reversal)).await?
             }
         };
         self.check_key_order(&live, &columns).await?;
@@ -245,13 +286,18 @@ impl UndoComparison<'_> {
             _ => None,
         };
         Ok(UndoTable {
-            number,
+            number: earlier.len(),
             stale,
-            lost_rows,
+            doubt,
+            repair,
             live,
             columns,
             difference,
-            has_whole_rows: !matches!(changes, TableChanges::Columns(_)),
+            has_whole_rows: match changes {
+                TableChanges::States(_) | TableChanges::Steps(_) => true,
+                TableChanges::Columns(_) => false,
+                TableChanges::Lost(lost) => lost.has_rows,
+            },
         })
     }
 
@@ -414,7 +460,7 @@ impl UndoComparison<'_> {
         pair: &TablePair<'_>,
         live: &LiveTable,
         labels: &LabelChanges,
-    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
+    ) -> Result<ComparedRows, Obstacle> {
         let relations = pair.relations()?;
         let mut columns = self
             .match_columns(relations.map(|it| &it.layout), live, pair.expected)
@@ -444,152 +490,8 @@ impl UndoComparison<'_> {
             .await?
             .map_err(|mismatch| mismatch.message)?;
         pair.check_counts(difference.counts)
-            .map_or(Ok((columns, difference)), |why| Err(why.into()))
-    }
-
-    async fn add_up_steps(
-        &self,
-        steps: &TableSteps<'_>,
-        live: &LiveTable,
-        labels: &LabelChanges,
-    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
-        let stretches = &steps.stretches.0;
-        let [first, last] = [&stretches[0], &stretches[stretches.len() - 1]];
-        let layouts = [first, last].map(TableStretch::layout);
-        let mut columns = self.match_columns(layouts, live, steps.expected).await?;
-        columns.follow_labels(self.session, labels).await?;
-        let has_key = first.layout().is_tracked();
-        if !has_key {
-            columns.forget_key();
-        }
-        let chain = first.history.chain;
-        let scratch = chain.scratch_dirs.take().await?;
-        let values = SameValues::of(&columns.columns, last.history.newest());
-        let merger = RowMerger::new(&columns.columns, live, self.period);
-        let mut net = scratch
-            .blocking(move |dir| NetSteps::new(&dir, has_key, values, merger))
-            .await?;
-        for stretch in stretches {
-            let projection = columns.project_between(layouts, stretch.layout());
-            let projection = projection
-                .ok_or_else(|| "its key or its types were changed in that time".to_owned())?;
-            let commits = self.commits.clone();
-            let trails = stretch.read(Arc::new(move |it| commits.has(it))).await??;
-            net = scratch
-                .blocking(move |_| net.add(&trails, &projection).map(|()| net))
-                .await?;
-        }
-        let found = net.counts;
-        let fits = |own: RowCounts| {
-            if has_key {
-                (own.inserted, own.updated, own.deleted)
-                    == (found.inserted, found.updated, found.deleted)
-            } else {
-                own.inserted + found.deleted == own.deleted + found.inserted
-                    && own.inserted <= found.inserted
-            }
-        };
-        if !steps.expected.is_none_or(fits) {
-            let why =
-                "its stored rows do not match the numbers that the log has for the transactions";
-            return Err(why.to_owned().into());
-        }
-        let builder = self.begin_difference(last.history, live, &columns).await?;
-        let moves = Arc::clone(&self.moves);
-        let departures = Arc::clone(&self.departures);
-        let table = first.layout().oid;
-        let on_conflict = self.on_conflict;
-        let repairs = Arc::clone(&self.repairs);
-        let stored = columns.columns.clone();
-        let finishing = scratch.blocking(move |_| {
-            net.finish(
-                on_conflict,
-                table,
-                &moves,
-                &departures,
-                |key, before, marks| repairs.mark((table, key), &stored, before, marks),
-                builder,
-            )
-        });
-        Ok((columns, finishing.await?))
-    }
-
-    async fn read_dropped(
-        &self,
-        dropped: &DroppedColumns<'_>,
-        live: &LiveTable,
-        labels: &LabelChanges,
-        lost_rows: &mut u64,
-    ) -> Result<(ColumnMatch, TableDifference), Obstacle> {
-        let layout = dropped.layout();
-        if layout.key.is_empty() || layout.is_multiset() {
-            return Err("it has no key by which its rows could be found"
-                .to_owned()
-                .into());
-        }
-        let mut additions = Vec::new();
-        for column in &dropped.columns {
-            if live.is_original
-                && live
-                    .columns
-                    .iter()
-                    .any(|it| it.column.attnum == column.attnum)
-            {
-                return Err(Obstacle::NotDropped(column.name.clone()));
-            }
-            if live.columns.iter().all(|it| it.column.name != column.name) {
-                additions
-                    .push(DroppedColumns::write_addition(self.session, live.oid, column).await?);
-            }
-        }
-        if !additions.is_empty() {
-            return Err(Obstacle::MissingColumns(additions));
-        }
-        let mut columns = ColumnMatch::of_dropped(layout, &dropped.columns, live)?;
-        columns.follow_labels(self.session, labels).await?;
-        let with_columns = |columns| Layout {
-            oid: live.oid,
-            columns,
-            ..layout.clone()
-        };
-        let mut new = columns.columns[layout.key.len()..].to_vec();
-        new.retain(|it| !it.as_text);
-        let added = self
-            .read_added_values(&with_columns(Vec::new()), &with_columns(new))
-            .await?;
-        let sides = [
-            columns.projection.clone(),
-            columns.project_added(&added.unwrap_or_default()),
-        ];
-        let mut builder = columns.begin_difference(dropped.history).await?;
-        let trails = dropped.read().await??;
-        let table = layout.oid;
-        let moves = Arc::clone(&self.moves);
-        let departures = Arc::clone(&self.departures);
-        let last = WalPosition(dropped.end().0.saturating_sub(1));
-        let comparing = move || {
-            let mut lost = 0;
-            trails.pass_rows(&mut |keyed| {
-                // It was inserted after the drop, or came from another partition then.
-                if !sides[0].has_values(&keyed.row) {
-                    lost += u64::from(moves.find_group(table, &keyed.key) > 0);
-                    return Ok(());
-                }
-                let departure = departures.find_last(table, &keyed.key)?;
-                let marks = RowMarks {
-                    other_change: departure.judge(last, last),
-                    ..RowMarks::default()
-                };
-                for (side, projection) in Side::BOTH.into_iter().zip(&sides) {
-                    builder.add(side, projection.apply(Side::Before, &keyed.row)?, marks)?;
-                }
-                Ok(())
-            })?;
-            Ok::<_, Fault>((builder.finish()?, lost))
-        };
-        let env = dropped.history.chain.scratch_dirs.env();
-        let (difference, lost) = env.blocking(comparing).await?;
-        *lost_rows = lost;
-        Ok((columns, difference))
+            .map_or(Ok(ComparedRows::new(columns, difference)), |why| {
+                Err(why.into())
+            })
     }
 }

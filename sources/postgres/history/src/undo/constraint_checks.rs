@@ -173,7 +173,7 @@ impl UndoTable {
         };
         let null = || "NULL".to_owned();
         let mut unwritten = vec![column.evaluate().map_or_else(null, |value| show(&value))];
-        if self.columns.has_key() {
+        if self.columns.has_key() || column.added_value.is_some() {
             unwritten.push(column.added_value.as_deref().map_or_else(null, literal));
         }
         let own = show(&format!("l.{}", quote(&column.column.name)));

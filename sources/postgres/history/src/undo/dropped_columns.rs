@@ -300,12 +300,14 @@ impl DroppedColumns<'_> {
         if let Some((next, window)) = self.next.as_ref().zip(window) {
             let request = LineRequest {
                 layouts: vec![Arc::new(self.layout().clone())],
+                bound: Vec::new(),
                 commits: window.commits.start..next.state.end,
                 is_wanted: &|it| !base.has_commit(it.commit, Some(it.xid)),
                 reshaped: Reshaped::NamedColumns,
             };
             trails = history.read_lines(window, &request, trails).await?;
         }
-        Box::pin(trails.finish(history, &self.base)).await
+        let base = self.base.clone().into();
+        Box::pin(trails.finish(history, &base)).await
     }
 }

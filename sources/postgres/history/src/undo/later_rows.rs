@@ -94,7 +94,7 @@ impl LaterRows {
             let has_insertions =
                 own.window.segments.is_some() && !catalog.plugin().needs_publication();
             sink.tables.clear();
-            for layout in catalog.relations.iter().map(|entry| &entry.layout) {
+            for layout in &own.history.list_window_layouts(own.window) {
                 let Some(start) = starts.get(&layout.oid).copied() else {
                     continue;
                 };
@@ -115,6 +115,7 @@ impl LaterRows {
             }
             let request = LineRequest {
                 layouts: Vec::from_iter(sink.tables.values().map(|it| Arc::clone(&it.layout))),
+                bound: Vec::new(),
                 commits: own.commits,
                 is_wanted: &|_| true,
                 reshaped: Reshaped::NamedColumns,

@@ -1,6 +1,6 @@
 //! Reads the present definitions of the tables that an undo writes to.
 
-use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_server::identifier::{literal, parse_as, qualified};
 use holdfast_postgres_server::layout::{Column, FileNode, Layout, Oid};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
@@ -54,9 +54,41 @@ pub(super) struct LiveColumn {
     pub(super) added_value: Option<String>,
     /// If its type is a domain, the type below all domains.
     pub(super) base_type: Option<String>,
+    /// The number of the stored column whose values it takes.
+    pub(super) stored_attnum: i16,
+    /// If the undo has yet to add or convert it, the expression for the value that it will have then.
+    pub(super) future_value: Option<String>,
 }
 
 impl LiveColumn {
+    /// Describes a dropped column as it will be once the undo has added it again.
+    pub(super) fn to_be_added(former: &Column) -> Self {
+        Self {
+            column: Column {
+                not_null: false,
+                ..former.clone()
+            },
+            is_generated: false,
+            is_fixed: false,
+            has_default: false,
+            expression: None,
+            added_value: None,
+            base_type: None,
+            stored_attnum: former.attnum,
+            future_value: Some(format!("NULL::{}", former.type_name)),
+        }
+    }
+
+    /// Returns the value for a row that comes back from before the column was added. The row would have got
+    /// what the other rows got then, even if the default has been changed or dropped since.
+    pub(super) fn first_value(&self) -> Option<String> {
+        match &self.added_value {
+            _ if self.is_generated => None,
+            Some(text) => Some(parse_as(&literal(text), &self.column.type_name)),
+            None => self.evaluate(),
+        }
+    }
+
     /// Returns its expression as a value of its type.
     pub(super) fn evaluate(&self) -> Option<String> {
         let expression = self.expression.as_ref()?;
@@ -80,7 +112,7 @@ pub(super) struct LiveTable {
     /// Whether it is the table of the backup itself, so that its columns have kept their numbers.
     pub(super) is_original: bool,
     pub(super) name: QualifiedName,
-    /// For statements.
+    /// For statements. In a plan, it may be a [view](super::UndoWork::look_through_views) of the table.
     pub(super) quoted: String,
     /// The table itself, and those that it is a partition of.
     pub(super) ancestors: Vec<u32>,
@@ -136,6 +168,8 @@ impl LiveTable {
                 expression: row.get(9),
                 added_value: row.get(10),
                 base_type: row.get(11),
+                stored_attnum: row.get(0),
+                future_value: None,
             });
         let sequences = session.query(SEQUENCES, &[&ancestors]).await?.into_iter();
         Ok(Some(Self {
@@ -166,8 +200,23 @@ impl LiveTable {
         !self.triggers.is_empty()
     }
 
+    /// Finds the column that takes the values of a stored one.
+    pub(super) fn find_column(&self, stored: &Column) -> Option<&LiveColumn> {
+        self.columns.iter().find(|own| {
+            if self.is_original {
+                own.stored_attnum == stored.attnum
+            } else {
+                own.column.name == stored.name
+            }
+        })
+    }
+
+    pub(super) fn quote_name(&self) -> String {
+        qualified(&self.name.schema, &self.name.name)
+    }
+
     /// Returns an expression for its OID that stays right in a script.
     pub(super) fn regclass(&self) -> String {
-        format!("{}::regclass", literal(&self.quoted))
+        format!("{}::regclass", literal(&self.quote_name()))
     }
 }

@@ -112,10 +112,11 @@ pub(super) async fn read_leavings<S: LeavingSink>(
             path.take(parents.len() + 1).last().unwrap_or(table)
         };
         let roots = BTreeSet::from_iter(tables.iter().copied().map(find_root));
-        let layouts = catalog.relations.iter().map(|entry| &entry.layout);
+        let layouts = own.history.list_window_layouts(own.window).into_iter();
         let layouts = layouts.filter(|it| it.is_tracked() && roots.contains(&find_root(it.oid)));
         let request = LineRequest {
-            layouts: layouts.cloned().map(Arc::new).collect(),
+            layouts: layouts.map(Arc::new).collect(),
+            bound: Vec::new(),
             commits: own.commits,
             is_wanted,
             reshaped: Reshaped::Key,

@@ -58,24 +58,31 @@ impl NetSteps {
 
     /// Adds the changes of a stretch, whose rows `projection` takes as earlier ones. Blocking.
     pub(super) fn add(&mut self, trails: &RowTrails, projection: &Projection) -> Result<(), Fault> {
-        trails.pass_steps(&mut |mut step| {
-            let count = match (&step.old, &step.new) {
-                (None, None) => return Ok(()),
-                _ if step.is_truncation => &mut self.counts.truncations,
-                (None, Some(_)) => &mut self.counts.inserted,
-                (Some(_), None) => &mut self.counts.deleted,
-                (Some(_), Some(_)) => &mut self.counts.updated,
-            };
-            *count += 1;
-            for keyed in step.old.iter_mut().chain(&mut step.new) {
-                keyed.row = projection.apply(Side::Before, &keyed.row)?;
-            }
-            if self.has_key {
-                self.add_keyed(step)
-            } else {
-                self.add_keyless(step)
-            }
-        })
+        trails.pass_steps(&mut |step| self.add_step(step, projection))
+    }
+
+    /// Like [`Self::add`], for one change.
+    pub(super) fn add_step(
+        &mut self,
+        mut step: RowStep,
+        projection: &Projection,
+    ) -> Result<(), Fault> {
+        let count = match (&step.old, &step.new) {
+            (None, None) => return Ok(()),
+            _ if step.is_truncation => &mut self.counts.truncations,
+            (None, Some(_)) => &mut self.counts.inserted,
+            (Some(_), None) => &mut self.counts.deleted,
+            (Some(_), Some(_)) => &mut self.counts.updated,
+        };
+        *count += 1;
+        for keyed in step.old.iter_mut().chain(&mut step.new) {
+            keyed.row = projection.apply(Side::Before, &keyed.row)?;
+        }
+        if self.has_key {
+            self.add_keyed(step)
+        } else {
+            self.add_keyless(step)
+        }
     }
 
     fn put(&mut self, key: Key, position: ChangePosition, op: Op) -> Result<(), Fault> {

@@ -84,6 +84,7 @@ impl OwnKeys {
         for window in history.windows.iter().filter(|it| it.place >= before.place) {
             let request = LineRequest {
                 layouts: vec![Arc::new(layout.clone())],
+                bound: Vec::new(),
                 commits: window.commits.start..window.commits.end.min(after.end),
                 is_wanted: &|it| {
                     !before.has_commit(it.commit, Some(it.xid))

@@ -5,39 +5,54 @@ use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_schema::application_path;
 use holdfast_postgres_schema::expressions::join_paths;
 use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::session::Session;
 use holdfast_source::Steps;
 use holdfast_types::Fault;
 use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::comparison::{Obstacle, UndoComparison, list_having, list_keyless, list_moving};
+use super::compared_tables::ComparedTables;
+use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
 use super::departures::{Departures, describe_unseen};
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
+use super::staging::RowSender;
 use super::table_names::TableNames;
 use super::triggers::TriggerMode;
-use super::undone_changes::{TableChanges, UndoneChanges, choose_database};
-use super::{
-    PreparedUndo, UndoTable, UndoWork, dropped_columns, left_out, report, rights, staging,
-};
+use super::undone_changes::{UndoneChanges, choose_database};
+use super::{PreparedUndo, UndoWork, left_out, report, rights};
 use crate::chains::JoinedHistory;
 use crate::live_database::{LiveDatabase, is_same_database};
-use crate::values::describe_unreadable;
 use crate::windows::DatabaseHistory;
 
+/// An undo to prepare.
+#[derive(Clone, Copy)]
+pub(crate) struct UndoRequest<'a> {
+    pub(crate) env: &'a Env,
+    pub(crate) server: &'a Dsn,
+    pub(crate) undo: &'a Undo,
+    pub(crate) steps: &'a Steps,
+    /// Whether the caller would try again with a later complete point.
+    pub(crate) may_await_point: bool,
+}
+
 impl PreparedUndo {
-    /// `chains` has the databases of each chain, oldest first.
+    /// `chains` has the databases of each chain, oldest first. Returns `None` if the next complete point is
+    /// worth waiting for.
     pub(crate) async fn new<'a>(
-        env: &Env,
-        server: &Dsn,
-        undo: &Undo,
+        request: UndoRequest<'_>,
         chains: &'a [Vec<DatabaseHistory<'a>>],
-        steps: &Steps,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Option<Self>, Fault> {
+        let UndoRequest {
+            env,
+            server,
+            undo,
+            steps,
+            may_await_point,
+        } = request;
         steps.begin("reading the changes", 0, 0);
         let history = choose_database(chains, undo)?;
         let newest = history.last();
@@ -51,77 +66,46 @@ impl PreparedUndo {
         let names = TableNames::read(&history, &session).await?;
         let live = LiveDatabase { server, name };
         let mut changes = Box::pin(UndoneChanges::find(history, names, undo, live)).await?;
+        let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
+        left_out::check_patterns(&changes, patterns)?;
+        let mut schema = Box::pin(changes.add_migrations(undo, &session)).await?;
+        if may_await_point && changes.awaits_point {
+            return Ok(None);
+        }
         let is_same = is_same_database(&session, newest.newest()).await?;
         let mut plan = begin_plan(name, &mut changes, undo);
         if is_same == Some(false) {
             describe_other_database(newest, undo, &mut plan);
         }
-        let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
-        left_out::check_patterns(&changes, patterns)?;
-        let history = &changes.history;
-        let commits = &changes.commits;
-        let moves = Box::pin(RowMoves::find(
-            history,
-            &list_moving(&changes.tables)?,
-            commits,
-        ))
-        .await?;
-        let written = list_having(&changes.tables, |it| it.inserted + it.updated > 0)?;
-        let undone = match undo.part {
-            UndoPart::DroppedColumns(_) => {
-                &Commits::all_in(commits.range.start..commits.range.start)
-            }
-            UndoPart::Whole | UndoPart::Transactions(_) => commits,
-        };
         let whole = JoinedHistory::join(newest, chains);
-        let departures = Box::pin(Departures::find(&whole, &written, undone)).await?;
-        let mut harmed = list_having(&changes.tables, |it| it.weight() > it.inserted)?;
-        // Another database has not had the later writes, and may number its columns differently.
-        if is_same != Some(true) || undone.range.is_empty() {
-            harmed.clear();
+        let beginning = begin_comparison(
+            request,
+            &session,
+            &changes,
+            &whole,
+            is_same == Some(true),
+            &mut plan,
+        );
+        let comparison = Box::pin(beginning).await?;
+        let comparing = ComparedTables::find(&comparison, &changes, &mut schema.steps, steps);
+        let mut compared = Box::pin(comparing).await?;
+        if may_await_point && compared.awaits_point {
+            return Ok(None);
         }
-        let repairs = Box::pin(Repairs::find(&whole, &harmed, undone)).await?;
-        let mut keyless = list_keyless(&changes.tables, commits)?;
-        keyless.retain(|_, _| is_same == Some(true));
-        let later_rows = Box::pin(LaterRows::find(&whole, &keyless)).await?;
-        plan.notes.extend(later_rows.describe_unlogged());
-        if !written.is_empty() || !harmed.is_empty() {
-            plan.notes
-                .extend(describe_unseen(&whole, undo.scope.since, env.clock.now()));
-        }
-        let comparison = UndoComparison {
-            session: &session,
-            is_same: is_same == Some(true),
-            on_conflict: undo.on_conflict,
-            period: AccidentPeriod::of(&undo.scope),
-            commits,
-            moves: Arc::new(moves),
-            departures: Arc::new(departures),
-            repairs: Arc::new(repairs),
-            later_rows,
-        };
-        let tables = Box::pin(compare_all(&comparison, &changes, &mut plan, steps)).await?;
+
         let facts = &newest.newest().facts;
         let search_path = join_paths(["pg_catalog".to_owned(), application_path(facts)], []);
         steps.begin("sending the rows", 0, 0);
-        let mut refused = BTreeMap::new();
-        for table in &tables {
-            let sending =
-                staging::send_rows(env, &session, table, &facts.locale.encoding, &search_path);
-            if let Err(fault) = Box::pin(sending).await {
-                refused.insert(
-                    table.live.name.clone(),
-                    describe_unreadable(&session, fault).await?,
-                );
-            }
-        }
-        changes.refuse(&refused)?;
-        let ancestors = Vec::from_iter(
-            tables
-                .iter()
-                .flat_map(|table| &table.live.ancestors)
-                .copied(),
-        );
+        let sender = RowSender {
+            env,
+            session: &session,
+            encoding: &facts.locale.encoding,
+            search_path: &search_path,
+        };
+        Box::pin(compared.send(&sender)).await?;
+        let tables = compared.conclude(&changes, &schema, &mut plan)?;
+        let ancestors = tables.iter().flat_map(|table| &table.live.ancestors);
+        let ancestors: Vec<u32> = ancestors.copied().collect();
         let work = UndoWork {
             foreign_keys: read_foreign_keys(&session, &ancestors).await?,
             triggers: TriggerMode::choose(&session, &tables, undo.fires_triggers).await?,
@@ -133,15 +117,66 @@ impl PreparedUndo {
         report::describe_tables(&work, &mut plan);
         left_out::describe(&session, &changes, &work, &mut plan).await?;
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
-        Ok(Self {
+        Ok(Some(Self {
             env: env.clone(),
             dsn: server.with_database(name),
             missing_rights: rights::list_missing(&session, &work).await?,
             session,
             work,
             plan,
-        })
+        }))
     }
+}
+
+/// Reads what has happened to the changed rows since. `whole` has the later chains too.
+async fn begin_comparison<'a>(
+    request: UndoRequest<'_>,
+    session: &'a Session,
+    changes: &'a UndoneChanges<'_>,
+    whole: &JoinedHistory<'_>,
+    is_same: bool,
+    plan: &mut UndoPlan,
+) -> Result<UndoComparison<'a>, Fault> {
+    let undo = request.undo;
+    let commits = &changes.commits;
+    let moving = list_moving(&changes.tables)?;
+    let moves = Box::pin(RowMoves::find(&changes.history, &moving, commits)).await?;
+    let written = list_having(&changes.tables, |counts| {
+        counts.inserted + counts.updated > 0
+    })?;
+    let undone = match undo.part {
+        UndoPart::DroppedColumns(_) => &Commits::all_in(commits.range.start..commits.range.start),
+        UndoPart::Whole | UndoPart::Transactions(_) => commits,
+    };
+    let departures = Box::pin(Departures::find(whole, &written, undone)).await?;
+    let mut harmed = list_having(&changes.tables, |counts| counts.weight() > counts.inserted)?;
+    let mut keyless = list_keyless(&changes.tables, commits)?;
+    // Another database has not had the later writes, and may number its columns differently.
+    if !is_same {
+        keyless.clear();
+    }
+    if !is_same || undone.range.is_empty() {
+        harmed.clear();
+    }
+    let repairs = Box::pin(Repairs::find(whole, &harmed, undone)).await?;
+    let later_rows = Box::pin(LaterRows::find(whole, &keyless)).await?;
+    plan.notes.extend(later_rows.describe_unlogged());
+    if !written.is_empty() || !harmed.is_empty() {
+        let now = request.env.clock.now();
+        plan.notes
+            .extend(describe_unseen(whole, undo.scope.since, now));
+    }
+    Ok(UndoComparison {
+        session,
+        is_same,
+        on_conflict: undo.on_conflict,
+        period: AccidentPeriod::of(&undo.scope),
+        commits,
+        moves: Arc::new(moves),
+        departures: Arc::new(departures),
+        repairs: Arc::new(repairs),
+        later_rows,
+    })
 }
 
 fn name_live_database(history: &DatabaseHistory<'_>, undo: &Undo) -> Result<String, Fault> {
@@ -193,68 +228,4 @@ fn describe_other_database(history: &DatabaseHistory<'_>, undo: &Undo, plan: &mu
             "{what}: check the target, or allow another database with --other-database"
         ));
     }
-}
-
-/// Compares all tables, and returns those that differ.
-async fn compare_all(
-    comparison: &UndoComparison<'_>,
-    changes: &UndoneChanges<'_>,
-    plan: &mut UndoPlan,
-    steps: &Steps,
-) -> Result<Vec<UndoTable>, Fault> {
-    let mut tables = Vec::new();
-    let mut refused = changes.refused.clone();
-    let mut additions = BTreeSet::new();
-    for own in &changes.tables {
-        let name = own.name();
-        let is_one_of_several = matches!(own, TableChanges::Columns(_)) && changes.tables.len() > 1;
-        steps.begin(
-            format!("comparing the rows of {}", name.to_string().escape_debug()),
-            0,
-            0,
-        );
-        match Box::pin(comparison.compare(own, tables.len())).await {
-            Ok(table) => {
-                plan.problems.extend(describe_losses(own, &table));
-                plan.problems.extend(dropped_columns::describe_stale(comparison.session, &table).await?);
-                tables.extend((table.difference.counts.weight() > 0).then_some(table));
-            }
-            // A partition may have been dropped or detached first.
-            Err(Obstacle::Missing) if is_one_of_several => {}
-            Err(Obstacle::NotDropped(column)) if is_one_of_several => plan.problems.push(format!(
-                "{name} gets no values, because the backup has no earlier column {column} of it than its present one"
-            )),
-            Err(Obstacle::Missing) => drop(refused.insert(name.to_owned(), "the live database does not have it".to_owned())),
-            Err(Obstacle::NotDropped(column)) => drop(refused.insert(name.to_owned(), format!("its column {column} was not dropped"))),
-            Err(Obstacle::Refusal(why)) => drop(refused.insert(name.to_owned(), why)),
-            Err(Obstacle::MissingColumns(own)) => additions.extend(own),
-            Err(Obstacle::Failure(fault)) => return Err(fault),
-        }
-    }
-    changes.refuse(&refused)?;
-    if !additions.is_empty() {
-        let additions = Vec::from_iter(additions).join(" ");
-        plan.blockers.push(format!(
-            "the values need a column: add it, and undo again: {additions}"
-        ));
-    }
-    Ok(tables)
-}
-
-/// Describes the values of dropped columns that do not come back, if those are what was lost.
-fn describe_losses(changes: &TableChanges<'_>, table: &UndoTable) -> Option<String> {
-    let name = changes.name();
-    if table.lost_rows > 0 {
-        return Some(format!(
-            "{} of the rows in {name} came from another partition just after the drop, and get no values: restore the table beside the live one to see them",
-            table.lost_rows
-        ));
-    }
-    let is_unchanged = table.difference.counts.weight() == 0;
-    (is_unchanged && !table.columns.dropped.is_empty() && changes.may_have_updates()).then(|| {
-        format!(
-            "only columns of {name} that it no longer has can have changed: {}; restore it beside the live table to see them",
-            table.columns.dropped.join(", ")
-        )
-    })
 }

@@ -169,15 +169,15 @@ impl Repairs {
                 .await?,
         };
         for own in history.list_windows(&(commits.range.start..WalPosition(u64::MAX))) {
-            let catalog = own.history.catalog(own.window.place);
-            let layouts = catalog.relations.iter().map(|entry| &entry.layout);
+            let layouts = own.history.list_window_layouts(own.window).into_iter();
             let layouts = layouts.filter(|it| it.is_tracked() && tables.contains(&it.oid));
-            sink.layouts = layouts.map(|it| (it.oid, Arc::new(it.clone()))).collect();
+            sink.layouts = layouts.map(|it| (it.oid, Arc::new(it))).collect();
             if sink.layouts.is_empty() {
                 continue;
             }
             let request = LineRequest {
                 layouts: sink.layouts.values().cloned().collect(),
+                bound: Vec::new(),
                 commits: own.commits,
                 is_wanted: &|_| true,
                 reshaped: Reshaped::NamedColumns,

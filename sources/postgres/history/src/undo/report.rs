@@ -35,7 +35,13 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
                 table.columns.dropped.join(", ")
             ));
         }
-        if !table.has_whole_rows {
+        if table.repair.has_statements() {
+            plan.notes.push(format!(
+                "all use of {} waits while the undo runs, because the undo alters that table; the undo gives way if a statement waits for half a second",
+                live.name
+            ));
+        }
+        if !table.has_whole_rows && table.repair.is_empty() {
             plan.notes.push(format!(
                 "only the values of {} come back: afterwards, give their column its default, constraints and indexes again",
                 live.name
@@ -100,8 +106,15 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
         };
         let needs_triggers = keys.any(|key| key.child.columns.contains(name))
             || table.live.indexes.iter().any(is_deferred);
-        if new.has_default && needs_triggers && work.silences_triggers() {
+        if (new.has_default || new.added_value.is_some())
+            && needs_triggers
+            && work.silences_triggers()
+        {
             plan.blockers.push(format!("a constraint on the new column {name} of {own} can only be checked if triggers fire: let them"));
+        } else if new.added_value.is_some() {
+            plan.notes.push(format!(
+                "column {name} of {own} is new: rows that come back get the value that it was added with"
+            ));
         } else if new.column.not_null && !new.has_default {
             plan.blockers.push(format!("column {name} of {own} is new, and has neither a default nor nulls: give it a default"));
         } else {

@@ -126,6 +126,15 @@ fn write_guards(work: &UndoWork, database: &str) -> String {
     guards.concat()
 }
 
+/// Writes statements under a comment, if there are any.
+fn write_statements<'a>(
+    comment: &str,
+    statements: impl Iterator<Item = &'a String>,
+) -> Option<String> {
+    let lines: String = statements.map(|sql| format!("{sql}\n")).collect();
+    (!lines.is_empty()).then(|| format!("\n-- {comment}\n{lines}"))
+}
+
 /// Builds the script. The session must have the staged rows.
 pub(super) async fn write(
     session: &Session,
@@ -166,6 +175,10 @@ pub(super) async fn write(
             script.push(write_staged(session, table, side).await?);
         }
     }
+    script.extend(write_statements(
+        "Give the values their columns.",
+        work.list_opening(),
+    ));
     if !work.tables.is_empty() {
         script.push(format!(
             "\n-- Lock the live rows, and compare them.\n{}",
@@ -179,6 +192,10 @@ pub(super) async fn write(
         script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
     script.push(work.restart_triggers());
+    script.extend(write_statements(
+        "Finish the columns.",
+        work.list_finishing(),
+    ));
     script.extend(work.tables.iter().map(UndoTable::drop_staged));
     script.push("COMMIT;\n".to_owned());
     Some(script.concat())

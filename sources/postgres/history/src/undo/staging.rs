@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use futures::stream;
 use holdfast_env::Env;
-use holdfast_postgres_log::fold::{FoldEntry, Op};
+use holdfast_postgres_log::fold::{FoldEntry, FoldedRows, Op};
 use holdfast_postgres_restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use holdfast_postgres_server::identifier::{parse_as, quote};
 use holdfast_postgres_server::layout::Column;
@@ -11,8 +11,9 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
 use holdfast_types::Fault;
 
+use super::live_tables::LiveColumn;
 use super::{CONTEXT, UndoTable};
-use crate::difference::{LEADING_COLUMNS, Side};
+use crate::difference::{LEADING_COLUMNS, Side, TableDifference};
 use crate::values::number_column;
 
 /// The bytes of rows that are read from disk at once.
@@ -93,11 +94,22 @@ impl UndoTable {
     /// A column has no domain here, so that a row which that keeps out is only a conflict.
     pub(super) fn create_staged(&self, side: Side) -> String {
         let select = |name: &String| {
-            let live = self.live.columns.iter().find(|it| it.column.name == *name);
-            let cast = live
-                .and_then(|it| it.base_type.as_ref())
-                .map(|it| format!("::{it}"));
-            format!("{}{}", quote(name), cast.unwrap_or_default())
+            let quoted = quote(name);
+            match self
+                .live
+                .columns
+                .iter()
+                .find(|own| own.column.name == *name)
+            {
+                Some(own) if own.future_value.is_some() => {
+                    format!("NULL::{} AS {quoted}", own.column.type_name)
+                }
+                Some(LiveColumn {
+                    base_type: Some(base),
+                    ..
+                }) => format!("{quoted}::{base}"),
+                _ => quoted,
+            }
         };
         format!(
             "CREATE TABLE {} AS SELECT {}, {}\n  FROM ONLY {} WITH NO DATA;\n",
@@ -111,81 +123,102 @@ impl UndoTable {
     }
 }
 
-/// Creates and fills the temporary tables of one table. They last as long as the session.
-pub(super) async fn send_rows(
-    env: &Env,
-    session: &Session,
-    table: &UndoTable,
-    encoding: &str,
-    search_path: &str,
-) -> Result<(), Fault> {
-    for side in Side::BOTH {
-        let mut target = LoadTarget {
+/// Sends rows to temporary tables, which last as long as the session.
+pub(super) struct RowSender<'a> {
+    pub(super) env: &'a Env,
+    pub(super) session: &'a Session,
+    pub(super) encoding: &'a str,
+    pub(super) search_path: &'a str,
+}
+
+impl RowSender<'_> {
+    /// Creates and fills the temporary tables of one table.
+    pub(super) async fn send_table(&self, table: &UndoTable) -> Result<(), Fault> {
+        let session = self.session;
+        let context = format!("cannot send the rows of {}", table.live.name);
+        for side in Side::BOTH {
+            // Its own transaction releases the lock on the live table at once.
+            run(session, CONTEXT, &table.create_staged(side)).await?;
+            let target = self.describe_target(table.staged_name(side), &table.columns.columns);
+            self.send_side(target, &table.difference, side, &context)
+                .await?;
+        }
+        if let Some(next) = &table.repair.next_values {
+            let target = self.describe_target(table.next_values_name(), &next.columns);
+            let define = |column: &Column| format!("{} {}", quote(&column.name), column.type_name);
+            let columns: Vec<String> = target.columns.iter().map(define).collect();
+            let sql = format!(
+                "CREATE TABLE pg_temp.{} ({})",
+                target.table,
+                columns.join(", ")
+            );
+            run(session, CONTEXT, &sql).await?;
+            self.send_side(target, &next.rows, Side::After, &context)
+                .await?;
+        }
+        // Without a key, every live row is read back from its text. Only here does a failure name its table.
+        if !table.columns.has_key() && table.columns.columns.iter().any(|column| column.as_text) {
+            let sql = format!(
+                "SELECT count({}) FROM ONLY {} l",
+                table.text_of_live(),
+                table.live.quoted
+            );
+            ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
+        }
+        Ok(())
+    }
+
+    fn describe_target(&self, table: String, columns: &[Column]) -> LoadTarget {
+        let leading = LEADING_COLUMNS.map(number_column).into_iter();
+        LoadTarget {
             schema: "pg_temp".to_owned(),
-            table: table.staged_name(side),
-            columns: LEADING_COLUMNS
-                .map(number_column)
-                .into_iter()
-                .chain(table.columns.columns.clone())
-                .collect(),
-            encoding: encoding.to_owned(),
-            search_path: Some(search_path.to_owned()),
+            table,
+            columns: leading.chain(columns.iter().cloned()).collect(),
+            encoding: self.encoding.to_owned(),
+            search_path: Some(self.search_path.to_owned()),
             is_lenient: false,
             condition: None,
             freezes: false,
             values: LoadableValues::default(),
-        };
-        let blocks = stream::try_unfold(table.difference.rows_of(side), |(mut entries, left)| {
-            env.blocking(move || {
-                let mut bytes = BytesMut::new();
-                let mut rows = 0;
-                while rows < left
-                    && bytes.len() < BLOCK_BYTES
-                    && let Some(FoldEntry {
-                        op: Op::Put { row, .. },
-                        ..
-                    }) = entries.next_entry()?
-                {
-                    bytes.extend_from_slice(row.bytes());
-                    rows += 1;
-                }
-                Ok((rows > 0).then(|| {
-                    (
-                        RowBlock {
-                            bytes: bytes.freeze(),
-                            rows,
-                        },
-                        (entries, left - rows),
-                    )
-                }))
-            })
+        }
+    }
+
+    async fn send_side(
+        &self,
+        mut target: LoadTarget,
+        difference: &TableDifference,
+        side: Side,
+        context: &str,
+    ) -> Result<(), Fault> {
+        let session = self.session;
+        let blocks = stream::try_unfold(difference.rows_of(side), |(entries, left)| {
+            self.env.blocking(move || read_block(entries, left))
         });
-        // Its own transaction releases the lock on the live table at once.
-        run(session, CONTEXT, &table.create_staged(side)).await?;
         target.accept_all_values(session).await?;
         run(session, CONTEXT, "BEGIN").await?;
-        copy(
-            session,
-            &target,
-            blocks,
-            &format!("cannot send the rows of {}", table.live.name),
-        )
-        .await?;
-        run(
-            session,
-            CONTEXT,
-            &format!("ANALYZE {}; COMMIT", table.staged(side)),
-        )
-        .await?;
+        copy(session, &target, blocks, context).await?;
+        let sql = format!("ANALYZE pg_temp.{}; COMMIT", target.table);
+        run(session, CONTEXT, &sql).await
     }
-    // Without a key, every live row is read back from its text. Only here does a failure name its table.
-    if !table.columns.has_key() && table.columns.columns.iter().any(|it| it.as_text) {
-        let sql = format!(
-            "SELECT count({}) FROM ONLY {} l",
-            table.text_of_live(),
-            table.live.quoted
-        );
-        ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
+}
+
+/// Some rows of a difference, and the number of those that are left to read.
+type RowsLeft = (FoldedRows, u64);
+
+/// Reads the next block, unless no rows are left. Blocking.
+fn read_block(mut entries: FoldedRows, left: u64) -> Result<Option<(RowBlock, RowsLeft)>, Fault> {
+    let mut bytes = BytesMut::new();
+    let mut rows = 0;
+    while rows < left
+        && bytes.len() < BLOCK_BYTES
+        && let Some(FoldEntry {
+            op: Op::Put { row, .. },
+            ..
+        }) = entries.next_entry()?
+    {
+        bytes.extend_from_slice(row.bytes());
+        rows += 1;
     }
-    Ok(())
+    let bytes = bytes.freeze();
+    Ok((rows > 0).then(|| (RowBlock { bytes, rows }, (entries, left - rows))))
 }

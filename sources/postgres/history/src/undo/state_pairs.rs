@@ -19,7 +19,7 @@ use std::sync::Arc;
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
 use super::table_names::SHARED_COUNTS;
-use super::transaction_set::TableSteps;
+use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list};
 use crate::listing;
 use crate::states::{Cut, WholeState};
@@ -42,7 +42,7 @@ pub(super) struct ChainState<'a> {
 /// A table, and the states to compare.
 pub(super) struct TablePair<'a> {
     pub(super) name: QualifiedName,
-    oid: Oid,
+    pub(super) oid: Oid,
     pub(super) states: Arc<[ChainState<'a>; 2]>,
     /// The only rows to compare, if others were changed by other transactions.
     pub(super) own_keys: Option<Arc<OwnKeys>>,
@@ -175,8 +175,9 @@ impl<'a> UndoneChanges<'a> {
         let history = self.history.first();
         let transaction = find_transaction(history, undo, commit).await?;
         let names = self.choose(self.names.resolve_all(transaction.tables.keys()));
-        if names.is_empty() {
-            let changed = list(transaction.tables.keys());
+        let mut objects = transaction.schema.keys();
+        if names.is_empty() && !objects.any(|name| self.included.may_select(name)) {
+            let changed = list(transaction.tables.keys().chain(transaction.schema.keys()));
             return Err(Fault::not_found(format!(
                 "the transaction changed none of the chosen tables, but only {changed}"
             )));
@@ -194,22 +195,48 @@ impl<'a> UndoneChanges<'a> {
         }
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
-        // After DDL, the changes of a table continue a complete point.
+        let mut found = Vec::new();
         for name in Vec::from_iter(self.refused.keys().cloned()) {
-            let finding = TableSteps::find(self, &name, &self.commits.range);
-            if let Ok(mut steps) = Box::pin(finding).await?
-                && steps.stretches.has(commit)
-                && steps.stretches.0[0].layout().is_tracked()
-            {
-                steps.expect(&transaction);
-                self.refused.remove(&name);
-                self.tables.push(TableChanges::Steps(steps));
-            }
+            let steps = self.find_steps(&name, &transaction).await?;
+            found.extend(steps.filter(|steps| steps.layout().is_tracked()));
         }
+        self.add_steps(found);
         if self.refused.is_empty() {
             return Ok(());
         }
         Box::pin(self.pair_around(&transaction)).await
+    }
+
+    /// Finds a transaction's changes of a table that lacks the states around it, as it does after DDL.
+    async fn find_steps(
+        &self,
+        name: &QualifiedName,
+        transaction: &TransactionSummary,
+    ) -> Result<Option<TableSteps<'a>>, Fault> {
+        let finding = TableSteps::find(self, name, &self.commits.range);
+        let Ok(mut steps) = Box::pin(finding).await? else {
+            return Ok(None);
+        };
+        steps.expect(transaction);
+        Ok(Some(steps))
+    }
+
+    fn add_steps(&mut self, tables: Vec<TableSteps<'a>>) {
+        for steps in &tables {
+            self.refused.remove(&steps.name);
+        }
+        let joined = join_renamed(tables).into_iter();
+        self.tables.extend(joined.map(TableChanges::Steps));
+    }
+
+    /// Finds the refused tables without a key whose lines can tell a transaction's rows from those of others.
+    async fn add_keyless_steps(&mut self, transaction: &TransactionSummary) -> Result<(), Fault> {
+        let mut found = Vec::new();
+        for name in self.refused.keys() {
+            found.extend(self.find_steps(name, transaction).await?);
+        }
+        self.add_steps(found);
+        Ok(())
     }
 
     /// Pairs the refused tables in the whole states around a transaction.
@@ -219,6 +246,7 @@ impl<'a> UndoneChanges<'a> {
             .find_whole_states(&|state| state.has(transaction))
             .await?;
         let (Some(before), Some(after)) = (before, after) else {
+            self.awaits_point = true;
             self.refused.values_mut().for_each(|why| {
                 why.push_str("; no complete point or backup follows the transaction yet")
             });
@@ -236,6 +264,7 @@ impl<'a> UndoneChanges<'a> {
         };
         let is_known = history.walk(&mut others).await?.is_empty()
             && history.describe_holes(before.time, after.time).is_empty();
+        let has_all_lines = is_known && history.has_all_lines(&self.commits.range);
         for mut pair in self.pair_whole([history; 2], [&before, &after]).await? {
             let Some(own) = self.names.find_counts(transaction, &pair.name) else {
                 self.refused.insert(pair.name, SHARED_COUNTS.to_owned());
@@ -246,7 +275,10 @@ impl<'a> UndoneChanges<'a> {
             let all = earlier.zip(later, u64::saturating_add);
             pair.expected = Some(own);
             pair.is_emptied = own.truncations > 0 && own.inserted == 0 && earlier.weight() == 0;
-            pair.only_deleted = own.weight() == own.deleted && all.weight() == all.inserted;
+            // The states alone miss a row that came and went between them.
+            let has_lines = has_all_lines && pair.relations()?[0].layout.is_multiset();
+            pair.only_deleted =
+                own.weight() == own.deleted && all.weight() == all.inserted && !has_lines;
             let mut is_clear =
                 is_known && (all.weight() == 0 || pair.is_emptied || pair.only_deleted);
             if is_known && !is_clear {
@@ -272,6 +304,9 @@ impl<'a> UndoneChanges<'a> {
                     "the log lacks its rows, and other transactions changed it at about that time";
                 self.refused.insert(pair.name, why.to_owned());
             }
+        }
+        if has_all_lines {
+            self.add_keyless_steps(transaction).await?;
         }
         Ok(())
     }
@@ -313,6 +348,19 @@ impl<'a> UndoneChanges<'a> {
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         self.commits = Commits::of_period(&self.history, since, until).await?;
+        let mut found = Vec::new();
+        for name in self.refused.keys() {
+            if let Ok(mut steps) =
+                Box::pin(TableSteps::find(self, name, &self.commits.range)).await?
+                && is_known
+                && steps.layout().is_tracked()
+                && steps.stretches.cover(&self.commits.range)
+            {
+                steps.expected = None;
+                found.push(steps);
+            }
+        }
+        self.add_steps(found);
         if self.refused.is_empty() {
             return Ok(());
         }
@@ -323,6 +371,7 @@ impl<'a> UndoneChanges<'a> {
             .find_whole_states(&|state| state.time >= until)
             .await?;
         let Some((before, after)) = before.zip(after) else {
+            self.awaits_point = true;
             self.refused.values_mut().for_each(|why| {
                 why.push_str("; no complete point or backup follows the period yet")
             });

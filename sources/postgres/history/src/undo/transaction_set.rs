@@ -1,6 +1,6 @@
 //! Chooses the transactions of an undo by a list or by filters.
 
-use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Fault;
 use holdfast_types::changes::{ChangeScope, RowCounts, TransactionSummary};
@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::moves::Commits;
+use super::schema_work::is_destructive;
 use super::table_names::SHARED_COUNTS;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use crate::live_database::LiveDatabase;
@@ -27,6 +28,8 @@ pub(super) struct TableSteps<'a> {
     pub(super) stretches: TableStretches<'a>,
     /// What the log has counted, if its counts can be compared.
     pub(super) expected: Option<RowCounts>,
+    /// The first and the last of the transactions that changed it.
+    pub(super) ends: Option<Box<[TransactionSummary; 2]>>,
 }
 
 impl<'a> TableSteps<'a> {
@@ -40,28 +43,14 @@ impl<'a> TableSteps<'a> {
             return Ok(Err(SHARED_COUNTS));
         }
         let history = &changes.history;
-        let windows = history.list_windows(commits);
-        let catalogs = windows.iter().flat_map(|it| {
-            let place = it.window.place;
-            it.history
-                .layers
-                .iter()
-                .skip(place)
-                .take(2)
-                .map(|layer| &layer.catalog)
-        });
-        let layouts = catalogs.flat_map(|it| &it.relations).map(|it| &it.layout);
-        let oids = BTreeSet::from_iter(
-            layouts
-                .filter(|it| it.qualified_name() == *name)
-                .map(|it| it.oid),
-        );
+        let oids: BTreeSet<Oid> = (history.list_layouts())
+            .filter(|layout| layout.qualified_name() == *name)
+            .map(|layout| layout.oid)
+            .collect();
         let mut found = Vec::new();
         for oid in oids {
             let mut stretches = TableStretches::find(history, oid, commits).await?;
-            stretches
-                .0
-                .retain(|it| it.layout().qualified_name() == *name);
+            stretches.0.retain(|stretch| stretch.has_name(name));
             found.extend(Some(stretches).filter(|it| !it.0.is_empty()));
         }
         Ok(match (found.pop(), found.is_empty()) {
@@ -71,12 +60,29 @@ impl<'a> TableSteps<'a> {
                 name: name.clone(),
                 stretches,
                 expected: Some(RowCounts::default()),
+                ends: None,
             }),
         })
     }
 
+    /// Returns the table at the start of its changes.
+    pub(super) fn layout(&self) -> &Layout {
+        self.stretches.0[0].layout()
+    }
+
+    fn add_end(&mut self, transaction: &TransactionSummary) {
+        let begin = || Box::new([transaction.clone(), transaction.clone()]);
+        let [first, last] = &mut **self.ends.get_or_insert_with(begin);
+        if transaction.commit < first.commit {
+            first.clone_from(transaction);
+        } else if last.commit < transaction.commit {
+            last.clone_from(transaction);
+        }
+    }
+
     /// Adds what a transaction did to the table.
     pub(super) fn expect(&mut self, transaction: &TransactionSummary) {
+        self.add_end(transaction);
         // The layers of release 0.2.0 have no numbers, and count insertions as updates.
         self.expected = self.expected.filter(|_| transaction.number.is_some());
         if let Some((sum, own)) = self
@@ -90,14 +96,16 @@ impl<'a> TableSteps<'a> {
 }
 
 /// Joins the changes that a table had under several names.
-fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_>> {
-    let identify = |it: &TableSteps<'_>| it.stretches.0[0].layout().oid;
+pub(super) fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_>> {
+    let identify = |steps: &TableSteps<'_>| steps.layout().oid;
     tables.sort_by_key(|it| (identify(it), it.stretches.0[0].commits.start));
     tables.dedup_by(|later, first| {
         let is_same = identify(later) == identify(first);
         if is_same {
-            first.stretches.0.append(&mut later.stretches.0);
-            first.stretches.0.sort_by_key(|it| it.commits.start);
+            first.stretches.append(&mut later.stretches);
+            for end in later.ends.take().into_iter().flat_map(|ends| *ends) {
+                first.add_end(&end);
+            }
             let both = first.expected.zip(later.expected);
             first.expected = both.map(|(one, other)| one.zip(other, u64::saturating_add));
         }
@@ -182,24 +190,18 @@ impl UndoneChanges<'_> {
             );
         }
         let mut tables = Vec::new();
-        let mut changed = BTreeMap::new();
         for (printed, commits) in &ranges.0 {
-            changed.extend(
-                self.names
-                    .resolve(printed)
-                    .into_iter()
-                    .map(|it| (it, commits)),
-            );
+            for name in self.names.resolve(printed) {
+                self.changed_commits.insert(name, commits.clone());
+            }
         }
-        for name in self.choose(changed.keys().cloned().collect()) {
-            match Box::pin(TableSteps::find(self, &name, changed[&name])).await? {
+        for name in self.choose(self.changed_commits.keys().cloned().collect()) {
+            let finding = TableSteps::find(self, &name, &self.changed_commits[&name]);
+            match Box::pin(finding).await? {
                 Ok(steps) => tables.push(steps),
                 Err(why) => drop(self.refused.insert(name, why.to_owned())),
             }
         }
-        let advice = "exclude them, or undo each transaction by itself, the latest first";
-        self.refuse(&self.refused)
-            .map_err(|fault| fault.hint(advice))?;
         let mut chosen = self.keep_known(&test, &mut tables).await?;
         let Some((first, last)) = chosen
             .listed
@@ -207,6 +209,8 @@ impl UndoneChanges<'_> {
             .next()
             .zip(chosen.listed.values().next_back())
         else {
+            let advice = "exclude them, or undo each transaction by itself, the latest first";
+            (self.refuse(&self.refused)).map_err(|fault| fault.hint(advice))?;
             let lacks = String::from_iter(self.lacks.iter().map(|it| format!("; {it}")));
             return Err(Fault::not_found(format!(
                 "no transaction that changed the chosen tables matches{lacks}"
@@ -223,8 +227,8 @@ impl UndoneChanges<'_> {
         Ok(())
     }
 
-    /// Chooses the transactions that pass a test, and whose rows are known in all their tables. None is
-    /// undone in part.
+    /// Chooses the transactions that pass a test, and whose rows are known in all the tables that are not
+    /// refused.
     async fn keep_known(
         &mut self,
         test: &TransactionTest<'_>,
@@ -240,10 +244,19 @@ impl UndoneChanges<'_> {
                     .keys()
                     .filter_map(|name| places.get(name).copied()),
             );
-            let Some(commit) = transaction.commit.filter(|_| !own.is_empty()) else {
+            let Some(commit) = transaction.commit else {
                 return;
             };
-            if let Some(place) = own.iter().find(|it| !tables[**it].stretches.has(commit)) {
+            if own.is_empty() && transaction.schema.is_empty() {
+                return;
+            }
+            // The rows of a migration that has rewritten their table are found in another way.
+            let is_unknown = |steps: &TableSteps<'_>| {
+                let alterations = transaction.alterations.get(&steps.name.to_string());
+                !steps.stretches.has(commit)
+                    && !alterations.into_iter().flatten().any(is_destructive)
+            };
+            if let Some(place) = own.iter().find(|place| is_unknown(&tables[**place])) {
                 unknown.entry(*place).or_default().add(&transaction);
                 return;
             }

@@ -2,15 +2,17 @@
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::fingerprint::RowForms;
-use holdfast_postgres_server::layout::Layout;
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::undo::{Undo, UndoPart};
 use holdfast_types::{ErrorCode, Fault, RowSum, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::dropped_columns::DroppedColumns;
+use super::lost_columns::LostColumns;
 use super::moves::Commits;
 use super::state_pairs::TablePair;
 use super::table_names::TableNames;
@@ -29,6 +31,7 @@ pub(super) enum TableChanges<'a> {
     States(TablePair<'a>),
     Steps(TableSteps<'a>),
     Columns(Box<DroppedColumns<'a>>),
+    Lost(Box<LostColumns<'a>>),
 }
 
 impl TableChanges<'_> {
@@ -37,6 +40,16 @@ impl TableChanges<'_> {
             Self::States(pair) => &pair.name,
             Self::Steps(steps) => &steps.name,
             Self::Columns(columns) => &columns.name,
+            Self::Lost(lost) => &lost.name,
+        }
+    }
+
+    pub(super) fn oid(&self) -> Oid {
+        match self {
+            Self::States(pair) => pair.oid,
+            Self::Steps(steps) => steps.layout().oid,
+            Self::Columns(columns) => columns.layout().oid,
+            Self::Lost(lost) => lost.layout.oid,
         }
     }
 }
@@ -66,6 +79,10 @@ pub(super) struct UndoneChanges<'a> {
     pub(super) unlogged: BTreeSet<QualifiedName>,
     /// The times of the whole states around a transaction.
     pub(super) around: Option<[Timestamp; 2]>,
+    /// For a list or filters, the commits from the first change of each table's rows to the last.
+    pub(super) changed_commits: BTreeMap<QualifiedName, Range<WalPosition>>,
+    /// Whether the next complete point would let the undo do more.
+    pub(super) awaits_point: bool,
 }
 
 impl<'a> UndoneChanges<'a> {
@@ -89,6 +106,8 @@ impl<'a> UndoneChanges<'a> {
             left_out: BTreeSet::new(),
             unlogged: BTreeSet::new(),
             around: None,
+            changed_commits: BTreeMap::new(),
+            awaits_point: false,
             history,
             names,
         };
@@ -153,16 +172,28 @@ impl<'a> UndoneChanges<'a> {
                 .iter()
                 .map(|(table, why)| format!("{table} ({why})")),
         );
-        let period = self.around.map_or(String::new(), |[since, until]| {
-            format!(", or undo all their changes since {since} and until {until}")
-        });
         Err(Fault::new(
             ErrorCode::NotCovered,
             format!("cannot undo the changes of these tables exactly: {named}"),
         )
         .hint(format!(
-            "exclude them and restore them beside the live ones{period}"
+            "exclude them and restore them beside the live ones{}",
+            self.offer_period("their")
         )))
+    }
+
+    /// Describes a table that cannot be undone, while others can.
+    pub(super) fn describe_refusal(&self, table: &QualifiedName, why: &str) -> String {
+        format!(
+            "{table} is not undone: {why}; restore it beside the live table{}",
+            self.offer_period("its")
+        )
+    }
+
+    fn offer_period(&self, whose: &str) -> String {
+        self.around.map_or(String::new(), |[since, until]| {
+            format!(", or undo all {whose} changes since {since} and until {until}")
+        })
     }
 
     /// Finds the unlogged tables that differ between the whole states around some transactions, or that

@@ -111,11 +111,18 @@ impl UndoTable {
                     "UPDATE ONLY {table} l SET {set} FROM (SELECT * FROM {target} t WHERE {is_own}{order}) t WHERE l.ctid = t.holdfast_place RETURNING l.tableoid, l.ctid"
                 )
             }
-            UndoAction::Insert => format!(
-                "INSERT INTO {table} AS l ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {target} t WHERE {is_own} RETURNING l.tableoid, l.ctid",
-                list_columns("", self.names()),
-                list_columns("t.", self.names())
-            ),
+            UndoAction::Insert => {
+                let added = self.newer_columns().filter(|new| new.added_value.is_some());
+                let names: Vec<&String> = self
+                    .names()
+                    .chain(added.map(|new| &new.column.name))
+                    .collect();
+                format!(
+                    "INSERT INTO {table} AS l ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM {target} t WHERE {is_own} RETURNING l.tableoid, l.ctid",
+                    list_columns("", names.iter().copied()),
+                    list_columns("t.", names.iter().copied())
+                )
+            }
         })
     }
 

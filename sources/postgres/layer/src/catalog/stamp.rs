@@ -76,7 +76,7 @@ impl NameStamp {
     }
 
     /// Whether no rows can have been written while the table was unlogged.
-    fn was_logged_since(&self, then: &Self) -> bool {
+    pub(crate) fn was_logged_since(&self, then: &Self) -> bool {
         self.file == then.file
             || self.toast == then.toast && (self.toast != Oid(0) || self.is_emptied)
             || fail_point::is_active("trusts-new-files")
@@ -130,6 +130,13 @@ impl RelationStamp {
     /// Whether the table had the same key since `then`, and older values are still valid.
     pub fn can_carry_from(&self, then: &Self) -> bool {
         !then.key.is_empty() && self.key == then.key && self.has_types_of(then)
+    }
+
+    /// Whether the table had the same replica identity and constraint as its key. Their columns may have
+    /// been renamed.
+    pub fn has_key_constraint_of(&self, then: &Self) -> bool {
+        let [own, other] = [self, then].map(|stamp| stamp.key.split(' ').take(2));
+        own.eq(other)
     }
 
     /// Whether the types that both use have the same format.

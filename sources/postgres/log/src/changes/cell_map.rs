@@ -52,12 +52,16 @@ impl CarriedColumns {
 pub(super) struct CellMap(Vec<CellSource>);
 
 #[derive(Debug)]
-enum CellSource {
+pub(super) enum CellSource {
     At(usize),
     Fixed(Cell),
 }
 
 impl CellMap {
+    pub(super) fn new(sources: Vec<CellSource>) -> Self {
+        Self(sources)
+    }
+
     /// Finds only the key, and marks all other values as unknown. The relation must have had the
     /// same key throughout. With replica identity `FULL`, its columns must have kept their names.
     pub(super) fn of_key(layout: &Layout, relation: &Relation) -> Option<Self> {

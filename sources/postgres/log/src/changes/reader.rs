@@ -19,7 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::stored_messages::CollectedMessages;
-use super::{CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator, UnplannedRelation};
+use super::{
+    BoundTable, CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator,
+    UnplannedRelation,
+};
 use crate::commits::Commits;
 use crate::hold;
 use crate::snapshot::parse_lsn;
@@ -400,6 +403,11 @@ impl<'a> ChangeStream<'a> {
         self.translator.carry(relation, columns);
     }
 
+    /// See [`Translator::bind`].
+    pub fn bind(&mut self, tables: Vec<BoundTable>) {
+        self.translator.bind(tables);
+    }
+
     /// See [`Translator::unplanned`].
     pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
         self.translator.unplanned()
@@ -424,11 +432,15 @@ impl<'a> ChangeStream<'a> {
     /// A server error, [`ErrorCode::Unavailable`] if the connection is lost, or
     /// [`ErrorCode::Corrupted`] if the stream is malformed.
     pub async fn next(&mut self) -> Result<Option<Event>, Fault> {
+        if let Some(event) = self.translator.pop_bound_event() {
+            return Ok(Some(event));
+        }
         while let Some(message) = self.message().await? {
             if let Some(counter) = &mut self.counter {
                 self.counted = counter.count(&message)?;
             }
-            if let Some(event) = self.translator.translate(decode(message)?)? {
+            let event = self.translator.translate(decode(message)?)?;
+            if let Some(event) = event.or_else(|| self.translator.pop_bound_event()) {
                 return Ok(Some(event));
             }
         }

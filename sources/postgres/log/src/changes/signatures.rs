@@ -9,6 +9,7 @@ use bytes::Bytes;
 use holdfast_postgres_schema::system_catalog::read_value_types;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::pgoutput::{Column, Relation};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::test_decoding::{
     PrintedChange, PrintedField, PrintedName, PrintedValue, unquote,
@@ -88,6 +89,8 @@ pub(super) struct Signatures {
     printed: Vec<u8>,
     /// The slot's [`HORIZON`] before the first line.
     horizon: Option<String>,
+    /// If they are given, the values of a table under any other name are kept too.
+    pub(super) known_names: Option<BTreeSet<QualifiedName>>,
 }
 
 impl Signatures {
@@ -150,6 +153,8 @@ impl Signatures {
         let schema = to_utf8(session, &unquote(table.schema)).await?;
         let name = (schema, to_utf8(session, &unquote(table.name)).await?);
         let layout = self.tables.get(&name).cloned();
+        let is_unknown = (self.known_names.as_ref())
+            .is_some_and(|known| !known.contains(&QualifiedName::new(&name.0, &name.1)));
         let mut columns = Vec::new();
         let mut sources = Vec::new();
         let mut key = Vec::new();
@@ -170,6 +175,10 @@ impl Signatures {
                         planned.is_none_or(|planned| keeps_form(it.oid, planned))
                     });
                     found
+                }
+                None if is_unknown => {
+                    let type_name = to_utf8(session, field.type_name).await?;
+                    self.find_type(session, type_name, None).await?
                 }
                 None => None,
             };
@@ -194,10 +203,10 @@ impl Signatures {
             oid: Oid(u32::try_from(self.known.len() + 1).unwrap_or_default()),
             schema: Bytes::from(name.0),
             name: Bytes::from(name.1),
-            identity: match (layout, line) {
-                (None, _) => Relation::NAMED_EMPTY,
-                (Some(_), LineKind::Row) => Relation::NAMED,
-                (Some(_), _) => Relation::NAMED_KEY,
+            identity: match line {
+                _ if layout.is_none() && !is_unknown => Relation::NAMED_EMPTY,
+                LineKind::Row => Relation::NAMED,
+                LineKind::Deletion | LineKind::Truncation => Relation::NAMED_KEY,
             },
             columns,
         };

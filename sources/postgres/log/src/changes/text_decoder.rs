@@ -11,6 +11,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::pgoutput::{Relation, encode};
+use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::test_decoding::{
     Line, LineAction, PrintedChange, PrintedField, PrintedValue, parse,
@@ -18,10 +19,13 @@ use holdfast_postgres_server::test_decoding::{
 use holdfast_postgres_server::text_form::{Form, ServerValues, parse_timestamp};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
+use super::event::Transaction;
 use super::signatures::{LineKind, Signature, Signatures};
 use super::transaction_queue::TransactionQueue;
+use super::translator::transaction;
 use crate::hold::parse_bad_page;
 use crate::scratch_dirs::ScratchDirs;
 
@@ -54,6 +58,10 @@ pub struct TextDecoder {
     pub bad_pages: BTreeMap<Oid, u32>,
     /// The kept tables that may have had a change that cannot be used. The caller may take them.
     pub unusable: BTreeSet<Oid>,
+    /// Whether the open transaction has changed a row.
+    has_rows: bool,
+    /// The transactions without rows, by their commits, if the caller takes them. They give no messages.
+    empty: Option<BTreeMap<WalPosition, Transaction>>,
 }
 
 /// The result of the first pass over a line.
@@ -78,7 +86,33 @@ impl TextDecoder {
             queue: TransactionQueue::new(Arc::clone(scratch_dirs)),
             bad_pages: BTreeMap::new(),
             unusable: BTreeSet::new(),
+            has_rows: false,
+            empty: None,
         }
+    }
+
+    /// Creates a decoder that also remembers the transactions without rows.
+    pub fn with_empty_transactions(slot: &str, scratch_dirs: &Arc<ScratchDirs>) -> Self {
+        Self {
+            empty: Some(BTreeMap::new()),
+            ..Self::new(slot, scratch_dirs)
+        }
+    }
+
+    /// Returns the transactions without rows that committed in a window, and forgets the earlier ones.
+    pub fn take_empty(&mut self, window: &Range<WalPosition>) -> Vec<Transaction> {
+        let Some(empty) = &mut self.empty else {
+            return Vec::new();
+        };
+        let later = empty.split_off(&window.end);
+        let mut taken = std::mem::replace(empty, later);
+        taken.split_off(&window.start).into_values().collect()
+    }
+
+    /// Also keeps the values of each table whose name is not among the `known` ones. Such a table was
+    /// created or renamed after they were read.
+    pub fn keep_unknown_tables(&mut self, known: BTreeSet<QualifiedName>) {
+        self.signatures.known_names = Some(known);
     }
 
     /// Keeps the values of these tables from now on. The changes of all others are only counted.
@@ -121,12 +155,14 @@ impl TextDecoder {
         let mut out = BytesMut::new();
         let mut converted = Vec::with_capacity(lines.len());
         for (position, line) in &lines {
-            match parse(line)? {
-                Line::Begin => {}
+            let line = parse(line)?;
+            self.has_rows |= matches!(line, Line::Change(_) | Line::Truncate { .. });
+            match line {
+                Line::Begin => self.has_rows = false,
                 Line::Message(message) => {
                     self.bad_pages.extend(parse_bad_page(&self.slot, message));
                 }
-                Line::Commit { xid, time } => converted.push(self.commit(*position, xid, time)?),
+                Line::Commit { xid, time } => converted.extend(self.commit(*position, xid, time)?),
                 Line::Truncate {
                     tables,
                     restart_identity,
@@ -176,17 +212,28 @@ impl TextDecoder {
         self.queue.bound_memory().await
     }
 
-    fn commit(&self, end: WalPosition, xid: u32, time: &[u8]) -> Result<Converted<'static>, Fault> {
+    fn commit(
+        &mut self,
+        end: WalPosition,
+        xid: u32,
+        time: &[u8],
+    ) -> Result<Option<Converted<'static>>, Fault> {
         let time = match self.had_origins {
             [false, false] => parse_timestamp(time),
             _ => Some(0),
         };
         let time = time.ok_or_else(|| Fault::corrupted("a commit has a malformed time"))?;
         let commit = WalPosition(end.0.saturating_sub(1));
-        Ok(Converted::Commit {
+        if !self.has_rows {
+            if let Some(empty) = &mut self.empty {
+                empty.insert(commit, transaction(commit, time, xid));
+            }
+            return Ok(None);
+        }
+        Ok(Some(Converted::Commit {
             begin: encode::begin(commit, time, xid),
             commit: encode::commit(commit, end, time),
-        })
+        }))
     }
 
     /// Adds a change with the server's values. If its type has changed since, it is added as one whose

@@ -7,6 +7,7 @@ use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::bound_tables::{BoundTable, BoundTables, RowLine};
 use super::cell_map::{CarriedColumns, CellMap};
 use super::event::{ChangePosition, Event, RowTally, Transaction, Truncation, UnplannedRelation};
 
@@ -73,6 +74,7 @@ pub struct Translator {
     keeps_named: bool,
     /// The relations whose layouts are those after DDL in the window.
     carried: BTreeMap<Oid, CarriedColumns>,
+    bound: BoundTables,
     open: Option<OpenTransaction>,
     last_commit: Option<WalPosition>,
 }
@@ -101,6 +103,7 @@ impl Translator {
             keyless: None,
             keeps_named: false,
             carried: BTreeMap::new(),
+            bound: BoundTables::default(),
             open: None,
             last_commit: None,
         }
@@ -131,6 +134,16 @@ impl Translator {
     /// Makes a relation's changes from before DDL fit its layout from after it.
     pub(super) fn carry(&mut self, relation: Oid, columns: CarriedColumns) {
         self.carried.insert(relation, columns);
+    }
+
+    /// Adds tables whose lines are bound to their layouts. None of them may be planned too.
+    pub(super) fn bind(&mut self, tables: Vec<BoundTable>) {
+        self.bound = BoundTables::new(tables);
+    }
+
+    /// Returns the next event of a bound table. Take all of them before the next message.
+    pub(super) fn pop_bound_event(&mut self) -> Option<Event> {
+        self.bound.events.pop_front()
     }
 
     /// Translates a message, and returns its event if it has one.
@@ -263,6 +276,7 @@ impl Translator {
     }
 
     fn relation(&mut self, relation: Relation) -> Option<Event> {
+        self.bound.describe(&relation);
         let number = relation.oid;
         let is_named = relation.is_named();
         let name = (lossy(&relation.schema), lossy(&relation.name));
@@ -346,6 +360,15 @@ impl Translator {
         new: Option<&[Cell]>,
     ) -> Result<Option<Event>, Fault> {
         let (position, _, is_wanted) = self.advance()?;
+        let line = RowLine {
+            action: kind,
+            position,
+            old,
+            new,
+        };
+        if is_wanted && self.bound.add_row(relation, line) {
+            return Ok(None);
+        }
         let shape = self.shapes.get(&relation).ok_or_else(|| {
             out_of_order_error("a change arrived before its relation's description")
         })?;
@@ -409,7 +432,13 @@ impl Translator {
         if !is_wanted {
             return Ok(None);
         }
+        let mut bound = Vec::new();
         for relation in &mut relations {
+            if let Some(table) = self.bound.find_truncated(*relation, position) {
+                bound.push(table);
+                *relation = Oid(0);
+                continue;
+            }
             let Some(shape) = self.shapes.get(relation).filter(|shape| shape.is_named) else {
                 continue;
             };
@@ -424,6 +453,7 @@ impl Translator {
             ..RowTally::default()
         };
         (self.tallies).extend(relations.iter().map(|relation| (*relation, emptied)));
+        relations.append(&mut bound);
         Ok(
             (!relations.is_empty()).then_some(Event::Truncate(Truncation {
                 relations,

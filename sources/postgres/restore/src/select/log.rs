@@ -252,7 +252,7 @@ impl LogRestore<'_> {
         while low < high {
             let middle = low.midpoint(high);
             let state = SegmentState::read(self.log, database, segments[middle]).await?;
-            if finder.has_lasting_gap(&state)? {
+            if finder.has_lasting_gap(&state.at(segments[middle].until))? {
                 high = middle
             } else {
                 low = middle + 1
@@ -264,7 +264,7 @@ impl LogRestore<'_> {
         let mut best = None;
         while let Some(last) = segments.last().copied().filter(|it| it.until >= earliest) {
             let state = SegmentState::read(self.log, database, last).await?;
-            let drops = state.details.dropped.values().map(|table| table.until);
+            let drops = state.list_last_times();
             let mut times: BTreeSet<Timestamp> = drops.chain([last.until]).collect();
             let latest = self
                 .requested_time()

@@ -12,7 +12,7 @@ const PROBLEMS: i32 = 8;
 const SAMPLES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RepairOutcome {
     /// The database equals its twin.
     Exact,
     /// It differs, and the repair has reported problems.
@@ -23,7 +23,7 @@ pub(super) enum Verdict {
     Wrong,
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for RepairOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.pad(match self {
             Self::Exact => "exact",
@@ -34,12 +34,12 @@ impl fmt::Display for Verdict {
     }
 }
 
-pub(super) fn judge_repair(repair: &Repair, live: &Content, twin: &Content) -> Verdict {
+pub(super) fn judge_repair(repair: &Repair, live: &Content, twin: &Content) -> RepairOutcome {
     match repair.code {
-        _ if live == twin => Verdict::Exact,
-        0 => Verdict::Wrong,
-        PROBLEMS => Verdict::Partial,
-        _ => Verdict::Refused,
+        _ if live == twin => RepairOutcome::Exact,
+        0 => RepairOutcome::Wrong,
+        PROBLEMS => RepairOutcome::Partial,
+        _ => RepairOutcome::Refused,
     }
 }
 

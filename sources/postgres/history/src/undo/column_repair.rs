@@ -1,0 +1,530 @@
+//! Gives the values that a migration has destroyed their place in the live table again.
+//!
+//! A dropped column is added again, and a rewritten one gets its former type. These statements lock the
+//! table until the undo ends, so the undo only runs them on a small table. For any other it prints them.
+//! Until they have run, the undo works with the table as it will be.
+
+use holdfast_postgres_schema::table_items::has_name;
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::layout::{Column, Layout};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
+use holdfast_types::{ByteCount, Fault};
+
+use super::comparison::Obstacle;
+use super::live_tables::{LiveColumn, LiveTable};
+use super::lost_columns::LostColumns;
+use super::reversal::{ReverseStep, StepKind};
+use super::staging::text_of;
+use super::{CONTEXT, UndoTable};
+use crate::difference::{Side, TableDifference};
+
+/// The size of the largest table that the undo alters itself. Its rows are written in under a second.
+const MAX_ALTERED_BYTES: ByteCount = ByteCount(4 << 20);
+
+/// The size of a table, and the table through which its columns are altered.
+const TABLE: &str = "SELECT pg_catalog.pg_table_size($1::oid), coalesce(pg_catalog.pg_partition_root($1::oid), $1::oid::regclass)::text";
+
+/// A type without its modifier, or null if the type is gone.
+const BARE_TYPE: &str = "SELECT pg_catalog.format_type(pg_catalog.to_regtype($1), -1)";
+
+/// Converts the values of one type to another.
+#[derive(Debug, Clone)]
+pub(super) struct Cast {
+    /// The casts to the type without its modifier. The server then refuses a value that is too long.
+    to_bare: String,
+    type_name: String,
+}
+
+impl Cast {
+    /// Returns `None` if one of the types no longer exists.
+    async fn find(session: &Session, from: &str, to: &str) -> Result<Option<Self>, Fault> {
+        let Some(bare) = find_bare_type(session, to).await? else {
+            return Ok(None);
+        };
+        for to_bare in [format!("::{bare}"), format!("::text::{bare}")] {
+            let sql = format!("SELECT value{to_bare} FROM (SELECT NULL::{from} LIMIT 0) t (value)");
+            if try_statement(session, &sql).await? {
+                return Ok(Some(Self {
+                    to_bare,
+                    type_name: to.to_owned(),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    fn apply(&self, value: &str) -> String {
+        format!("{value}{}::{}", self.to_bare, self.type_name)
+    }
+}
+
+async fn find_bare_type(session: &Session, name: &str) -> Result<Option<String>, Fault> {
+    Ok(session.query_one(BARE_TYPE, &[&name]).await?.get(0))
+}
+
+/// Runs a statement outside a transaction. Returns whether the server has accepted it.
+async fn try_statement(session: &Session, sql: &str) -> Result<bool, Fault> {
+    Ok(try_query(session, sql).await?.is_some())
+}
+
+/// Runs a query outside a transaction, and returns its number, or zero. Returns `None` if the server rejects
+/// the query or a value.
+async fn try_query(session: &Session, sql: &str) -> Result<Option<u64>, Fault> {
+    match ask_within(LONG_DEADLINE, session, CONTEXT, sql).await {
+        Ok(rows) => rows.first().map_or(Ok(0), |row| row.number(0)).map(Some),
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) => Ok(None),
+    }
+}
+
+/// What the migration has left in a lost column.
+#[derive(Debug, Clone)]
+enum LeftValue {
+    /// Nothing, because the undo adds the column. Whatever that gives a row is replaced.
+    Nothing,
+    /// The value with which the column was added again, as text.
+    Added(Option<String>),
+    /// The value in this column of the next whole state.
+    Rewritten(Column),
+}
+
+/// One lost column.
+#[derive(Debug, Clone)]
+struct RepairedColumn {
+    /// As it was, under its live name.
+    former: Column,
+    left: LeftValue,
+    /// What converts the live values, if the column has another type now.
+    conversion: Option<Cast>,
+}
+
+/// What the undo does for the lost columns of one table.
+#[derive(Debug, Default)]
+pub(super) struct ColumnRepair {
+    columns: Vec<RepairedColumn>,
+    /// The statements before the rows are written, and those after.
+    pub(super) opening: Vec<String>,
+    pub(super) finishing: Vec<String>,
+    pub(super) next_values: Option<NextValues>,
+}
+
+/// The key and the rewritten columns in the next whole state, for the rows that nobody has written until then.
+#[derive(Debug)]
+pub(super) struct NextValues {
+    /// They have their live names.
+    pub(super) columns: Vec<Column>,
+    /// Only the later side has rows.
+    pub(super) rows: TableDifference,
+}
+
+impl ColumnRepair {
+    /// Plans the statements, and takes them out of `steps`. Changes `live` to what they will make of it.
+    pub(super) async fn plan(
+        session: &Session,
+        lost: &LostColumns<'_>,
+        next: Option<&Layout>,
+        live: &mut LiveTable,
+        steps: &mut Vec<ReverseStep>,
+    ) -> Result<Self, Obstacle> {
+        let row = session.query_one(TABLE, &[&live.oid.0]).await?;
+        let bytes = row.get::<_, i64>(0).unsigned_abs();
+        let root: String = row.get(1);
+        let mut repair = Self::default();
+        let mut left = steps.clone();
+        for old in lost.list_lost() {
+            let mut own: Vec<ReverseStep> = left
+                .extract_if(.., |step| {
+                    step.is_of(&lost.name) && is_for_column(step, &old.name)
+                })
+                .collect();
+            let column = match live.claim_column(old) {
+                Some(now) => plan_present(session, old, now, next).await?,
+                None => plan_missing(session, old).await?,
+            };
+            let statement = column.write_statement(&root, &own);
+            if column.conversion.is_some() {
+                check_conversion(session, live, &column).await?;
+            }
+            let is_opening = |step: &mut ReverseStep| matches!(step.kind, StepKind::OpenColumn(_));
+            let opening: Vec<ReverseStep> = own.extract_if(.., is_opening).collect();
+            repair.opening.extend(list_statements(&opening));
+            repair.opening.extend(statement);
+            own.retain(|step| matches!(step.kind, StepKind::FinishColumn(_) | StepKind::Recreate));
+            repair.finishing.extend(list_statements(&own));
+            live.assume_column(&column, !opening.is_empty());
+            repair.columns.push(column);
+        }
+        let is_small = bytes <= MAX_ALTERED_BYTES.0 && live.ancestors.len() == 1;
+        if is_small && live.is_owned {
+            *steps = left;
+            return Ok(repair);
+        }
+        if !repair.opening.is_empty() {
+            let why = if is_small {
+                "only its owner may"
+            } else {
+                "the application would wait for an undo to"
+            };
+            return Err(Obstacle::Advice(format!(
+                "its values need their columns, and {why} alter it: run `{}`, and undo again",
+                repair.opening.join(" ")
+            )));
+        }
+        steps.retain(|step| !step.is_of(&lost.name) || !repair.has_opened(step));
+        repair.finishing.clear();
+        Ok(repair)
+    }
+
+    /// Whether a step makes or opens one of the columns.
+    fn has_opened(&self, step: &ReverseStep) -> bool {
+        !matches!(step.kind, StepKind::FinishColumn(_) | StepKind::Recreate)
+            && (self.columns.iter()).any(|column| is_for_column(step, &column.former.name))
+    }
+
+    /// Lists the columns of the next whole state that have rewritten values, under their live names.
+    pub(super) fn list_rewritten(&self) -> impl Iterator<Item = Column> {
+        self.columns.iter().filter_map(|column| match &column.left {
+            LeftValue::Rewritten(next) => Some(Column {
+                name: column.former.name.clone(),
+                ..next.clone()
+            }),
+            LeftValue::Nothing | LeftValue::Added(_) => None,
+        })
+    }
+
+    /// Lists the live names of the lost columns.
+    pub(super) fn list_names(&self) -> impl Iterator<Item = &String> {
+        self.columns.iter().map(|column| &column.former.name)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    pub(super) fn has_statements(&self) -> bool {
+        !self.opening.is_empty() || !self.finishing.is_empty()
+    }
+}
+
+fn list_statements(steps: &[ReverseStep]) -> impl Iterator<Item = String> {
+    steps
+        .iter()
+        .filter_map(ReverseStep::statement)
+        .map(str::to_owned)
+}
+
+fn is_for_column(step: &ReverseStep, column: &str) -> bool {
+    match &step.kind {
+        StepKind::AddColumn(own)
+        | StepKind::RetypeColumn(own)
+        | StepKind::OpenColumn(own)
+        | StepKind::FinishColumn(own) => own == column,
+        StepKind::Recreate | StepKind::Redefine => {
+            step.statement().is_some_and(|sql| has_name(sql, column))
+        }
+        StepKind::Other => false,
+    }
+}
+
+fn describe_missing_type(column: &Column) -> Obstacle {
+    let why = format!(
+        "its column {} needs the type {} again",
+        column.name, column.type_name
+    );
+    why.into()
+}
+
+async fn plan_missing(session: &Session, old: &Column) -> Result<RepairedColumn, Obstacle> {
+    let bare = find_bare_type(session, &old.type_name).await?;
+    bare.ok_or_else(|| describe_missing_type(old))?;
+    Ok(RepairedColumn {
+        former: old.clone(),
+        left: LeftValue::Nothing,
+        conversion: None,
+    })
+}
+
+async fn plan_present(
+    session: &Session,
+    old: &Column,
+    now: &LiveColumn,
+    next: Option<&Layout>,
+) -> Result<RepairedColumn, Obstacle> {
+    let mut conversion = None;
+    if now.column.type_name != old.type_name {
+        let cast = Cast::find(session, &now.column.type_name, &old.type_name).await?;
+        conversion = Some(cast.ok_or_else(|| describe_missing_type(old))?);
+    }
+    let mut columns = next.into_iter().flat_map(|layout| &layout.columns);
+    let mut rewritten = columns.find(|own| own.attnum == old.attnum || own.name == old.name);
+    // The user has dropped the migration's type, so its values have been converted back.
+    if let Some(column) = rewritten
+        && find_bare_type(session, &column.type_name).await?.is_none()
+    {
+        rewritten = None;
+    }
+    Ok(RepairedColumn {
+        former: Column {
+            name: now.column.name.clone(),
+            ..old.clone()
+        },
+        left: match rewritten {
+            Some(column) => LeftValue::Rewritten(column.clone()),
+            None => LeftValue::Added(now.added_value.clone()),
+        },
+        conversion,
+    })
+}
+
+/// Refuses a conversion that would change a value which the application has written since.
+async fn check_conversion(
+    session: &Session,
+    live: &LiveTable,
+    column: &RepairedColumn,
+) -> Result<(), Obstacle> {
+    let former = &column.former;
+    let now = live
+        .columns
+        .iter()
+        .find(|own| own.column.name == former.name);
+    let Some((now, cast)) = now.zip(column.conversion.as_ref()) else {
+        return Ok(());
+    };
+    let back = Cast::find(session, &former.type_name, &now.column.type_name).await?;
+    let back = back.ok_or_else(|| describe_missing_type(former))?;
+    let name = quote(&former.name);
+    let twice = back.apply(&cast.apply(&name));
+    // Not every type can be compared, and not all equal values have one text.
+    for differs in [
+        format!("{twice}::text IS DISTINCT FROM {name}::text"),
+        format!("{twice} IS DISTINCT FROM {name}"),
+    ] {
+        let sql = format!("SELECT count(*) FROM ONLY {} WHERE {differs}", live.quoted);
+        if try_query(session, &sql).await? == Some(0) {
+            return Ok(());
+        }
+    }
+    Err(Obstacle::Advice(format!(
+        "some values of its column {} do not fit the former type {}: give the column that type yourself, and undo again",
+        former.name, former.type_name
+    )))
+}
+
+impl RepairedColumn {
+    /// Returns the statement that adds or converts the column in `table`, if it needs one.
+    fn write_statement(&self, table: &str, steps: &[ReverseStep]) -> Option<String> {
+        let name = quote(&self.former.name);
+        let type_name = match &self.former.collation {
+            Some(collation) => format!("{} COLLATE {collation}", self.former.type_name),
+            None => self.former.type_name.clone(),
+        };
+        if let Some(cast) = &self.conversion {
+            return Some(format!(
+                "ALTER TABLE {table} ALTER COLUMN {name} TYPE {type_name} USING {name}{};",
+                cast.to_bare
+            ));
+        }
+        if !matches!(self.left, LeftValue::Nothing) {
+            return None;
+        }
+        // Only the dump has the default, which the rows that came since should get.
+        let dumped = steps
+            .iter()
+            .find(|step| matches!(step.kind, StepKind::AddColumn(_)));
+        Some(match dumped.and_then(ReverseStep::statement) {
+            Some(sql) => sql.to_owned(),
+            None => format!("ALTER TABLE {table} ADD COLUMN {name} {type_name};"),
+        })
+    }
+}
+
+impl LiveTable {
+    /// Finds a lost column, or else the column that has its name now.
+    pub(super) fn find_successor(&self, old: &Column) -> Option<&LiveColumn> {
+        let find_namesake = || self.columns.iter().find(|own| own.column.name == old.name);
+        self.find_column(old).or_else(find_namesake)
+    }
+
+    /// Lets the [successor](Self::find_successor) of a lost column take its values.
+    fn claim_column(&mut self, old: &Column) -> Option<&LiveColumn> {
+        let name = self.find_successor(old)?.column.name.clone();
+        let own = self
+            .columns
+            .iter_mut()
+            .find(|own| own.column.name == name)?;
+        own.stored_attnum = old.attnum;
+        Some(own)
+    }
+
+    /// Changes the table as the statements for a column will.
+    fn assume_column(&mut self, repaired: &RepairedColumn, is_opened: bool) {
+        let former = &repaired.former;
+        let mut columns = self.columns.iter_mut();
+        let Some(own) = columns.find(|own| own.column.name == former.name) else {
+            self.columns.push(LiveColumn::to_be_added(former));
+            return;
+        };
+        own.column.not_null &= former.not_null || !is_opened;
+        let Some(cast) = &repaired.conversion else {
+            return;
+        };
+        own.future_value = Some(cast.apply(&quote(&former.name)));
+        own.base_type = None;
+        own.column = Column {
+            attnum: own.column.attnum,
+            not_null: own.column.not_null,
+            ..former.clone()
+        };
+        // Their expressions are those of the present type. The server judges them when the rows are written.
+        let attnum = own.column.attnum;
+        self.row_rules
+            .retain(|rule| !rule.attnums.contains(&attnum));
+        (self.indexes).retain(|index| index.parts.iter().all(|part| part.attnum != attnum));
+    }
+}
+
+impl UndoTable {
+    /// Returns the temporary table with the [`NextValues`].
+    pub(super) fn next_values_name(&self) -> String {
+        format!("holdfast_next_{}", self.number)
+    }
+
+    /// Returns the condition that the staged row `a` has the key of the row `l`.
+    fn match_staged(&self) -> String {
+        self.match_key(|name| format!("a.{name}"))
+    }
+
+    /// Gives the staged rows after the migration what it has left in the lost columns. Returns the problems.
+    pub(super) async fn fill_left_values(&self, session: &Session) -> Result<Vec<String>, Fault> {
+        let mut problems = Vec::new();
+        for column in &self.repair.columns {
+            let former = &column.former;
+            match &column.left {
+                LeftValue::Nothing | LeftValue::Added(None) => {}
+                LeftValue::Added(Some(value)) => {
+                    let sql = format!(
+                        "UPDATE {} SET {} = {}::text::{}",
+                        self.staged(Side::After),
+                        quote(&former.name),
+                        literal(value),
+                        former.type_name
+                    );
+                    try_statement(session, &sql).await?;
+                }
+                LeftValue::Rewritten(next) => {
+                    problems.extend(self.fill_rewritten(session, column, next).await?);
+                }
+            }
+        }
+        if self.repair.next_values.is_some() {
+            let sql = format!("DROP TABLE pg_temp.{}", self.next_values_name());
+            run(session, CONTEXT, &sql).await?;
+        }
+        Ok(problems)
+    }
+
+    async fn fill_rewritten(
+        &self,
+        session: &Session,
+        column: &RepairedColumn,
+        next: &Column,
+    ) -> Result<Option<String>, Fault> {
+        let former = &column.former;
+        let name = quote(&former.name);
+        let before = self.staged(Side::Before);
+        let after = self.staged(Side::After);
+        let untouched = format!("pg_temp.{}", self.next_values_name());
+        let is_untouched = format!(
+            "EXISTS (SELECT FROM {untouched} l WHERE {})",
+            self.match_staged()
+        );
+        let forth = Cast::find(session, &former.type_name, &next.type_name).await?;
+        let back = Cast::find(session, &next.type_name, &former.type_name).await?;
+        let mut is_plain_cast = false;
+        if let Some((forth, back)) = forth.zip(back) {
+            let copying = format!(
+                "UPDATE {after} a SET {name} = {} FROM {untouched} l WHERE {}",
+                back.apply(&format!("l.{name}")),
+                self.match_staged()
+            );
+            // If every known value is what a plain cast gives, so were the others.
+            let guess = back.apply(&forth.apply(&format!("b.{name}")));
+            let counting = format!(
+                "SELECT count(*) FROM {after} a JOIN {before} b USING (holdfast_row)
+                 WHERE {is_untouched} AND {guess}::text IS DISTINCT FROM a.{name}::text"
+            );
+            let guessing = format!(
+                "UPDATE {after} a SET {name} = {guess} FROM {before} b
+                 WHERE b.holdfast_row = a.holdfast_row AND NOT {is_untouched}"
+            );
+            is_plain_cast = try_statement(session, &copying).await?
+                && try_query(session, &counting).await? == Some(0)
+                && try_statement(session, &guessing).await?;
+        }
+        if is_plain_cast {
+            return Ok(None);
+        }
+        // Otherwise the migration has probably made equal values of equal ones.
+        let mapping = format!(
+            "UPDATE {after} a SET {name} = known.holdfast_value FROM {before} b, (
+               SELECT DISTINCT ON (1) {old} AS holdfast_old, a.{name} AS holdfast_value
+               FROM {after} a JOIN {before} b USING (holdfast_row) WHERE {is_untouched}) known
+             WHERE b.holdfast_row = a.holdfast_row AND {old} = known.holdfast_old AND NOT {is_untouched}",
+            old = text_of("b.", [&former.name])
+        );
+        try_statement(session, &mapping).await?;
+        let own = [&former.name];
+        let counting = format!(
+            "SELECT count(*) FROM ({}) l LEFT JOIN ({after} a LEFT JOIN {before} b USING (holdfast_row)) ON {}
+             WHERE {} NOT IN ({}, {})",
+            self.select_future_rows(),
+            self.match_staged(),
+            text_of("l.", own),
+            text_of("a.", own),
+            text_of("b.", own),
+        );
+        let count = try_query(session, &counting).await?;
+        Ok((count != Some(0)).then(|| {
+            format!(
+                "the migration computed column {} of {} anew, and {} rows that were written since keep such values: check those rows",
+                former.name,
+                self.live.name,
+                count.map_or("some".to_owned(), |count| count.to_string())
+            )
+        }))
+    }
+
+    /// Returns the query for the live rows as they will be after the opening statements.
+    pub(super) fn select_future_rows(&self) -> String {
+        let select = |own: &LiveColumn| {
+            let name = quote(&own.column.name);
+            match &own.future_value {
+                Some(value) => format!("{value} AS {name}"),
+                None => name,
+            }
+        };
+        let columns: Vec<String> = self.live.columns.iter().map(select).collect();
+        format!(
+            "SELECT ctid, tableoid, xmin, {} FROM ONLY {}",
+            columns.join(", "),
+            self.live.quoted
+        )
+    }
+
+    /// Returns the statements that let the values of a column which the undo has just added count as the
+    /// migration's.
+    pub(super) fn adopt_added_values(&self) -> impl Iterator<Item = String> {
+        let columns = self.repair.columns.iter();
+        let added = columns.filter(|column| matches!(column.left, LeftValue::Nothing));
+        added.map(|column| {
+            format!(
+                "UPDATE {0} a SET {1} = l.{1} FROM ONLY {2} l WHERE {3} AND num_nonnulls(l.{1}) > 0;\n",
+                self.staged(Side::After),
+                quote(&column.former.name),
+                self.live.quoted,
+                self.match_staged()
+            )
+        })
+    }
+}

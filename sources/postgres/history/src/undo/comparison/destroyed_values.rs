@@ -1,0 +1,184 @@
+//! Compares a table whose columns were dropped or rewritten.
+
+use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
+use holdfast_types::Fault;
+use std::sync::Arc;
+
+use super::{ComparedRows, Obstacle, UndoComparison};
+use crate::difference::{
+    DifferenceBuilder, EarlierValue, ProjectedColumn, Projection, RowMarks, Side,
+};
+use crate::labels::LabelChanges;
+use crate::same_values::SameValues;
+use crate::states::WholeTable;
+use crate::undo::column_repair::{ColumnRepair, NextValues};
+use crate::undo::columns::ColumnMatch;
+use crate::undo::dropped_columns::DroppedColumns;
+use crate::undo::live_tables::LiveTable;
+use crate::undo::lost_columns::LostColumns;
+use crate::undo::reversal::ReverseStep;
+
+impl UndoComparison<'_> {
+    pub(super) async fn read_dropped(
+        &self,
+        dropped: &DroppedColumns<'_>,
+        live: &LiveTable,
+        labels: &LabelChanges,
+    ) -> Result<ComparedRows, Obstacle> {
+        let layout = dropped.layout();
+        if layout.key.is_empty() || layout.is_multiset() {
+            return Err("it has no key by which its rows could be found"
+                .to_owned()
+                .into());
+        }
+        let mut additions = Vec::new();
+        for column in &dropped.columns {
+            if live.is_original
+                && live
+                    .columns
+                    .iter()
+                    .any(|it| it.column.attnum == column.attnum)
+            {
+                return Err(Obstacle::NotDropped(column.name.clone()));
+            }
+            if live.columns.iter().all(|it| it.column.name != column.name) {
+                additions
+                    .push(DroppedColumns::write_addition(self.session, live.oid, column).await?);
+            }
+        }
+        if !additions.is_empty() {
+            return Err(Obstacle::MissingColumns(additions));
+        }
+        let mut columns = ColumnMatch::of_dropped(layout, &dropped.columns, live)?;
+        columns.follow_labels(self.session, labels).await?;
+        let with_columns = |columns| Layout {
+            oid: live.oid,
+            columns,
+            ..layout.clone()
+        };
+        let mut new = columns.columns[layout.key.len()..].to_vec();
+        new.retain(|it| !it.as_text);
+        let added = self
+            .read_added_values(&with_columns(Vec::new()), &with_columns(new))
+            .await?;
+        let sides = [
+            columns.projection.clone(),
+            columns.project_added(&added.unwrap_or_default()),
+        ];
+        let mut builder = columns.begin_difference(dropped.history).await?;
+        let trails = dropped.read().await??;
+        let table = layout.oid;
+        let moves = Arc::clone(&self.moves);
+        let departures = Arc::clone(&self.departures);
+        let last = WalPosition(dropped.end().0.saturating_sub(1));
+        let comparing = move || {
+            let mut lost = 0;
+            trails.pass_rows(&mut |keyed| {
+                // It was inserted after the drop, or came from another partition then.
+                if !sides[0].has_values(&keyed.row) {
+                    lost += u64::from(moves.find_group(table, &keyed.key) > 0);
+                    return Ok(());
+                }
+                let departure = departures.find_last(table, &keyed.key)?;
+                let marks = RowMarks {
+                    other_change: departure.judge(last, last),
+                    ..RowMarks::default()
+                };
+                for (side, projection) in Side::BOTH.into_iter().zip(&sides) {
+                    builder.add(side, projection.apply(Side::Before, &keyed.row)?, marks)?;
+                }
+                Ok(())
+            })?;
+            Ok::<_, Fault>((builder.finish()?, lost))
+        };
+        let env = dropped.history.chain.scratch_dirs.env();
+        let (difference, lost) = env.blocking(comparing).await?;
+        let mut rows = ComparedRows::new(columns, difference);
+        if lost > 0 {
+            rows.doubt = Some(format!(
+                "{lost} of the rows in {} came from another partition just after the drop, and get no values: restore the table beside the live one to see them",
+                dropped.name
+            ));
+        }
+        Ok(rows)
+    }
+
+    /// Changes `live` to what the statements of the repair will make of it.
+    pub(super) async fn compare_lost(
+        &self,
+        lost: &LostColumns<'_>,
+        live: &mut LiveTable,
+        labels: &LabelChanges,
+        reversal: &mut Vec<ReverseStep>,
+    ) -> Result<ComparedRows, Obstacle> {
+        let mut next = None;
+        if lost
+            .list_lost()
+            .any(|old| live.find_successor(old).is_some())
+        {
+            next = lost.find_next_state().await?;
+        }
+        let next_layout = next.as_ref().map(|table| &table.entry.layout);
+        let mut repair =
+            ColumnRepair::plan(self.session, lost, next_layout, live, reversal).await?;
+        let mut columns = ColumnMatch::find([&lost.layout; 2], live, None)?;
+        columns.follow_labels(self.session, labels).await?;
+        let mut builder = columns.begin_difference(lost.history).await?;
+        builder.lost_columns = (repair.list_names())
+            .filter_map(|name| columns.place_of(name))
+            .collect();
+        let marker = self.make_marker(lost.layout.oid, &columns, None);
+        let comparing = lost.compare_rows(columns.projection.clone(), marker, builder);
+        let difference = Box::pin(comparing).await?;
+        let rewritten: Vec<Column> = repair.list_rewritten().collect();
+        if let Some(next) = &next
+            && !rewritten.is_empty()
+        {
+            let reading = read_next_values(lost, next, &columns, rewritten);
+            repair.next_values = Some(Box::pin(reading).await?);
+        }
+        Ok(ComparedRows {
+            repair,
+            ..ComparedRows::new(columns, difference)
+        })
+    }
+}
+
+/// Reads what a migration has left in its `rewritten` columns.
+async fn read_next_values(
+    lost: &LostColumns<'_>,
+    next: &WholeTable,
+    matched: &ColumnMatch,
+    rewritten: Vec<Column>,
+) -> Result<NextValues, Obstacle> {
+    let find_place = |stored: &Column| {
+        let found = next.entry.layout.column(stored.attnum);
+        found
+            .map(|(place, _)| place)
+            .ok_or_else(|| "a column of its key was dropped".to_owned())
+    };
+    let mut columns = Vec::new();
+    let mut projection = Projection::default();
+    for (stored, place) in lost.layout.key_columns().zip(&matched.projection.key) {
+        projection.key.push(columns.len());
+        projection.columns.push(ProjectedColumn {
+            later: find_place(stored)?,
+            ..matched.projection.columns[*place].clone()
+        });
+        columns.push(matched.columns[*place].clone());
+    }
+    for column in rewritten {
+        let later = find_place(&column)?;
+        projection.columns.push(ProjectedColumn {
+            earlier: EarlierValue::Column(later),
+            later,
+            width: 0,
+            labels: None,
+        });
+        columns.push(column);
+    }
+    let values = SameValues::of(&columns, lost.history.newest());
+    let builder = DifferenceBuilder::new(lost.history.chain, &projection, values).await?;
+    let rows = lost.read_untouched(next, projection, builder).await?;
+    Ok(NextValues { columns, rows })
+}

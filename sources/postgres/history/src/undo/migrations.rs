@@ -1,0 +1,229 @@
+//! Finds the migrations among the undone transactions, and the transactions that may be a part of them.
+//!
+//! An ORM usually records a migration in the transaction that changes the schema. But it uses one of its own
+//! for a migration with `CREATE INDEX CONCURRENTLY`, and Django does for one with a foreign key.
+
+use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record, is_orm_record};
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_types::changes::TransactionSummary;
+use holdfast_types::{Fault, Millis, Timestamp};
+
+use super::moves::Commits;
+use crate::chains::JoinedHistory;
+use crate::walk::{HistoryPart, Visitor};
+
+/// How long before its record a part of a migration is looked for, and how long after it the record.
+const MAX_DISTANCE: Millis = Millis(5 * 60_000);
+
+/// The undone transactions that changed definitions or an ORM's record, and those around them.
+#[derive(Debug, Default)]
+pub(super) struct Migrations {
+    /// The undone ones that changed definitions, oldest first.
+    pub(super) own: Vec<TransactionSummary>,
+    /// Other transactions and stand-ins that changed definitions, and may belong to an undone record.
+    pub(super) related: Vec<TransactionSummary>,
+    /// A transaction that is not undone, and has only recorded the last of the undone migrations.
+    pub(super) later_record: Option<TransactionSummary>,
+}
+
+/// Collects the transactions and stand-ins of a period that changed definitions or an ORM's record.
+struct DeploySteps {
+    since: Timestamp,
+    until: Timestamp,
+    found: Vec<TransactionSummary>,
+}
+
+impl Visitor for DeploySteps {
+    fn needs(&self, part: &HistoryPart) -> bool {
+        part.overlaps(self.since, self.until)
+    }
+
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        _: &[TransactionSummary],
+        _: &HistoryPart,
+    ) -> bool {
+        !others.maxima.keys().any(|table| is_orm_record(table))
+    }
+
+    fn take(&mut self, transaction: TransactionSummary) {
+        if !transaction.schema.is_empty() || has_orm_record(&transaction) {
+            self.found.push(transaction);
+        }
+    }
+}
+
+/// Lists them, oldest first.
+async fn list_steps(
+    history: &JoinedHistory<'_>,
+    since: Timestamp,
+    until: Timestamp,
+) -> Result<Vec<TransactionSummary>, Fault> {
+    let mut steps = DeploySteps {
+        since,
+        until,
+        found: Vec::new(),
+    };
+    history.walk(&mut steps).await?;
+    steps.found.sort_by_key(|step| (step.time, step.commit));
+    Ok(steps.found)
+}
+
+impl Migrations {
+    /// `commits` lie between `since` and `until`.
+    pub(super) async fn find(
+        history: &JoinedHistory<'_>,
+        commits: &Commits,
+        since: Timestamp,
+        until: Timestamp,
+    ) -> Result<Self, Fault> {
+        let is_undone = |step: &TransactionSummary| {
+            step.commit
+                .is_some_and(|commit| commits.has(WalPosition(commit)))
+        };
+        let inside = list_steps(history, since, until).await?;
+        if !inside.iter().any(is_undone) {
+            return Ok(Self::default());
+        }
+        let listing = list_steps(history, since.minus(MAX_DISTANCE), until.plus(MAX_DISTANCE));
+        Ok(Self::relate(&listing.await?, is_undone))
+    }
+
+    fn relate(
+        steps: &[TransactionSummary],
+        is_undone: impl Fn(&TransactionSummary) -> bool,
+    ) -> Self {
+        let mut found = Self::default();
+        for (place, step) in steps.iter().enumerate() {
+            if !is_undone(step) {
+                continue;
+            }
+            let earlier = &steps[..place];
+            let later = &steps[place + 1..];
+            if !step.schema.is_empty() {
+                found.own.push(step.clone());
+            }
+            let mut related: Vec<&TransactionSummary> = later
+                .iter()
+                .filter(|other| may_be_by(other, step))
+                .collect();
+            if step.schema.is_empty() && records_migration(step) {
+                let unrecorded = earlier
+                    .iter()
+                    .rev()
+                    .take_while(|other| !has_orm_record(other));
+                related.extend(unrecorded.filter(|other| is_near(other, step)));
+                // The catalogs name only the last writer of a column.
+                if related.is_empty() && step.tables.len() == 1 {
+                    related.extend(later.first().filter(|other| is_near(step, other)));
+                }
+            }
+            for other in related {
+                if !is_undone(other) && !other.schema.is_empty() && !found.related.contains(other) {
+                    found.related.push(other.clone());
+                }
+            }
+            let next = later.iter().find(|other| other.commit.is_some());
+            found.later_record = next
+                .filter(|next| !has_orm_record(step) && is_only_record(next))
+                .filter(|next| !is_undone(next) && is_near(step, next))
+                .cloned();
+        }
+        found
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.own.is_empty() && self.related.is_empty()
+    }
+}
+
+/// Whether a transaction lies in the time of a stand-in.
+fn may_be_by(stand_in: &TransactionSummary, transaction: &TransactionSummary) -> bool {
+    stand_in.commit.is_none()
+        && stand_in
+            .since
+            .is_some_and(|since| since <= transaction.time)
+}
+
+fn is_near(earlier: &TransactionSummary, later: &TransactionSummary) -> bool {
+    later.time.since(earlier.time) <= MAX_DISTANCE
+}
+
+/// Whether a transaction has added to an ORM's record, or has moved it on.
+fn records_migration(transaction: &TransactionSummary) -> bool {
+    let mut tables = transaction.tables.iter();
+    tables.any(|(table, counts)| is_orm_record(table) && counts.inserted + counts.updated > 0)
+}
+
+fn is_only_record(transaction: &TransactionSummary) -> bool {
+    records_migration(transaction) && transaction.tables.len() == 1 && transaction.schema.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_types::changes::{RowCounts, SchemaChange};
+
+    /// Transaction `number` commits at that second. It may alter a table, and may record a migration.
+    fn make_step(number: u32, alters: bool, records: bool) -> TransactionSummary {
+        let mut step = TransactionSummary {
+            commit: Some(number.into()),
+            number: Some(number),
+            time: Timestamp::from_micros(u64::from(number) * 1_000_000),
+            ..TransactionSummary::default()
+        };
+        if alters {
+            step.schema
+                .insert("public.t".to_owned(), SchemaChange::Altered);
+        }
+        if records {
+            let counts = RowCounts {
+                inserted: 1,
+                ..RowCounts::default()
+            };
+            step.tables
+                .insert("public.django_migrations".to_owned(), counts);
+        }
+        step
+    }
+
+    fn undo(steps: &[TransactionSummary], number: u32) -> Migrations {
+        Migrations::relate(steps, |step| step.number == Some(number))
+    }
+
+    #[test]
+    fn a_migration_with_its_record_has_nothing_to_do_with_its_neighbours() {
+        let steps = [1, 2, 3].map(|number| make_step(number, true, true));
+        let found = undo(&steps, 2);
+        assert_eq!(found.own, [steps[1].clone()]);
+        assert_eq!(found.related, []);
+        assert_eq!(found.later_record, None);
+    }
+
+    #[test]
+    fn a_record_of_its_own_belongs_to_the_change_before_it() {
+        let steps = [
+            make_step(1, true, true),
+            make_step(2, true, false),
+            make_step(3, false, true),
+        ];
+        assert_eq!(undo(&steps, 3).related, [steps[1].clone()]);
+        assert_eq!(undo(&steps, 2).later_record, Some(steps[2].clone()));
+        let both = Migrations::relate(&steps, |step| step.number > Some(1));
+        assert_eq!((both.related, both.later_record), (Vec::new(), None));
+    }
+
+    #[test]
+    fn a_stand_in_may_be_any_transaction_of_its_time() {
+        let stand_in = TransactionSummary {
+            commit: None,
+            number: None,
+            since: Some(Timestamp::from_micros(1_500_000)),
+            ..make_step(3, true, false)
+        };
+        let steps = [make_step(1, true, true), make_step(2, true, true), stand_in];
+        assert_eq!(undo(&steps, 1).related, []);
+        assert_eq!(undo(&steps, 2).related, [steps[2].clone()]);
+    }
+}

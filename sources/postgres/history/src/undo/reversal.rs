@@ -1,0 +1,560 @@
+//! Finds what a migration has changed in the schema, and the statements that would change it back.
+//!
+//! The whole states around the migration have pg_dump's definitions of all objects. What differs between
+//! them in the objects that the migration wrote is its work.
+
+mod table_steps;
+
+use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_schema::table_items::TableItems;
+use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
+use holdfast_postgres_server::identifier::{literal, qualified, quote};
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::sql_tokens::split_tokens;
+use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
+use holdfast_types::{Fault, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::chains::JoinedHistory;
+use crate::states::WholeState;
+use crate::windows::DatabaseHistory;
+
+/// The length of the longest statement that is printed, in bytes.
+const MAX_STATEMENT_BYTES: usize = 2000;
+
+/// What a step has to do with the values that the migration destroyed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum StepKind {
+    /// It adds a dropped column again.
+    AddColumn(String),
+    /// It gives a column its type again.
+    RetypeColumn(String),
+    /// It changes a column so that it takes its former values.
+    OpenColumn(String),
+    /// It sets a column's default or `NOT NULL` again.
+    FinishColumn(String),
+    /// It creates an index or a constraint again, whose definition names its columns.
+    Recreate,
+    /// It gives such an object its former text, which may differ only for a column's type.
+    Redefine,
+    Other,
+}
+
+/// One step back.
+#[derive(Debug, Clone)]
+pub(super) struct ReverseStep {
+    /// The table or view that it changes, or else a description of the object.
+    pub(super) object: StepObject,
+    pub(super) kind: StepKind,
+    /// The statement, or else what the user is told.
+    pub(super) remedy: Remedy,
+    /// The condition that the live database no longer needs the step, where that is easy to ask.
+    is_done: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum StepObject {
+    Relation(QualifiedName),
+    Other(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Remedy {
+    Statement(String),
+    Advice(String),
+}
+
+impl ReverseStep {
+    pub(super) fn is_of(&self, table: &QualifiedName) -> bool {
+        matches!(&self.object, StepObject::Relation(own) if own == table)
+    }
+
+    pub(super) fn statement(&self) -> Option<&str> {
+        match &self.remedy {
+            Remedy::Statement(sql) => Some(sql),
+            Remedy::Advice(_) => None,
+        }
+    }
+}
+
+/// What pg_dump calls an object.
+type EntryName = (String, Option<String>, String);
+
+/// The definitions in one whole state.
+struct DumpedState {
+    time: Timestamp,
+    catalog: LayerCatalog,
+    archive: Archive,
+    places: BTreeMap<EntryName, usize>,
+    by_id: BTreeMap<EntryId, usize>,
+}
+
+fn name_entry(entry: &Entry) -> EntryName {
+    (
+        entry.label.clone(),
+        entry.schema.clone(),
+        entry.name.clone(),
+    )
+}
+
+fn is_relation(entry: &Entry) -> bool {
+    entry.is_table() || matches!(entry.kind(), Kind::View | Kind::MaterializedView)
+}
+
+impl DumpedState {
+    async fn read(history: &DatabaseHistory<'_>, state: &WholeState) -> Result<Self, Fault> {
+        let catalog = history.read_catalog(state).await?;
+        let reading = (history.chain.layer_reader).blob(catalog.layer, &catalog.catalog.schema);
+        let mut archive = Archive::parse(&reading.await?)?;
+        let is_object = |entry: &Entry| !matches!(entry.kind(), Kind::Session | Kind::Database);
+        archive.entries.retain(is_object);
+        Ok(Self {
+            time: state.time,
+            places: archive.entries.iter().map(name_entry).zip(0..).collect(),
+            by_id: archive
+                .entries
+                .iter()
+                .map(|entry| entry.id)
+                .zip(0..)
+                .collect(),
+            catalog,
+            archive,
+        })
+    }
+
+    fn find(&self, entry: &Entry) -> Option<&Entry> {
+        Some(&self.archive.entries[*self.places.get(&name_entry(entry))?])
+    }
+
+    fn find_definition(&self, entry: &Entry) -> Option<&String> {
+        self.find(entry).map(|own| &own.definition)
+    }
+
+    /// Returns the relation that an entry is, or is a part of.
+    fn find_home<'a>(&'a self, entry: &'a Entry) -> Option<&'a Entry> {
+        if is_relation(entry) {
+            return Some(entry);
+        }
+        if matches!(entry.kind(), Kind::Function | Kind::Type) {
+            return None;
+        }
+        let needs = entry.needs.iter().filter_map(|id| self.by_id.get(id));
+        let needs = needs.map(|place| &self.archive.entries[*place]);
+        let mut relations = needs.clone().filter(|need| is_relation(need));
+        // A foreign key needs two tables, and is named after its own.
+        let named = relations
+            .clone()
+            .find(|table| entry.own_name(&table.name) != entry.name);
+        let mut parts = needs.filter(|need| matches!(need.kind(), Kind::Sequence | Kind::Index));
+        let is_sequence = entry.kind() == Kind::Sequence;
+        named
+            .or_else(|| relations.next())
+            .or_else(|| self.find_home(parts.next()?))
+            .or(is_sequence.then_some(entry))
+    }
+}
+
+fn name_relation(entry: &Entry) -> QualifiedName {
+    QualifiedName::new(entry.schema.as_deref().unwrap_or_default(), &entry.name)
+}
+
+/// The definitions before and after a migration, and the newest ones.
+pub(super) struct SchemaDifference<'a> {
+    migration: &'a TransactionSummary,
+    before: DumpedState,
+    after: DumpedState,
+    newest: DumpedState,
+}
+
+impl<'a> SchemaDifference<'a> {
+    /// Returns `None` if no whole state follows the migration yet.
+    pub(super) async fn read(
+        joined: &JoinedHistory<'_>,
+        migration: &'a TransactionSummary,
+    ) -> Result<Option<Self>, Fault> {
+        let history = joined.reaching(migration.time);
+        let ([before, _], [_, after]) = match migration.since {
+            Some(since) if migration.commit.is_none() => (
+                history.find_whole_states(&|own| own.time > since).await?,
+                history
+                    .find_whole_states(&|own| own.time >= migration.time)
+                    .await?,
+            ),
+            _ => {
+                let states = history.find_whole_states(&|own| own.has(migration)).await?;
+                (states.clone(), states)
+            }
+        };
+        let [newest, _] = joined.last().find_whole_states(&|_| false).await?;
+        let (Some(before), Some(after), Some(newest)) = (before, after, newest) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            migration,
+            before: DumpedState::read(history, &before).await?,
+            after: DumpedState::read(history, &after).await?,
+            newest: DumpedState::read(joined.last(), &newest).await?,
+        }))
+    }
+
+    /// Lists the steps back that the live database still needs, in the order in which they can run.
+    pub(super) async fn list_steps(&self, session: &Session) -> Result<Vec<ReverseStep>, Fault> {
+        let mut needed = Vec::new();
+        for step in self.list_all_steps() {
+            let is_done = match &step.is_done {
+                Some(condition) => {
+                    let sql = format!("SELECT {condition}");
+                    let asking = session.attempt(session.query_one(&sql, &[]));
+                    asking.await?.is_ok_and(|row| row.get(0))
+                }
+                None => false,
+            };
+            if !is_done {
+                needed.push(step);
+            }
+        }
+        Ok(needed)
+    }
+
+    fn list_all_steps(&self) -> Vec<ReverseStep> {
+        let mut steps = self.list_renames();
+        // Definitions name other objects, so they can only be compared once those have their names back.
+        let has_renames = !steps.is_empty();
+        let is_renamed = |entry: &Entry, state: &DumpedState| {
+            let home = state
+                .find_home(entry)
+                .map(|home| name_relation(home).to_string());
+            home.is_some_and(|home| {
+                self.list_renamed_tables()
+                    .any(|names| names.contains(&&home))
+            })
+        };
+        for entry in self.after.archive.entries.iter().rev() {
+            let is_new = self.before.find(entry).is_none() && self.newest.find(entry).is_some();
+            if is_new && self.is_written(entry, &self.after) && !is_renamed(entry, &self.after) {
+                steps.extend(self.drop_entry(entry));
+            }
+        }
+        for entry in &self.before.archive.entries {
+            if !self.is_written(entry, &self.before) || is_renamed(entry, &self.before) {
+                continue;
+            }
+            let former = Some(&entry.definition);
+            let after = self.after.find_definition(entry);
+            if after == former {
+                steps.extend(self.find_rewrite(entry));
+            } else if self.newest.find_definition(entry) == former {
+                continue;
+            } else if after.is_none() {
+                steps.push(self.create_entry(entry));
+            } else if entry.is_table() {
+                steps.extend(self.list_table_steps(entry));
+            } else if !has_renames {
+                steps.extend(self.redefine_entry(entry));
+            }
+        }
+        steps
+    }
+
+    /// Whether the migration wrote the object that an entry belongs to.
+    fn is_written(&self, entry: &Entry, state: &DumpedState) -> bool {
+        let written = &self.migration.schema;
+        if let Some(home) = state.find_home(entry) {
+            return written.contains_key(&name_relation(home).to_string());
+        }
+        // Other objects have no name that both know, so one stands for all.
+        written.keys().any(|name| name.contains(' '))
+    }
+
+    /// Lists the former and the later name of each renamed table.
+    fn list_renamed_tables(&self) -> impl Iterator<Item = [&String; 2]> {
+        self.migration.alterations.iter().flat_map(|(table, own)| {
+            own.iter().filter_map(move |alteration| match alteration {
+                Alteration::Renamed { to } => Some([table, to]),
+                _ => None,
+            })
+        })
+    }
+
+    fn list_renames(&self) -> Vec<ReverseStep> {
+        let find_table = |state: &DumpedState, printed: &str| {
+            let mut names = QualifiedName::list_readings(printed);
+            let tables = || {
+                state
+                    .archive
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.is_table())
+            };
+            names.find(|name| tables().any(|entry| name_relation(entry) == *name))
+        };
+        let mut steps = Vec::new();
+        for (printed, alterations) in &self.migration.alterations {
+            let Some(table) = find_table(&self.before, printed) else {
+                continue;
+            };
+            for alteration in alterations {
+                match alteration {
+                    Alteration::Renamed { to } => {
+                        steps.extend(
+                            find_table(&self.after, to).map(|now| rename_table(&now, &table)),
+                        );
+                    }
+                    Alteration::RenamedColumn { from, to } => {
+                        steps.push(table_steps::rename_column(&table, to, from));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        steps
+    }
+
+    fn make_step(&self, entry: &Entry, state: &DumpedState, sql: &str) -> ReverseStep {
+        let object = match state.find_home(entry) {
+            Some(home) => StepObject::Relation(name_relation(home)),
+            None => StepObject::Other(entry.display_name()),
+        };
+        let remedy = match join_lines(sql) {
+            Some(sql) => Remedy::Statement(sql),
+            None => Remedy::Advice(format!(
+                "make {} as it was at {}",
+                entry.display_name(),
+                self.before.time
+            )),
+        };
+        ReverseStep {
+            object,
+            kind: StepKind::Other,
+            remedy,
+            is_done: None,
+        }
+    }
+
+    /// Returns `None` for an entry that goes with another one.
+    fn drop_entry(&self, entry: &Entry) -> Option<ReverseStep> {
+        let home = self.after.find_home(entry);
+        let has_new_home =
+            home.is_some_and(|home| home.id != entry.id && self.before.find(home).is_none());
+        if has_new_home || entry.kind() == Kind::Remark && home.is_none() {
+            return None;
+        }
+        // Another migration of the same seconds has created the table.
+        let change = self.migration.schema.get(&name_relation(entry).to_string());
+        if entry.is_table() && change != Some(&SchemaChange::Created) {
+            return None;
+        }
+        let is_earlier = self
+            .migration
+            .number
+            .and_then(|xid| ask_if_earlier(entry, home, xid));
+        let is_earlier = is_earlier.unwrap_or_else(|| "false".to_owned());
+        Some(ReverseStep {
+            is_done: ask_existence(entry, home)
+                .map(|exists| format!("NOT {exists} OR {is_earlier}")),
+            ..self.make_step(entry, &self.after, &entry.drop)
+        })
+    }
+
+    fn create_entry(&self, entry: &Entry) -> ReverseStep {
+        let home = self.before.find_home(entry);
+        let mut step = self.make_step(entry, &self.before, &entry.definition);
+        step.is_done = ask_existence(entry, home);
+        if let Some(table) = home.filter(|home| home.is_table() && self.after.find(home).is_none())
+        {
+            let name = name_relation(table);
+            step.remedy = Remedy::Advice(format!(
+                "it was dropped: bring it back with `holdfast restore --table {name}`"
+            ));
+            step.is_done = ask_existence(table, None);
+        } else if is_index_or_constraint(entry) {
+            step.kind = StepKind::Recreate;
+        }
+        step
+    }
+
+    fn redefine_entry(&self, entry: &Entry) -> Option<ReverseStep> {
+        let sql = match entry.kind() {
+            Kind::Function | Kind::View => {
+                entry
+                    .definition
+                    .replacen("CREATE ", "CREATE OR REPLACE ", 1)
+            }
+            // Dropping these would take data along.
+            Kind::Type | Kind::Sequence | Kind::Schema | Kind::Extension => String::new(),
+            _ => format!("{}{}", self.after.find(entry)?.drop, entry.definition),
+        };
+        let mut step = self.make_step(entry, &self.before, &sql);
+        if is_index_or_constraint(entry) {
+            step.kind = StepKind::Redefine;
+        }
+        Some(step)
+    }
+
+    /// Finds a rewrite of a table that has kept its definition, and whose columns are not known.
+    fn find_rewrite(&self, entry: &Entry) -> Option<ReverseStep> {
+        let [before, after] =
+            [&self.before, &self.after].map(|own| own.catalog.relation(entry.oid));
+        let name = name_relation(entry);
+        let printed = name.to_string();
+        let counts = self.migration.tables.get(&printed);
+        let is_explained = self.migration.alterations.contains_key(&printed)
+            || counts.is_some_and(|counts| counts.truncations > 0);
+        if is_explained || !entry.is_table() || before?.layout.file_node == after?.layout.file_node
+        {
+            return None;
+        }
+        Some(ReverseStep {
+            object: StepObject::Relation(name),
+            kind: StepKind::Other,
+            remedy: Remedy::Advice(format!(
+                "it was rewritten, which may have changed its values: compare it with a restore as of {}",
+                self.before.time
+            )),
+            is_done: None,
+        })
+    }
+
+    fn list_table_steps(&self, entry: &Entry) -> Vec<ReverseStep> {
+        let parse = |state: &DumpedState| Some(TableItems::parse(&state.find(entry)?.definition));
+        let (Some(after), Some(newest)) = (parse(&self.after), parse(&self.newest)) else {
+            return Vec::new();
+        };
+        let name = name_relation(entry);
+        // Another migration of the same seconds may have changed other columns.
+        let mut columns: Option<BTreeSet<&String>> = None;
+        if self.migration.commit.is_some() && self.before.catalog.catalog.plugin().prints_text() {
+            let own = self.migration.alterations.get(&name.to_string());
+            columns = Some(own.into_iter().flatten().filter_map(name_column).collect());
+        }
+        let renamed = self.migration.alterations.get(&name.to_string());
+        let renamed = renamed
+            .into_iter()
+            .flatten()
+            .flat_map(|alteration| match alteration {
+                Alteration::RenamedColumn { from, to } => vec![from, to],
+                _ => Vec::new(),
+            });
+        let table = table_steps::AlteredTable {
+            before: TableItems::parse(&entry.definition),
+            after,
+            newest,
+            columns,
+            renamed: renamed.collect(),
+            time: self.before.time,
+            name,
+        };
+        table.list_steps()
+    }
+}
+
+/// Returns the column that an alteration has changed in another way than by its name.
+fn name_column(alteration: &Alteration) -> Option<&String> {
+    match alteration {
+        Alteration::AddedColumn { column }
+        | Alteration::DroppedColumn { column }
+        | Alteration::RetypedColumn { column, .. }
+        | Alteration::AlteredColumn { column } => Some(column),
+        Alteration::Renamed { .. } | Alteration::RenamedColumn { .. } => None,
+    }
+}
+
+fn is_index_or_constraint(entry: &Entry) -> bool {
+    matches!(
+        entry.kind(),
+        Kind::Index | Kind::Constraint | Kind::ForeignKey
+    )
+}
+
+fn rename_table(now: &QualifiedName, former: &QualifiedName) -> ReverseStep {
+    let mut statements = Vec::new();
+    let table = qualified(&now.schema, &now.name);
+    if now.name != former.name {
+        statements.push(format!(
+            "ALTER TABLE {table} RENAME TO {};",
+            quote(&former.name)
+        ));
+    }
+    if now.schema != former.schema {
+        let table = qualified(&now.schema, &former.name);
+        statements.push(format!(
+            "ALTER TABLE {table} SET SCHEMA {};",
+            quote(&former.schema)
+        ));
+    }
+    ReverseStep {
+        object: StepObject::Relation(former.clone()),
+        kind: StepKind::Other,
+        remedy: Remedy::Statement(statements.join(" ")),
+        is_done: Some(format!("{} IS NULL", find_relation(now))),
+    }
+}
+
+/// Returns an expression for the OID of a relation, or null.
+fn find_relation(name: &QualifiedName) -> String {
+    let name = literal(&qualified(&name.schema, &name.name));
+    format!("pg_catalog.to_regclass({name})")
+}
+
+/// Returns the condition that a table has a constraint.
+fn ask_constraint(table: &QualifiedName, name: &str) -> String {
+    format!(
+        "EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = {} AND conname = {})",
+        find_relation(table),
+        literal(name)
+    )
+}
+
+/// Returns the condition that the live database has an entry's object.
+fn ask_existence(entry: &Entry, home: Option<&Entry>) -> Option<String> {
+    match entry.kind() {
+        Kind::Constraint | Kind::ForeignKey => {
+            let table = home?;
+            Some(ask_constraint(
+                &name_relation(table),
+                entry.own_name(&table.name),
+            ))
+        }
+        kind if is_relation(entry) || matches!(kind, Kind::Index | Kind::Sequence) => Some(
+            format!("({} IS NOT NULL)", find_relation(&name_relation(entry))),
+        ),
+        _ => None,
+    }
+}
+
+/// Returns the condition that an older transaction than `xid` has made an entry's index or constraint.
+fn ask_if_earlier(entry: &Entry, home: Option<&Entry>, xid: u32) -> Option<String> {
+    let rows = match entry.kind() {
+        Kind::Index => format!(
+            "pg_index WHERE indexrelid = {}",
+            find_relation(&name_relation(entry))
+        ),
+        Kind::Constraint | Kind::ForeignKey => {
+            let table = home?;
+            format!(
+                "pg_constraint WHERE conrelid = {} AND conname = {}",
+                find_relation(&name_relation(table)),
+                literal(entry.own_name(&table.name))
+            )
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "EXISTS (SELECT FROM pg_catalog.{rows} AND pg_catalog.age(xmin) > pg_catalog.age('{xid}'::xid))"
+    ))
+}
+
+/// Writes statements on one line. Returns `None` if there are none, or if that could change their meaning.
+fn join_lines(sql: &str) -> Option<String> {
+    let mut joined = String::new();
+    for token in split_tokens(sql.trim()) {
+        if !token.trim().is_empty() {
+            joined.push_str(token);
+        } else if !joined.ends_with(' ') {
+            joined.push(' ');
+        }
+    }
+    let is_printable = !joined.contains(['\n', '\r']) && joined.len() <= MAX_STATEMENT_BYTES;
+    (is_printable && !joined.is_empty()).then_some(joined)
+}

@@ -1,0 +1,222 @@
+//! The steps that give a table its former columns and checks.
+
+use holdfast_postgres_schema::table_items::{DumpedColumn, TableItems};
+use holdfast_postgres_server::identifier::{literal, qualified, quote};
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_types::Timestamp;
+use std::collections::BTreeSet;
+
+use super::{Remedy, ReverseStep, StepKind, StepObject, ask_constraint, find_relation};
+
+/// A table before and after a migration, and as it was dumped last.
+pub(super) struct AlteredTable<'a> {
+    pub(super) name: QualifiedName,
+    pub(super) before: TableItems,
+    pub(super) after: TableItems,
+    pub(super) newest: TableItems,
+    /// The columns that the migration has changed, if that is known.
+    pub(super) columns: Option<BTreeSet<&'a String>>,
+    /// Both names of the columns that it has renamed.
+    pub(super) renamed: BTreeSet<&'a String>,
+    /// The time of `before`.
+    pub(super) time: Timestamp,
+}
+
+/// Returns the condition that a table has a column whose row in `pg_attribute` meets another.
+fn ask_column(table: &QualifiedName, column: &str, condition: &str) -> String {
+    format!(
+        "EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = {} AND attname = {} AND {condition})",
+        find_relation(table),
+        literal(column)
+    )
+}
+
+fn alter_table(table: &QualifiedName, kind: StepKind, action: &str) -> ReverseStep {
+    let quoted = qualified(&table.schema, &table.name);
+    ReverseStep {
+        object: StepObject::Relation(table.clone()),
+        kind,
+        remedy: Remedy::Statement(format!("ALTER TABLE {quoted} {action};")),
+        is_done: None,
+    }
+}
+
+pub(super) fn rename_column(table: &QualifiedName, now: &str, former: &str) -> ReverseStep {
+    let action = format!("RENAME COLUMN {} TO {}", quote(now), quote(former));
+    ReverseStep {
+        is_done: Some(ask_column(table, former, "true")),
+        ..alter_table(table, StepKind::Other, &action)
+    }
+}
+
+impl AlteredTable<'_> {
+    pub(super) fn list_steps(&self) -> Vec<ReverseStep> {
+        let mut steps = Vec::new();
+        for new in &self.after.constraints {
+            let mut former = self.before.constraints.iter();
+            if former.all(|old| old.name != new.name) {
+                let action = format!("DROP CONSTRAINT {}", quote(&new.name));
+                let is_done = format!("NOT {}", ask_constraint(&self.name, &new.name));
+                steps.push(self.make_step(StepKind::Other, &action, Some(is_done)));
+            }
+        }
+        for new in &self.after.columns {
+            if self.is_own(&new.name) && self.before.column(&new.name).is_none() {
+                let action = format!("DROP COLUMN {}", quote(&new.name));
+                let is_done = format!("NOT {}", ask_column(&self.name, &new.name, "true"));
+                steps.push(self.make_step(StepKind::Other, &action, Some(is_done)));
+            }
+        }
+        for old in &self.before.columns {
+            if self.is_own(&old.name) && self.after.column(&old.name) != Some(old) {
+                steps.extend(self.list_column_steps(old));
+            }
+        }
+        steps.extend(self.list_constraint_steps());
+        if self.after.rest != self.before.rest && self.newest.rest != self.before.rest {
+            let advice = format!("give it the options that it had at {}", self.time);
+            steps.push(ReverseStep {
+                remedy: Remedy::Advice(advice),
+                ..self.make_step(StepKind::Other, "", None)
+            });
+        }
+        steps
+    }
+
+    fn is_own(&self, column: &String) -> bool {
+        !self.renamed.contains(column)
+            && self.columns.as_ref().is_none_or(|own| own.contains(column))
+    }
+
+    fn make_step(&self, kind: StepKind, action: &str, is_done: Option<String>) -> ReverseStep {
+        ReverseStep {
+            is_done,
+            ..alter_table(&self.name, kind, action)
+        }
+    }
+
+    fn list_column_steps(&self, old: &DumpedColumn) -> Vec<ReverseStep> {
+        let name = &old.name;
+        let ask = |condition: &str| Some(ask_column(&self.name, name, condition));
+        let alter = |kind, action: &str, is_done| {
+            self.make_step(
+                kind,
+                &format!("ALTER COLUMN {} {action}", quote(name)),
+                is_done,
+            )
+        };
+        let opening = || StepKind::OpenColumn(name.clone());
+        let finishing = || StepKind::FinishColumn(name.clone());
+        let mut steps = Vec::new();
+        let Some(now) = self.newest.column(name) else {
+            let default = old.default.as_ref().map(|value| format!("DEFAULT {value}"));
+            let clause = old.generation.clone().or(default);
+            let words = ["ADD COLUMN", &quote(name), &old.type_name].map(str::to_owned);
+            let words: Vec<String> = words.into_iter().chain(clause).collect();
+            // A generated column has no values to bring back.
+            let kind = match old.generation {
+                Some(_) => StepKind::Other,
+                None => StepKind::AddColumn(name.clone()),
+            };
+            steps.push(self.make_step(kind, &words.join(" "), ask("true")));
+            if old.not_null {
+                steps.push(alter(finishing(), "SET NOT NULL", ask("attnotnull")));
+            }
+            return steps;
+        };
+        if now.not_null && !old.not_null {
+            steps.push(alter(opening(), "DROP NOT NULL", ask("NOT attnotnull")));
+        }
+        let is_retyped = now.type_name != old.type_name;
+        // The server may be unable to convert a default.
+        if now.default.is_some() && (is_retyped || old.default.is_none()) {
+            steps.push(alter(opening(), "DROP DEFAULT", None));
+        }
+        if is_retyped {
+            let kind = StepKind::RetypeColumn(name.clone());
+            steps.push(alter(kind, &format!("TYPE {}", old.type_name), None));
+        }
+        if let Some(default) = &old.default
+            && (is_retyped || now.default != old.default)
+        {
+            steps.push(alter(finishing(), &format!("SET DEFAULT {default}"), None));
+        }
+        if old.not_null && !now.not_null {
+            steps.push(alter(finishing(), "SET NOT NULL", ask("attnotnull")));
+        }
+        steps
+    }
+
+    fn list_constraint_steps(&self) -> Vec<ReverseStep> {
+        let mut steps = Vec::new();
+        for old in &self.before.constraints {
+            if self.after.constraints.contains(old) || self.newest.constraints.contains(old) {
+                continue;
+            }
+            let addition = format!("ADD {}", old.definition);
+            if self
+                .after
+                .constraints
+                .iter()
+                .all(|new| new.name != old.name)
+            {
+                let is_done = ask_constraint(&self.name, &old.name);
+                steps.push(self.make_step(StepKind::Recreate, &addition, Some(is_done)));
+            } else if self.renamed.is_empty() {
+                let action = format!("DROP CONSTRAINT {}, {addition}", quote(&old.name));
+                steps.push(self.make_step(StepKind::Redefine, &action, None));
+            }
+        }
+        steps
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list_statements(before: &str, after: &str, newest: &str) -> Vec<String> {
+        let parse = |items: &str| TableItems::parse(&format!("CREATE TABLE t ({items});"));
+        let table = AlteredTable {
+            name: QualifiedName::new("s", "t"),
+            before: parse(before),
+            after: parse(after),
+            newest: parse(newest),
+            columns: None,
+            renamed: BTreeSet::new(),
+            time: Timestamp::default(),
+        };
+        let steps = table.list_steps();
+        let statements = steps.iter().filter_map(ReverseStep::statement);
+        statements
+            .map(|sql| sql.replace(r#"ALTER TABLE "s"."t" "#, ""))
+            .collect()
+    }
+
+    #[test]
+    fn a_dropped_column_comes_back_with_its_default_and_is_required_last() {
+        let before =
+            r#""id" bigint, "n" integer DEFAULT 0 NOT NULL, CONSTRAINT "c" CHECK (("n" >= 0))"#;
+        let after = r#""id" bigint, "m" integer"#;
+        assert_eq!(
+            list_statements(before, after, after),
+            [
+                r#"DROP COLUMN "m";"#,
+                r#"ADD COLUMN "n" integer DEFAULT 0;"#,
+                r#"ALTER COLUMN "n" SET NOT NULL;"#,
+                r#"ADD CONSTRAINT "c" CHECK (("n" >= 0));"#,
+            ]
+        );
+    }
+
+    #[test]
+    fn only_what_the_newest_definition_lacks_is_left_to_do() {
+        let before = r#""n" numeric(10,2) DEFAULT 0.5 NOT NULL"#;
+        let after = r#""n" integer DEFAULT 1"#;
+        assert_eq!(list_statements(before, after, after).len(), 4);
+        assert_eq!(
+            list_statements(before, after, r#""n" numeric(10,2) DEFAULT 0.5"#),
+            [r#"ALTER COLUMN "n" SET NOT NULL;"#]
+        );
+    }
+}

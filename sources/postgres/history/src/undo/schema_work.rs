@@ -1,0 +1,343 @@
+//! Decides what an undo does about the migrations among its transactions.
+//!
+//! It brings back the values that they have destroyed, and runs the statements which that needs. It never
+//! drops or renames anything, because the running application may use it. What stays of a migration is a
+//! problem with its statements, and the ORM's record of the migration then stays too.
+
+use holdfast_postgres_log::summary::is_orm_record;
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
+use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lost_columns::LostColumns;
+use super::migrations::Migrations;
+use super::reversal::{Remedy, ReverseStep, SchemaDifference, StepKind, StepObject};
+use super::undone_changes::{TableChanges, UndoneChanges, list};
+use super::{UndoTable, UndoWork};
+
+/// What is left to do to the schema.
+#[derive(Debug, Default)]
+pub(super) struct SchemaWork {
+    /// The steps that would take the undone migrations back, the latest migration first.
+    pub(super) steps: Vec<ReverseStep>,
+    /// What else stays of them, or may.
+    problems: Vec<String>,
+    /// Whether the transactions changed definitions, or may have.
+    has_migrations: bool,
+    /// Says so if the record of an undone migration stays.
+    later_record: Option<String>,
+}
+
+fn name_transaction(transaction: &TransactionSummary) -> String {
+    match transaction.id() {
+        Some(id) => format!("transaction {id}"),
+        None => format!("a transaction shortly before {}", transaction.time),
+    }
+}
+
+/// Whether an alteration may have destroyed values.
+pub(super) fn is_destructive(alteration: &Alteration) -> bool {
+    matches!(
+        alteration,
+        Alteration::DroppedColumn { .. } | Alteration::RetypedColumn { .. }
+    )
+}
+
+impl<'a> UndoneChanges<'a> {
+    /// Finds the migrations among the changes, and replaces the tables in which those have destroyed values.
+    pub(super) async fn add_migrations(
+        &mut self,
+        undo: &Undo,
+        session: &Session,
+    ) -> Result<SchemaWork, Fault> {
+        let mut work = SchemaWork::default();
+        if matches!(undo.part, UndoPart::DroppedColumns(_)) {
+            return Ok(work);
+        }
+        let scope = &undo.scope;
+        let finding = Migrations::find(&self.history, &self.commits, scope.since, scope.until);
+        let migrations = Box::pin(finding).await?;
+        let is_period = undo.commit.is_none() && undo.part == UndoPart::Whole;
+        let mut tables = self.tables.iter();
+        let has_record = tables.any(|table| is_orm_record(&table.name().to_string()));
+        if is_period {
+            work.problems = self.describe_destroyed(&migrations);
+            if !has_record {
+                return Ok(work);
+            }
+        }
+        work.has_migrations = !migrations.is_empty();
+        for migration in migrations.own.iter().rev() {
+            if !is_period {
+                Box::pin(self.add_lost_columns(migration)).await?;
+            }
+            let mut steps = self.list_steps(migration, session, &mut work).await?;
+            steps.retain(|step| has_record || self.is_chosen(&step.object));
+            work.steps.append(&mut steps);
+            self.leave_created(migration);
+        }
+        for other in &migrations.related {
+            let mut steps = self.list_steps(other, session, &mut work).await?;
+            steps.retain(|step| has_record || self.is_chosen(&step.object));
+            for (object, remedies) in describe_steps(&steps) {
+                let remedy = match other.id() {
+                    Some(_) => "undo it too".to_owned(),
+                    None if steps.iter().any(destroys_values) => format!(
+                        "restore {object} as of {} beside the live one to see its values",
+                        other.since.unwrap_or(other.time)
+                    ),
+                    None => remedies,
+                };
+                work.problems.push(format!(
+                    "{} changed {object}, and may be a part of the migration: {remedy}",
+                    name_transaction(other)
+                ));
+            }
+        }
+        if let Some(record) = &migrations.later_record
+            && scope.tables.is_empty()
+        {
+            work.later_record = Some(format!(
+                "{} has recorded the migration in {}: undo it too",
+                name_transaction(record),
+                list(record.tables.keys())
+            ));
+        }
+        Ok(work)
+    }
+
+    async fn list_steps(
+        &mut self,
+        migration: &TransactionSummary,
+        session: &Session,
+        work: &mut SchemaWork,
+    ) -> Result<Vec<ReverseStep>, Fault> {
+        let reading = SchemaDifference::read(&self.history, migration);
+        if let Some(difference) = Box::pin(reading).await? {
+            return difference.list_steps(session).await;
+        }
+        self.awaits_point = true;
+        work.problems.push(format!(
+            "{} changed {}, and no complete point or backup shows yet in which way: undo again after the next",
+            name_transaction(migration),
+            list(migration.schema.keys())
+        ));
+        Ok(Vec::new())
+    }
+
+    /// Leaves the rows of the tables that a migration has created. They may be the only copy of rows that it
+    /// has moved there, and they go when the user drops their table.
+    fn leave_created(&mut self, migration: &TransactionSummary) {
+        let is_created = |name: &QualifiedName| {
+            migration.schema.get(&name.to_string()) == Some(&SchemaChange::Created)
+        };
+        // An ORM creates the table for its record in the first migration.
+        let stays = |name: &QualifiedName| is_created(name) && !is_orm_record(&name.to_string());
+        self.tables.retain(|table| !stays(table.name()));
+        self.refused.retain(|name, _| !stays(name));
+    }
+
+    fn is_chosen(&self, object: &StepObject) -> bool {
+        match object {
+            StepObject::Relation(name) => self.included.selects(name) && !self.excluded.has(name),
+            StepObject::Other(_) => self.included.selects_all(),
+        }
+    }
+
+    /// Names the migrations of a period that have destroyed values in the chosen tables.
+    fn describe_destroyed(&self, migrations: &Migrations) -> Vec<String> {
+        let mut problems = Vec::new();
+        for migration in &migrations.own {
+            for (table, alterations) in &migration.alterations {
+                let mut names = self.names.resolve(table).into_iter();
+                let dropped = (alterations.iter())
+                    .filter(|own| matches!(own, Alteration::DroppedColumn { .. }));
+                let dropped = list(dropped);
+                if !dropped.is_empty()
+                    && names.any(|name| self.is_chosen(&StepObject::Relation(name)))
+                {
+                    problems.push(format!(
+                        "{} {dropped} of {table}: undo that transaction by itself to get the values back",
+                        name_transaction(migration)
+                    ));
+                }
+            }
+        }
+        problems
+    }
+
+    async fn add_lost_columns(&mut self, migration: &TransactionSummary) -> Result<(), Fault> {
+        let commit = WalPosition(migration.commit.unwrap_or_default());
+        for found in LostColumns::find_all(&self.history, migration).await? {
+            let name = match &found {
+                Ok(lost) => lost.name.clone(),
+                Err((name, _)) => name.clone(),
+            };
+            if !self.is_chosen(&StepObject::Relation(name.clone())) {
+                continue;
+            }
+            let is_same = |table: &TableChanges<'_>| match &found {
+                Ok(lost) => table.oid() == lost.layout.oid,
+                Err(_) => *table.name() == name,
+            };
+            let has_other_rows = |name: &QualifiedName| {
+                let commits = self.changed_commits.get(name);
+                commits.is_some_and(|commits| *commits != (commit..commit.plus(1)))
+            };
+            let mut same = self.tables.iter().filter(|table| is_same(table));
+            let has_others = has_other_rows(&name)
+                || same.any(|table| {
+                    matches!(table, TableChanges::Lost(_)) || has_other_rows(table.name())
+                });
+            self.tables.retain(|table| !is_same(table));
+            self.refused.remove(&name);
+            match found {
+                Ok(lost) if !has_others => self.tables.push(TableChanges::Lost(Box::new(lost))),
+                Ok(_) => {
+                    let why = "a migration destroyed values of it, and other chosen transactions changed it too: undo one after another, the latest first";
+                    self.refused.insert(name, why.to_owned());
+                }
+                Err((_, why)) => {
+                    self.refused.insert(name, why);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn destroys_values(step: &ReverseStep) -> bool {
+    matches!(
+        step.kind,
+        StepKind::AddColumn(_) | StepKind::RetypeColumn(_)
+    )
+}
+
+/// Says for each object what to do, in the order of the objects' first steps.
+fn describe_steps(steps: &[ReverseStep]) -> Vec<(String, String)> {
+    let mut by_object: BTreeMap<&StepObject, (usize, Vec<&Remedy>)> = BTreeMap::new();
+    for (place, step) in steps.iter().enumerate() {
+        let (_, remedies) = by_object.entry(&step.object).or_insert((place, Vec::new()));
+        if !remedies.contains(&&step.remedy) {
+            remedies.push(&step.remedy);
+        }
+    }
+    let mut objects: Vec<_> = by_object.into_iter().collect();
+    objects.sort_by_key(|(_, (place, _))| *place);
+    let describe = |(object, (_, remedies)): (&StepObject, (usize, Vec<&Remedy>))| {
+        let name = match object {
+            StepObject::Relation(name) => name.to_string(),
+            StepObject::Other(name) => name.clone(),
+        };
+        (name, describe_remedies(&remedies))
+    };
+    objects.into_iter().map(describe).collect()
+}
+
+fn describe_remedies(remedies: &[&Remedy]) -> String {
+    let mut statements = Vec::new();
+    let mut parts = Vec::new();
+    for remedy in remedies {
+        match remedy {
+            Remedy::Statement(sql) => statements.push(sql.as_str()),
+            Remedy::Advice(advice) => parts.push(advice.clone()),
+        }
+    }
+    if !statements.is_empty() {
+        parts.push(format!("run `{}`", statements.join(" ")));
+    }
+    format!("{}, and undo again", parts.join("; "))
+}
+
+impl SchemaWork {
+    pub(super) fn has_migrations(&self) -> bool {
+        self.has_migrations
+    }
+
+    /// Describes what stays of the migrations. The tables in `refused` have told their own way out.
+    pub(super) fn list_problems(&self, refused: &BTreeSet<QualifiedName>) -> Vec<String> {
+        let mut steps = self.steps.clone();
+        // An empty column under the old name would only hide the loss.
+        steps.retain(|step| !refused.iter().any(|table| step.is_of(table)));
+        let mut problems = self.problems.clone();
+        for (object, remedy) in describe_steps(&steps) {
+            problems.push(format!(
+                "the migration's change of {object} stays: {remedy}"
+            ));
+        }
+        problems
+    }
+
+    pub(super) fn describe_later_record(&self) -> Option<String> {
+        self.later_record.clone()
+    }
+}
+
+/// Takes the ORM's record out of the tables to write, because a part of its migration stays. Returns the problems.
+pub(super) fn keep_orm_record(tables: &mut Vec<UndoTable>) -> Vec<String> {
+    let is_record = |table: &mut UndoTable| is_orm_record(&table.live.name.to_string());
+    let describe = |table: UndoTable| {
+        format!(
+            "{} is not undone, because a part of the migration that it records stays",
+            table.live.name
+        )
+    };
+    tables.extract_if(.., is_record).map(describe).collect()
+}
+
+impl UndoWork {
+    /// Lists the statements that run before the rows are written.
+    pub(super) fn list_opening(&self) -> impl Iterator<Item = &String> {
+        self.tables.iter().flat_map(|table| &table.repair.opening)
+    }
+
+    /// Lists those that run after them.
+    pub(super) fn list_finishing(&self) -> impl Iterator<Item = &String> {
+        self.tables.iter().flat_map(|table| &table.repair.finishing)
+    }
+
+    pub(super) fn list_statements(&self) -> impl Iterator<Item = &String> {
+        self.list_opening().chain(self.list_finishing())
+    }
+
+    /// Leaves a finishing statement to the user, because the server has refused it.
+    pub(super) fn give_up(&mut self, statement: &str, fault: &Fault, plan: &mut UndoPlan) {
+        for table in &mut self.tables {
+            let finishing = &mut table.repair.finishing;
+            if let Some(place) = finishing.iter().position(|own| own == statement) {
+                finishing.remove(place);
+                plan.problems.push(format!(
+                    "the migration's change of {} stays, because {}: mend those rows, run `{statement}`, and undo again",
+                    table.live.name, fault.message
+                ));
+            }
+        }
+        plan.problems.extend(keep_orm_record(&mut self.tables));
+    }
+
+    /// Makes a plan read the tables as the opening statements would leave them, without running those.
+    /// Returns the statements that this needs in the plan's transaction.
+    pub(super) fn look_through_views(&mut self) -> String {
+        let mut statements = String::new();
+        for table in &mut self.tables {
+            if table.repair.opening.is_empty() {
+                continue;
+            }
+            let view = format!("pg_temp.holdfast_altered_{}", table.number);
+            statements += &format!("CREATE VIEW {view} AS {};\n", table.select_future_rows());
+            table.live.quoted = view;
+        }
+        statements
+    }
+
+    /// Undoes [`Self::look_through_views`].
+    pub(super) fn look_at_tables(&mut self) {
+        for table in &mut self.tables {
+            table.live.quoted = table.live.quote_name();
+        }
+    }
+}

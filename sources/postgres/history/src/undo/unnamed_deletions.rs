@@ -1,0 +1,580 @@
+//! Finds the rows that some transactions have deleted from a table without a key.
+//!
+//! The log has such a table's new rows, but a deletion names none. The whole states around the
+//! transactions show which rows went: those that the earlier state or the log has, and the later state
+//! lacks. If other transactions have deleted rows too, a cascade's rows are known by their
+//! [parents](super::deleted_parents). The numbers of lines must add up, or the table is refused. They also
+//! show how many rows come back that others had removed.
+
+use holdfast_postgres_layer::course::TableCourse;
+use holdfast_postgres_log::carry::{AddedValue, RowCarrier};
+use holdfast_postgres_log::changes::{ALWAYS, BoundTable, ChangePosition, Event, NeededValues};
+use holdfast_postgres_log::fold::{Fold, FoldEntry, History, KeepVersions, Op, Version};
+use holdfast_postgres_log::key::Key;
+use holdfast_postgres_log::multiset::content_key;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_server::layout::{Handling, Layout, Oid, WalPosition};
+use holdfast_postgres_server::tuple::Tuple;
+use holdfast_postgres_state::new_fold;
+use holdfast_types::Fault;
+use holdfast_types::changes::TransactionSummary;
+use std::sync::Arc;
+
+use super::comparison::Obstacle;
+use super::deleted_parents::DeletedParents;
+use super::live_tables::LiveTable;
+use super::moves::Commits;
+use crate::lines::{ChangeSink, LineRequest, Reshaped};
+use crate::same_values::SameValues;
+use crate::states::{WholeState, WholeTable};
+use crate::table_rows::{FilledSink, RowSink, read_all};
+use crate::trails::{KeyedRow, RowStep};
+use crate::windows::DatabaseHistory;
+
+/// The commit under which the rows of the later state are sorted. The earlier state has zero.
+const LATER_STATE: WalPosition = WalPosition(u64::MAX);
+
+const UNEXPLAINED: &str = "it has no key, and the log does not explain its rows of that time";
+
+/// The rows of a table between two whole states, sorted by what identifies them.
+pub(super) struct SortedRows {
+    /// It has a unique index as its key, if rows were updated and there is one.
+    pub(super) layout: Layout,
+    versions: History,
+    lines: UnnamedLines,
+    commits: Commits,
+    _scratch: ScratchDir,
+}
+
+/// The deletions and updates, which do not name the row that they remove.
+#[derive(Debug, Default)]
+struct UnnamedLines {
+    /// Those of the undone transactions, in order.
+    own: Vec<ChangePosition>,
+    others: u64,
+    has_updates: bool,
+    truncation: Option<Truncation>,
+}
+
+/// A truncation by one of the undone transactions.
+#[derive(Debug, Clone, Copy)]
+struct Truncation {
+    position: ChangePosition,
+    /// The number of the others' lines before it.
+    others: u64,
+}
+
+/// Which of the removed rows count as removed by the undone transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct OwnRemovals {
+    /// Whether those are the rows whose parents they have deleted, or else all that existed at their time.
+    pub(super) is_by_parents: bool,
+    /// The number of these rows that others have removed. Nothing tells which they are.
+    pub(super) surplus: u64,
+}
+
+/// A row that went between two positions.
+struct Removal<'a> {
+    row: &'a Tuple,
+    /// The last line of the undone transactions that may have removed it.
+    own_line: Option<ChangePosition>,
+    /// The number of equal rows that are left after it.
+    copies: u64,
+}
+
+/// What the versions of one row add up to.
+enum RowEvent<'a> {
+    /// An insertion, or an update that has kept the key.
+    Step(RowStep),
+    Removal(Removal<'a>),
+}
+
+/// Sorts rows and lines.
+struct RowSorter {
+    fold: Fold,
+    key: Vec<usize>,
+    values: SameValues,
+    commits: Commits,
+    lines: UnnamedLines,
+    last_unnamed: Option<ChangePosition>,
+    /// Whether another transaction has truncated the table.
+    is_truncated: bool,
+    /// For the rows of a state: their position, and what gives them the columns of the lines.
+    state: Option<(ChangePosition, RowCarrier)>,
+}
+
+impl RowSorter {
+    /// An update is marked by an origin.
+    fn put(&mut self, row: &Tuple, position: ChangePosition, is_update: bool) -> Result<(), Fault> {
+        let row = self.values.make_canonical(row)?;
+        let key = match self.key.as_slice() {
+            [] => content_key(row.bytes())?,
+            key => Key::of(&row, key)?,
+        };
+        let origin = is_update.then(|| key.clone());
+        let version = Version {
+            relation: Oid(0),
+            key,
+            position,
+        };
+        let op = Op::Put { row, origin };
+        self.fold.put(FoldEntry { version, op })
+    }
+}
+
+impl ChangeSink for RowSorter {
+    fn take(&mut self, event: Event) -> Result<(), Fault> {
+        match event {
+            Event::Reshaped { position, .. } => {
+                self.last_unnamed = Some(position);
+                if self.commits.has(position.commit) {
+                    self.lines.own.push(position);
+                } else {
+                    self.lines.others += 1;
+                }
+            }
+            Event::Row(change) => {
+                let is_update = self.last_unnamed == Some(change.position);
+                self.lines.has_updates |= is_update;
+                if let Some(row) = &change.new {
+                    self.put(row, change.position, is_update)?;
+                }
+            }
+            Event::Truncate(line) if self.commits.has(line.position.commit) => {
+                self.lines.own.push(line.position);
+                self.lines.truncation = Some(Truncation {
+                    position: line.position,
+                    others: self.lines.others,
+                });
+            }
+            Event::Truncate(_) => self.is_truncated = true,
+            Event::Begin(_) | Event::Commit(_) => {}
+        }
+        Ok(())
+    }
+}
+
+impl RowSink for RowSorter {
+    fn take(&mut self, row: Tuple) -> Result<(), Fault> {
+        let Some((position, carrier)) = &mut self.state else {
+            return Ok(());
+        };
+        position.ordinal += 1;
+        let position = *position;
+        let row = carrier.carry_row(&row)?;
+        self.put(&row, position, false)
+    }
+}
+
+/// A table in the whole states around some transactions.
+pub(super) struct KeylessTable<'a> {
+    pub(super) history: &'a DatabaseHistory<'a>,
+    before: WholeState,
+    after: WholeTable,
+    commits: Commits,
+}
+
+impl<'a> KeylessTable<'a> {
+    /// `ends` are the first and the last of the transactions that changed the table.
+    pub(super) async fn find(
+        history: &'a DatabaseHistory<'a>,
+        table: Oid,
+        [first, last]: &[TransactionSummary; 2],
+        commits: &Commits,
+    ) -> Result<Self, Obstacle> {
+        let [before, _] = history.find_whole_states(&|own| own.has(first)).await?;
+        let [_, after] = history.find_whole_states(&|own| own.has(last)).await?;
+        let (before, after) = before.zip(after).ok_or(Obstacle::NoPoint)?;
+        let after = history.find_in_state(&after, table).await?;
+        let after = after.filter(|own| own.entry.layout.is_multiset());
+        Ok(Self {
+            history,
+            before,
+            after: after.ok_or_else(|| UNEXPLAINED.to_owned())?,
+            commits: commits.clone(),
+        })
+    }
+
+    /// Reads the lines and the rows of both states.
+    pub(super) async fn sort_rows(&self, live: &LiveTable) -> Result<SortedRows, Obstacle> {
+        let history = self.history;
+        let mut layout = self.after.entry.layout.clone();
+        let mut scratch = history.chain.scratch_dirs.take().await?;
+        let mut sorter = self.read_lines(&scratch, Vec::new()).await?;
+        // Only a key connects an update with the row that it replaces.
+        if sorter.lines.has_updates
+            && let Some(key) = find_unique_key(&layout, live)
+        {
+            scratch = history.chain.scratch_dirs.take().await?;
+            sorter = self.read_lines(&scratch, key.clone()).await?;
+            layout.handling = Handling::Keyed;
+            layout.key = key;
+        }
+        if sorter.is_truncated {
+            return Err(UNEXPLAINED.to_owned().into());
+        }
+        let added = self.list_added_values();
+        let before = history.find_in_state(&self.before, layout.oid).await?;
+        let states = [
+            (WalPosition::ZERO, before.as_ref()),
+            (LATER_STATE, Some(&self.after)),
+        ];
+        for (commit, whole) in states {
+            let Some(whole) = whole else { continue };
+            let table = history.open_whole(whole).await??;
+            let carrier = RowCarrier::new(&table.layout, &layout, &added);
+            sorter.state = Some((ChangePosition::start_of(commit), carrier));
+            sorter = match read_all(history.chain, &table, sorter).await? {
+                FilledSink::Exact(sorter) => sorter,
+                FilledSink::Inexact(mismatch) => return Err(mismatch.message.into()),
+            };
+        }
+        let commits = self.commits.clone();
+        let finishing = scratch.blocking(move |scratch| {
+            Ok(SortedRows {
+                layout,
+                versions: sorter.fold.finish_history()?,
+                lines: sorter.lines,
+                commits,
+                _scratch: scratch,
+            })
+        });
+        Ok(finishing.await?)
+    }
+
+    fn list_added_values(&self) -> Vec<AddedValue> {
+        let table = self.after.entry.layout.oid;
+        let windows = self.history.windows.iter();
+        let windows = windows.filter(|window| self.before.place <= window.place);
+        windows
+            .filter_map(|window| self.history.follow_layer(window, table, ALWAYS.end))
+            .flat_map(|own| own.base.added)
+            .collect()
+    }
+
+    async fn read_lines(
+        &self,
+        scratch: &ScratchDir,
+        key: Vec<usize>,
+    ) -> Result<RowSorter, Obstacle> {
+        let history = self.history;
+        let layout = &self.after.entry.layout;
+        let after = &self.after.state;
+        let creating = scratch.blocking(|own| new_fold(&own, KeepVersions::All, "rows"));
+        let mut sorter = RowSorter {
+            fold: creating.await?,
+            key,
+            values: SameValues::of(&layout.columns, history.newest()),
+            commits: self.commits.clone(),
+            lines: UnnamedLines::default(),
+            last_unnamed: None,
+            is_truncated: false,
+            state: None,
+        };
+        for window in &history.windows {
+            let commits = window.commits.start..window.commits.end.min(after.end);
+            if window.place < self.before.place || commits.is_empty() {
+                continue;
+            }
+            if window.segments.is_none() {
+                return Err(UNEXPLAINED.to_owned().into());
+            }
+            let course = history.follow_layer(window, layout.oid, ALWAYS.end);
+            let course = course.map_or_else(|| TableCourse::of(layout), |own| own.course);
+            let request = LineRequest {
+                layouts: Vec::new(),
+                bound: vec![BoundTable {
+                    layout: Arc::new(layout.clone()),
+                    binding: Arc::new(course.binding()),
+                    needs: NeededValues::OfLayout,
+                }],
+                commits,
+                is_wanted: &|own| {
+                    !self.before.has_commit(own.commit, Some(own.xid))
+                        && after.has_commit(own.commit, Some(own.xid))
+                },
+                reshaped: Reshaped::Nothing,
+            };
+            sorter = history.read_lines(window, &request, sorter).await?;
+        }
+        Ok(sorter)
+    }
+}
+
+/// Returns the columns of a unique index in which no value can be null.
+fn find_unique_key(layout: &Layout, live: &LiveTable) -> Option<Vec<usize>> {
+    let find_place = |attnum: i16| {
+        let (place, column) = layout.column(attnum)?;
+        (column.not_null && live.is_original).then_some(place)
+    };
+    let indexes = live.indexes.iter();
+    indexes
+        .filter(|index| index.is_unique && !index.is_deferrable && index.predicate.is_none())
+        .find_map(|index| {
+            index
+                .parts
+                .iter()
+                .map(|part| find_place(part.attnum))
+                .collect()
+        })
+}
+
+/// What all rows add up to.
+#[derive(Debug, Default)]
+struct RemovalCounts {
+    /// The updates that have kept their keys: those of the undone transactions, and all.
+    own_updates: u64,
+    updates: u64,
+    /// Those of others that precede a truncation.
+    truncated_updates: u64,
+    removals: u64,
+    /// The removals that the undone transactions may have made, and those of them whose parents they deleted.
+    possible: u64,
+    of_parents: u64,
+}
+
+impl SortedRows {
+    /// Decides which rows the undone transactions have removed. The inner error says why that is not known.
+    /// Blocking.
+    pub(super) fn find_own_removals(
+        &self,
+        parents: &DeletedParents,
+    ) -> Result<Result<OwnRemovals, String>, Fault> {
+        let truncation = self.lines.truncation;
+        let mut counts = RemovalCounts::default();
+        let is_explained = self.walk(&mut |_, event| {
+            match event {
+                RowEvent::Step(step) if step.old.is_some() => {
+                    counts.updates += 1;
+                    if self.commits.has(step.position.commit) {
+                        counts.own_updates += 1;
+                    } else if truncation.is_some_and(|line| step.position < line.position) {
+                        counts.truncated_updates += 1;
+                    }
+                }
+                RowEvent::Step(_) => {}
+                RowEvent::Removal(removal) => {
+                    let is_possible = removal.own_line.is_some();
+                    counts.removals += 1;
+                    counts.possible += u64::from(is_possible);
+                    counts.of_parents += u64::from(is_possible && parents.have_child(removal.row));
+                }
+            }
+            Ok(())
+        })?;
+        let own_lines = self.lines.own.len() as u64;
+        let own = own_lines - counts.own_updates;
+        let surplus = match truncation {
+            _ if !is_explained => None,
+            Some(line) if self.lines.own.last() == Some(&line.position) => {
+                line.others.checked_sub(counts.truncated_updates)
+            }
+            None if counts.removals + counts.updates == own_lines + self.lines.others => {
+                counts.possible.checked_sub(own)
+            }
+            _ => None,
+        };
+        let Some(surplus) = surplus else {
+            return Ok(Err(UNEXPLAINED.to_owned()));
+        };
+        let is_by_parents = truncation.is_none() && surplus > 0 && own <= counts.of_parents;
+        Ok(Ok(OwnRemovals {
+            is_by_parents,
+            surplus: if is_by_parents {
+                counts.of_parents - own
+            } else {
+                surplus
+            },
+        }))
+    }
+
+    /// Passes on the changes of the undone transactions, those of one row in their order. Blocking.
+    pub(super) fn pass_steps(
+        &self,
+        own: OwnRemovals,
+        parents: &DeletedParents,
+        take: &mut dyn FnMut(RowStep) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.walk(&mut |key, event| match event {
+            RowEvent::Step(step) if self.commits.has(step.position.commit) => take(step),
+            RowEvent::Removal(Removal {
+                row,
+                own_line: Some(position),
+                copies,
+            }) if !own.is_by_parents || parents.have_child(row) => take(RowStep {
+                position,
+                old: Some(make_keyed(key, row)),
+                new: None,
+                is_truncation: (self.lines.truncation)
+                    .is_some_and(|line| line.position == position),
+                copies,
+            }),
+            RowEvent::Step(_) | RowEvent::Removal(_) => Ok(()),
+        })?;
+        Ok(())
+    }
+
+    /// Passes on what happened to each row. Returns whether the later state has only rows that the earlier
+    /// one and the lines explain.
+    fn walk(&self, take: EventSink<'_>) -> Result<bool, Fault> {
+        let mut entries = self.versions.versions();
+        let mut next = entries.next_entry()?;
+        while let Some(key) = next.as_ref().map(|entry| entry.version.key.clone()) {
+            let mut versions = Vec::new();
+            while let Some(entry) = next.take_if(|entry| entry.version.key == key) {
+                if let Op::Put { row, origin } = entry.op {
+                    versions.push(RowVersion {
+                        position: entry.version.position,
+                        row,
+                        is_update: origin.is_some(),
+                    });
+                }
+                next = entries.next_entry()?;
+            }
+            let count = versions.partition_point(|own| own.position.commit < LATER_STATE);
+            let (versions, last) = versions.split_at(count);
+            let is_explained = if self.layout.is_tracked() {
+                self.walk_key(&key, versions, last, take)?
+            } else {
+                self.walk_copies(&key, versions, last.len(), take)?
+            };
+            if !is_explained {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the last line of the undone transactions after one position, and not after another.
+    fn find_own_line(
+        &self,
+        after: ChangePosition,
+        until: ChangePosition,
+    ) -> Option<ChangePosition> {
+        let own = &self.lines.own;
+        let earlier = &own[..own.partition_point(|line| *line <= until)];
+        earlier.last().copied().filter(|line| after < *line)
+    }
+
+    /// Follows the rows with one key. `last` has the one of the later state.
+    fn walk_key(
+        &self,
+        key: &Key,
+        versions: &[RowVersion],
+        last: &[RowVersion],
+        take: EventSink<'_>,
+    ) -> Result<bool, Fault> {
+        let mut present: Option<&RowVersion> = None;
+        for version in versions {
+            let mut old = present.replace(version);
+            if version.position.commit == WalPosition::ZERO {
+                if old.is_some() {
+                    return Ok(false);
+                }
+                continue;
+            }
+            if !version.is_update
+                && let Some(removed) = old.take()
+            {
+                let removal = Removal {
+                    row: &removed.row,
+                    own_line: self.find_own_line(removed.position, version.position),
+                    copies: 0,
+                };
+                take(key, RowEvent::Removal(removal))?;
+            }
+            let step = RowStep {
+                position: version.position,
+                old: old.map(|old| make_keyed(key, &old.row)),
+                new: Some(make_keyed(key, &version.row)),
+                is_truncation: false,
+                copies: 1,
+            };
+            take(key, RowEvent::Step(step))?;
+        }
+        match (present, last) {
+            (Some(present), [last]) => Ok(present.row == last.row),
+            (Some(removed), []) => {
+                let removal = Removal {
+                    row: &removed.row,
+                    own_line: self
+                        .find_own_line(removed.position, ChangePosition::start_of(LATER_STATE)),
+                    copies: 0,
+                };
+                take(key, RowEvent::Removal(removal)).map(|()| true)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Follows equal rows, of which the later state has `left`. The oldest count as removed.
+    fn walk_copies(
+        &self,
+        key: &Key,
+        versions: &[RowVersion],
+        left: usize,
+        take: EventSink<'_>,
+    ) -> Result<bool, Fault> {
+        let Some(removed) = versions.len().checked_sub(left) else {
+            return Ok(false);
+        };
+        let end = ChangePosition::start_of(LATER_STATE);
+        let count_until = |position| versions.partition_point(|own| own.position < position);
+        let mut own_removals = Vec::new();
+        for (number, version) in versions[..removed].iter().enumerate() {
+            // A row usually goes before an equal one comes.
+            let mut later = versions[number + 1..].iter().map(|own| own.position);
+            let next = later.find(|position| position.commit != WalPosition::ZERO);
+            let own_line = next.and_then(|next| self.find_own_line(version.position, next));
+            let own_line = own_line.or_else(|| self.find_own_line(version.position, end));
+            own_removals.push(own_line);
+        }
+        let mut removals = versions.iter().zip(own_removals).enumerate().peekable();
+        let mut pass_removals = |before: ChangePosition, take: EventSink<'_>| {
+            while let Some((number, (version, own_line))) =
+                removals.next_if(|(_, (_, line))| line.is_none_or(|line| line <= before))
+            {
+                let present = own_line.map_or(versions.len(), count_until);
+                let removal = Removal {
+                    row: &version.row,
+                    own_line,
+                    copies: present.saturating_sub(number + 1) as u64,
+                };
+                take(key, RowEvent::Removal(removal))?;
+            }
+            Ok::<_, Fault>(removed - removals.len())
+        };
+        for (number, version) in versions.iter().enumerate() {
+            if version.position.commit == WalPosition::ZERO {
+                continue;
+            }
+            let gone = pass_removals(version.position, take)?.min(number);
+            let step = RowStep {
+                position: version.position,
+                old: None,
+                new: Some(make_keyed(key, &version.row)),
+                is_truncation: false,
+                copies: (number + 1 - gone) as u64,
+            };
+            take(key, RowEvent::Step(step))?;
+        }
+        pass_removals(end, take)?;
+        Ok(true)
+    }
+}
+
+type EventSink<'a> = &'a mut dyn FnMut(&Key, RowEvent<'_>) -> Result<(), Fault>;
+
+/// A row of a state, or of a line.
+struct RowVersion {
+    position: ChangePosition,
+    row: Tuple,
+    is_update: bool,
+}
+
+fn make_keyed(key: &Key, row: &Tuple) -> KeyedRow {
+    KeyedRow {
+        key: key.clone(),
+        row: row.clone(),
+    }
+}
