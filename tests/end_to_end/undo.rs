@@ -3,6 +3,7 @@
 mod accidents;
 mod crashes;
 mod definitions;
+mod deploys;
 mod listing;
 mod one_shot;
 mod random;

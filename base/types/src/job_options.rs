@@ -88,6 +88,9 @@ pub struct JobOptions {
     pub promotion: Option<Promotion>,
     /// For a restore, whether a complete database takes the name of an existing one, which is dropped.
     pub replace: bool,
+    /// For a restore from the log, the tables of its target that were created or renamed after its newest layer.
+    /// Only the leader sets them.
+    pub later_tables: Vec<TableName>,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -182,6 +185,7 @@ pub(crate) enum StoredOption {
     Promotion(Promotion),
     ExcludeTableData(Vec<String>),
     Replace,
+    LaterTables(Vec<TableName>),
 }
 
 impl StoredOption {
@@ -219,7 +223,7 @@ impl StoredOption {
             | Self::NoChain
             | Self::Standby(_)
             | Self::Promotion(_) => 3,
-            Self::ExcludeTableData(_) | Self::Replace => 4,
+            Self::ExcludeTableData(_) | Self::Replace | Self::LaterTables(_) => 4,
         }
     }
 }
@@ -270,6 +274,8 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.promotion.map(StoredOption::Promotion),
             patterns(exclude.table_data, StoredOption::ExcludeTableData),
             options.replace.then_some(StoredOption::Replace),
+            (!options.later_tables.is_empty())
+                .then_some(StoredOption::LaterTables(options.later_tables)),
         ];
         all.into_iter().flatten().collect()
     }
@@ -286,6 +292,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::ExcludeTables(list) => options.exclude.tables = list,
                 StoredOption::ExcludeTableData(list) => options.exclude.table_data = list,
                 StoredOption::Replace => options.replace = true,
+                StoredOption::LaterTables(tables) => options.later_tables = tables,
                 StoredOption::GlobalsOnly => options.globals = Globals::Only,
                 StoredOption::NoGlobals => options.globals = Globals::Without,
                 StoredOption::GiveUpAfter(limit) => options.give_up_after = Some(limit),
@@ -515,6 +522,7 @@ mod tests {
                 table_data: vec!["log".into()],
             },
             replace: true,
+            later_tables: Vec::new(),
             globals: Globals::Without,
             give_up_after: Some(Millis(7_200_000)),
             name_ending: Some("_old".into()),

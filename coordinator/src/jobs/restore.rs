@@ -15,7 +15,7 @@ mod shortfalls;
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::{
-    ChainKey, Fault, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
+    ChainKey, Fault, JobOptions, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
 };
 use std::collections::BTreeSet;
 
@@ -220,6 +220,10 @@ fn spec_of(
     let plan = choose(plan, newest, &parsed.target, &parsed.members)?;
     let target = resolved_target(&parsed.target, &plan);
     let renamed = parsed.names.resolve(&target)?;
+    let job_options = JobOptions {
+        later_tables: list_later_tables(&target, newest),
+        ..parsed.job_options.clone()
+    };
     Ok(RestoreSpec {
         members: map_members(&plan, newest, &source, &parsed.members)?,
         source: source.name,
@@ -236,8 +240,22 @@ fn spec_of(
         execution_locality: parsed.execution_locality.clone(),
         part_size,
         encryption: None,
-        job_options: parsed.job_options.clone(),
+        job_options,
     })
+}
+
+/// Lists the tables of a resolved target that a layer does not have.
+fn list_later_tables(target: &Target, layer: &Manifest) -> Vec<TableName> {
+    let Target::Tables(names) = target else {
+        return Vec::new();
+    };
+    let relations = layer.members.iter().flat_map(|member| &member.relations);
+    let held: BTreeSet<&TableName> = relations.map(|own| &own.relation.name).collect();
+    names
+        .iter()
+        .filter(|name| !held.contains(name))
+        .cloned()
+        .collect()
 }
 
 /// Expands the wildcards of a target as of the restored instant.

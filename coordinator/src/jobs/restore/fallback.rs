@@ -4,7 +4,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{DatabaseRun, Manifest};
 use holdfast_types::{
-    Fallback, Fault, LogPoint, MemberName, Millis, Position, RelationId, SegmentId, Timestamp,
+    Fallback, Fault, LogPoint, MemberName, Millis, Position, RelationId, SegmentId, Target,
+    TimeRequest, Timestamp,
 };
 
 use super::read_chain::RestoreChain;
@@ -27,9 +28,13 @@ pub(super) async fn find_fallback(
     log_point: Option<&LogPoint>,
 ) -> Result<Option<Fallback>, Fault> {
     let is_possible = layer.kind.is_logged() && core.replica.decodes(LEVEL);
-    let (Some(log_point), Some(time), true) = (log_point, at.time(), is_possible) else {
+    let is_of_tables = matches!(parsed.target, Target::Tables(_));
+    let Some(log_point) = log_point else {
         return Ok(None);
     };
+    if !is_possible || at.time().is_none() && !is_of_tables {
+        return Ok(None);
+    }
     let search = PointSearch {
         store: &found.store,
         layer,
@@ -37,8 +42,11 @@ pub(super) async fn find_fallback(
         time: if log_point.is_upper_bound {
             Timestamp::MAX
         } else {
-            time
+            at.time().unwrap_or(Timestamp::MAX)
         },
+        needs_later_point: is_of_tables
+            && !log_point.is_upper_bound
+            && parsed.time_request() != TimeRequest::Name,
     };
     let searches: Vec<_> = (log_point.segments.iter())
         .map(|(member, database, segment)| search.search_database(member, *database, *segment))
@@ -66,6 +74,8 @@ struct PointSearch<'a> {
     runs: &'a [DatabaseRun],
     /// No point may be later.
     time: Timestamp,
+    /// Whether the first point after the time is wanted, because it has the definitions of altered tables.
+    needs_later_point: bool,
 }
 
 struct FoundPoint {
@@ -91,7 +101,9 @@ impl PointSearch<'_> {
         let Some(points) = &own.points else {
             return Ok(None);
         };
-        let segment = if own.point().is_some_and(|point| point.time > self.time) {
+        let segment = if self.needs_later_point && own.gaps.total > 0 {
+            Some(find_next_point(log.on_timeline(id.timeline), id).await?)
+        } else if own.point().is_some_and(|point| point.time > self.time) {
             let is_own = |run: &&DatabaseRun| run.member == *member && run.database == database;
             let runs = || self.runs.iter().filter(is_own);
             let listed = runs().flat_map(|run| &run.segments);
@@ -131,4 +143,24 @@ impl PointSearch<'_> {
         }
         Ok(found)
     }
+}
+
+/// Returns the first segment after `own` whose point is later than the end of `own`, or else the last one.
+async fn find_next_point(log: DatabaseLog, own: SegmentId) -> Result<SegmentId, Fault> {
+    let limit = own.until.plus(MAX_POINT_DELAY);
+    let mut later = log.run_from(own.end, Some(limit)).await?;
+    later.retain(|id| own.until < id.until && id.until <= limit);
+    let mut low = 0;
+    let mut high = later.len();
+    while low < high {
+        // The answer is nearly always among the first few.
+        let middle = low.midpoint(high).min(2 * low);
+        let segment = log.segment(&later[middle]).await?;
+        if segment.point().is_some_and(|point| point.time > own.until) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    Ok(later.get(low).or(later.last()).copied().unwrap_or(own))
 }

@@ -30,6 +30,9 @@ pub struct Revisions {
     /// The log had not reached this position when the last DDL was seen, so that may lack its commits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_until: Option<WalPosition>,
+    /// No definition of the database has changed since this moment, unless `open_until` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steady_since: Option<LogMoment>,
     /// Oldest first.
     pub tables: BTreeMap<Oid, Vec<Revision>>,
 }
@@ -100,6 +103,7 @@ impl Revisions {
             version: VERSION,
             since,
             open_until: None,
+            steady_since: None,
             tables: BTreeMap::new(),
         }
     }

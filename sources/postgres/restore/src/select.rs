@@ -7,6 +7,7 @@ mod end_times;
 mod log;
 mod log_gaps;
 mod point;
+mod revised_tables;
 pub mod sequence_values;
 pub mod short_lived_partitions;
 pub mod skipped_objects;
@@ -21,8 +22,8 @@ use holdfast_postgres_state::DatabaseState;
 use holdfast_postgres_state::increment::KnownState;
 use holdfast_postgres_state::instant::{InstantPosition, trim_to};
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ErrorCode, Fault, Position, Target, Timestamp};
-use std::collections::BTreeSet;
+use holdfast_types::{AsOf, ErrorCode, Fault, Position, Target, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
@@ -209,63 +210,25 @@ impl Selection {
             scratch_dirs,
         });
         let taken_at = log.as_ref().and_then(|log| log.trim(&mut chains));
-        // With a log, the point lies after the layers.
-        let in_layers = restore.as_of.filter(|_| log.is_none());
-        let mut unknown = UnknownObjects::new(layer_reader);
-        if let Some(time) = in_layers.and_then(Position::time) {
-            chains.values_mut().for_each(|chain| trim_to(time, chain));
-        }
-        let mut databases = Vec::new();
-        let choices = choose(restore, &chains).map_err(|fault| explain_missing(fault, taken_at));
-        for (database, name, into) in choices? {
-            // One database may be restored into several, and each needs its own copy of the layers.
-            let layers = match chains.get_mut(&database) {
-                Some(chain) => std::mem::take(chain),
-                None => Vec::new(),
-            };
-            let layers = if layers.is_empty() {
-                again(&databases, database)?
-            } else {
-                layers
-            };
-            let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
-            let mut selected = SelectedDatabase::new(number, layers, name, into);
-            selected.state.known.clone_from(&known);
-            selected.condition =
-                Some(restore.job_options.condition.clone()).filter(|it| !it.is_empty());
-            selected.without =
-                SkippedObjects::find(restore, selected.newest()?, &selected.into, layer_reader)
-                    .await?;
-            match InstantPosition::of(in_layers, &selected.state.layers, layer_reader).await? {
-                InstantPosition::End => {}
-                InstantPosition::Inside(upto) => {
-                    selected.state.upto = Some(upto);
-                    unknown
-                        .look_at(&selected, restore.as_of, layer_reader)
-                        .await?;
-                }
-                InstantPosition::Outside(why) => {
-                    unknown.add_database(selected.source_name()?, &why)
-                }
-            }
-            databases.push(selected);
-        }
-        if restore.target == Target::Source
-            && databases
-                .iter()
-                .any(|selected| selected.state.upto.is_some())
+        let mut revised = None;
+        if let Some(log) = &log
+            && known.is_none()
         {
-            unknown
-                .check_source_objects(&databases, layer_reader)
-                .await?;
+            revised = Box::pin(log.select_revised(&chains)).await?;
         }
-        unknown.refuse(restore.as_of)?;
-        if let Some(log) = &log {
-            log.extend(&mut databases).await?;
-        } else if restore.as_of.is_none() {
-            note_end_times(&databases, layer_reader, &restore.notes)?;
-        }
+        let mut databases = match revised {
+            Some(selected) => vec![selected],
+            None => {
+                let selecting =
+                    select_databases(restore, known, chains, log.as_ref(), layer_reader);
+                let explain =
+                    |fault| explain_missing(fault, taken_at, log.as_ref().map(|own| own.as_of));
+                Box::pin(selecting).await?.map_err(explain)?
+            }
+        };
         for selected in &mut databases {
+            selected.condition =
+                Some(restore.job_options.condition.clone()).filter(|sql| !sql.is_empty());
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }
@@ -275,6 +238,72 @@ impl Selection {
             may_assign_owners: OnceCell::new(),
         })
     }
+}
+
+/// Selects each database at the restore point, or at an earlier state. The inner error says why the request
+/// cannot be met from the layers' objects.
+async fn select_databases(
+    restore: &LoggedRestore,
+    known: Option<KnownState>,
+    mut chains: BTreeMap<Oid, Vec<LayerCatalog>>,
+    log: Option<&LogRestore<'_>>,
+    layer_reader: &dyn LayerReader,
+) -> Result<Result<Vec<SelectedDatabase>, Fault>, Fault> {
+    // With a log, the point lies after the layers.
+    let in_layers = restore.as_of.filter(|_| log.is_none());
+    let mut unknown = UnknownObjects::new(layer_reader);
+    if let Some(time) = in_layers.and_then(Position::time) {
+        chains.values_mut().for_each(|chain| trim_to(time, chain));
+    }
+    let mut databases = Vec::new();
+    let choices = match choose(restore, &chains) {
+        Ok(choices) => choices,
+        Err(fault) => return Ok(Err(fault)),
+    };
+    for (database, name, into) in choices {
+        // One database may be restored into several, and each needs its own copy of the layers.
+        let layers = match chains.get_mut(&database) {
+            Some(chain) => std::mem::take(chain),
+            None => Vec::new(),
+        };
+        let layers = if layers.is_empty() {
+            again(&databases, database)?
+        } else {
+            layers
+        };
+        let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
+        let mut selected = SelectedDatabase::new(number, layers, name, into);
+        selected.state.known.clone_from(&known);
+        selected.without =
+            SkippedObjects::find(restore, selected.newest()?, &selected.into, layer_reader).await?;
+        match InstantPosition::of(in_layers, &selected.state.layers, layer_reader).await? {
+            InstantPosition::End => {}
+            InstantPosition::Inside(upto) => {
+                selected.state.upto = Some(upto);
+                unknown
+                    .look_at(&selected, restore.as_of, layer_reader)
+                    .await?;
+            }
+            InstantPosition::Outside(why) => unknown.add_database(selected.source_name()?, &why),
+        }
+        databases.push(selected);
+    }
+    if restore.target == Target::Source
+        && databases
+            .iter()
+            .any(|selected| selected.state.upto.is_some())
+    {
+        unknown
+            .check_source_objects(&databases, layer_reader)
+            .await?;
+    }
+    unknown.refuse(restore.as_of)?;
+    if let Some(log) = &log {
+        log.extend(&mut databases).await?;
+    } else if restore.as_of.is_none() {
+        note_end_times(&databases, layer_reader, &restore.notes)?;
+    }
+    Ok(Ok(databases))
 }
 
 /// Copies the layers of an already selected database, for another destination.
@@ -291,10 +320,17 @@ fn again(others: &[SelectedDatabase], database: Oid) -> Result<Vec<LayerCatalog>
     Ok(selected.state.layers.clone())
 }
 
-/// Explains that an object is only in a layer whose final snapshot was taken after the restore point.
-fn explain_missing(fault: Fault, taken_at: Option<Timestamp>) -> Fault {
-    let Some(taken_at) = taken_at.filter(|_| fault.code == ErrorCode::NotFound) else {
+/// Explains that an object is only in a layer whose final snapshot was taken after the restore point. `in_log` is
+/// that point, if it lies in the collected log.
+fn explain_missing(fault: Fault, taken_at: Option<Timestamp>, in_log: Option<Position>) -> Fault {
+    if fault.code != ErrorCode::NotFound {
         return fault;
+    }
+    let Some(taken_at) = taken_at else {
+        let Some(as_of) = in_log else { return fault };
+        let message = format!("{} as of {}", fault.message, AsOf::from(as_of));
+        return Fault::new(ErrorCode::NotCovered, message)
+            .hint("restore a later time, or use the name that it had then");
     };
     let message = format!(
         "{} at that time: it does not record the state of that object until {taken_at}",

@@ -13,6 +13,7 @@ pub mod moment;
 pub mod point;
 pub mod quiet_period;
 mod relation_changes;
+pub mod revised_state;
 pub mod segment;
 mod stored_changes;
 pub mod table_copies;

@@ -2,7 +2,9 @@
 
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, end_after};
 use holdfast_postgres_layer::lineage::LayerCatalog;
-use holdfast_postgres_log::changes::{ChangeStream, RowTally, TimeCut, UnplannedRelation};
+use holdfast_postgres_log::changes::{
+    BoundTable, ChangeStream, RowTally, TimeCut, UnplannedRelation,
+};
 use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
@@ -52,8 +54,8 @@ pub struct LogSelection {
 
 /// The changes of a [`LogSelection`], before they become a part of a state.
 pub struct FoldedLog {
-    changes: LoggedChanges,
-    upto: WalPosition,
+    pub(crate) changes: LoggedChanges,
+    pub(crate) upto: WalPosition,
     /// The changed relations that were not asked for.
     pub unplanned: Vec<UnplannedRelation>,
     /// The time that it reaches, if it ends early. It ends before replicated commits that may be
@@ -79,6 +81,19 @@ impl DatabaseState {
         tables: &BTreeSet<Oid>,
         reads_rows: bool,
     ) -> Result<FoldedLog, Fault> {
+        self.fold_bound_log(chain, selection, tables, Vec::new(), reads_rows)
+            .await
+    }
+
+    /// Like [`Self::fold_log`], and also for the `bound` tables, which DDL has changed.
+    pub(crate) async fn fold_bound_log(
+        &self,
+        chain: ChainReader<'_>,
+        selection: &LogSelection,
+        tables: &BTreeSet<Oid>,
+        bound: Vec<BoundTable>,
+        reads_rows: bool,
+    ) -> Result<FoldedLog, Fault> {
         let newest = self.newest()?;
         let base = &newest.catalog;
         let (upto, until) = match selection.as_of {
@@ -98,6 +113,7 @@ impl DatabaseState {
         let entries = tables.iter().filter_map(|oid| newest.relation(*oid));
         let layouts = Vec::from_iter(entries.map(|entry| Arc::new(entry.layout.clone())));
         let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
+        stream.bind(bound);
         stream.skip_known(known);
         let versions = LoggedVersions::read(chain.scratch_dirs.take().await?, &mut stream).await?;
         let dated = match stream.time_cut() {

@@ -179,6 +179,18 @@ pub enum RowOrder {
 }
 
 impl RestoredPoint {
+    /// Describes a moment that has the definitions of a point, and none of its rows.
+    pub(crate) fn without_rows(time: Timestamp, mut contents: PointContents) -> Self {
+        contents.tables.clear();
+        Self {
+            time,
+            sums: BTreeMap::new(),
+            contents,
+            doubted: BTreeSet::new(),
+            cached: Mutex::default(),
+        }
+    }
+
     pub fn has_scanned_rows(&self, table: Oid) -> bool {
         (self.contents.tables.get(&table)).is_some_and(|table| table.rows > 0)
     }

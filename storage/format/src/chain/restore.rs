@@ -75,13 +75,60 @@ impl Chain {
         point: &ChosenPoint<'_>,
         target: &Target,
     ) -> Result<RestorePlan, Fault> {
-        let mut plan = self.plan_restore(&point.base, target)?;
+        let later = self.list_later_tables(point, target);
+        let mut earlier = target.clone();
+        if let Target::Tables(names) = &mut earlier {
+            names.retain(|name| later.iter().all(|(_, relation)| relation.name != *name));
+        }
+        let mut plan = self.plan_restore(&point.base, &earlier)?;
         plan.at = point.at;
+        for (name, relation) in later {
+            if let Some(member) = plan.members.iter_mut().find(|own| own.name == *name) {
+                member.relations.push(RestoreRelation {
+                    first_layer: 0,
+                    relation: relation.clone(),
+                });
+            }
+        }
         if let Some(member) = &point.member {
             // The LSN does not apply to other members, which have their own logs.
             plan.members.retain(|held| held.name == *member);
         }
         Ok(plan)
+    }
+
+    /// Lists the named tables that only the layer after a point in the log has, each with its member. The source
+    /// finds out whether they existed at that point.
+    fn list_later_tables(
+        &self,
+        point: &ChosenPoint<'_>,
+        target: &Target,
+    ) -> Vec<(&MemberName, &Relation)> {
+        let (Target::Tables(names), Some(base)) = (target, point.base.layers.last()) else {
+            return Vec::new();
+        };
+        let base = &base.manifest;
+        if point.segments.is_empty() || !base.kind.is_logged() || base.members.len() > 1 {
+            return Vec::new();
+        }
+        let is_new = |name: &TableName| {
+            let mut held = base.members.iter().flat_map(|member| &member.relations);
+            !held.any(|own| own.relation.name == *name)
+        };
+        let mut layers = self.all_layers().map(|layer| &layer.manifest);
+        let next = layers.find(|manifest| manifest.end > base.end);
+        let mut found = Vec::new();
+        for member in next.into_iter().flat_map(|manifest| &manifest.members) {
+            let relations = member.relations.iter().map(|held| &held.relation);
+            let named =
+                relations.filter(|own| own.dropped_at.is_none() && names.contains(&own.name));
+            found.extend(
+                named
+                    .filter(|own| is_new(&own.name))
+                    .map(|own| (&member.name, own)),
+            );
+        }
+        found
     }
 
     fn plan_restore(

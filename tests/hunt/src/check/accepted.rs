@@ -36,7 +36,7 @@ const ACCEPTED: [Acceptance; 9] = [
         texts: &[
             "does not record the state",
             "is in the chain, but not as of",
-            "has no table \"",
+            "has no table ",
             "was added at about that time",
         ],
         applies: |it, group| it.needs_log && it.has_ddl(group),
@@ -82,8 +82,8 @@ const ACCEPTED: [Acceptance; 9] = [
         applies: |it, group| group.is_some_and(|own| it.unvalidated_groups.contains(&own)),
     },
     Acceptance {
-        reason: "tables are named as in the last backup",
-        texts: &["has no table \"", "is in the chain, but not as of"],
+        reason: "a table that DDL has named may need the next backup",
+        texts: &["has no table ", "is in the chain, but not as of"],
         applies: |it, group| it.reader == Reader::Tables && it.has_ddl(group),
     },
     Acceptance {

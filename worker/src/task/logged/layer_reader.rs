@@ -14,7 +14,7 @@ use holdfast_types::undo::LaterChain;
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
     JobOptions, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position,
-    RelationId, RestoreSpec, SegmentId, Timestamp,
+    RelationId, RestoreSpec, SegmentId, Target, Timestamp,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -459,10 +459,13 @@ pub(crate) fn restore_from(
     let is_end = spec.job_options.log_point.is_none()
         && newest.is_some_and(|manifest| spec.as_of == Position::Hlc(manifest.end));
     // With several members, one need not have every restored object.
-    let target = newest.map_or_else(
+    let mut target = newest.map_or_else(
         || spec.target.clone(),
         |manifest| manifest.narrow(from, &spec.target),
     );
+    if let Target::Tables(names) = &mut target {
+        names.extend_from_slice(&spec.job_options.later_tables);
+    }
     LoggedRestore {
         job,
         target,

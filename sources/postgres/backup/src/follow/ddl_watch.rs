@@ -246,6 +246,10 @@ impl DdlWatch {
             ddl.attribute(round, end, self.revisions.is_some(), summary);
             if let Some(revisions) = &mut self.revisions {
                 date_revisions(revisions, ddl, round, end, &self.last_changes);
+                if ddl.commits.end <= end {
+                    revisions.steady_since =
+                        revisions.steady_since.max(Some(ddl.first_moment_after()));
+                }
             }
         }
         self.open.retain(|ddl| end < ddl.commits.end);

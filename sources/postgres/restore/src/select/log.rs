@@ -38,7 +38,7 @@ pub(crate) struct LogRestore<'a> {
 }
 
 impl LogRestore<'_> {
-    fn is_upper_bound(&self) -> bool {
+    pub(super) fn is_upper_bound(&self) -> bool {
         let point = self.restore.job_options.log_point.as_ref();
         point.is_some_and(|point| point.is_upper_bound)
     }

@@ -23,6 +23,10 @@ impl LogRestore<'_> {
         &self,
         selected: &SelectedDatabase,
     ) -> Result<Option<Box<UsablePoint>>, Fault> {
+        // Nothing says whether a point precedes a position.
+        if self.as_of.time().is_none() {
+            return Ok(None);
+        }
         let base = &selected.newest()?.catalog;
         let database = base.relation_id(Oid(0));
         let last = self.log.point_segment(database);

@@ -130,8 +130,9 @@ pub(super) struct SeenDdl {
     alterations: Vec<WrittenAlteration>,
     /// The writers, each with its commit once the log has shown that.
     writers: BTreeMap<u32, Option<WalPosition>>,
-    /// The first transaction that looks like a migration.
+    /// The first and the last transaction that look like a migration.
     first: Option<LoggedCommit>,
+    last: Option<LoggedCommit>,
     /// Whether an earlier round had a part of its range.
     has_earlier_rounds: bool,
     has_found_drops: bool,
@@ -155,6 +156,7 @@ impl SeenDdl {
             alterations: Vec::new(),
             writers: writers.values().flatten().map(|xid| (*xid, None)).collect(),
             first: None,
+            last: None,
             has_earlier_rounds: false,
             has_found_drops: false,
         }
@@ -197,6 +199,21 @@ impl SeenDdl {
         })
     }
 
+    /// Returns the first moment that is known to follow all of it. The log must have passed it.
+    pub(super) fn first_moment_after(&self) -> LogMoment {
+        let is_traced = self.writers.values().all(Option::is_some);
+        match self.last {
+            Some(last) if is_traced && last.time != Timestamp::default() => LogMoment {
+                end: last.commit.plus(1),
+                time: last.time,
+            },
+            _ => LogMoment {
+                end: self.commits.end,
+                time: self.times.end,
+            },
+        }
+    }
+
     /// Adds its migrations among a round's commits to a summary, and its stand-in once the log has passed
     /// it at `end`. `has_empty` says whether the log shows the transactions without rows.
     pub(super) fn attribute(
@@ -214,6 +231,7 @@ impl SeenDdl {
             .copied()
             .collect();
         self.first = self.first.or(suspects.first().copied());
+        self.last = suspects.last().copied().or(self.last);
         let is_passed = self.commits.end <= end;
         if let [only] = suspects.as_slice()
             && is_passed

@@ -1,0 +1,191 @@
+//! The state of some tables at a commit after DDL, which no layer has the definitions of.
+//!
+//! A complete point of the same definitions gives those, even if it is later. The rows come from the newest
+//! layer and the log, through each table's [course](holdfast_postgres_layer::course).
+
+use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, end_after, from_json};
+use holdfast_postgres_layer::course::{CourseStart, Courses};
+use holdfast_postgres_layer::gaps::has_own_lines;
+use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
+use holdfast_postgres_layer::point::{PointContents, PointDetails};
+use holdfast_postgres_log::changes::{ALWAYS, BoundTable, ChangePosition, NeededValues};
+use holdfast_postgres_log::visibility::SnapshotIds;
+use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_source::POINT_LAYER;
+use holdfast_types::{Fault, Position, SegmentId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::DatabaseState;
+use crate::logged_state::{LogEnd, LogSelection};
+use crate::moment::ChainReader;
+use crate::point::RestoredPoint;
+use crate::segment::SegmentState;
+
+/// The definitions of a database at a moment after DDL.
+pub struct RevisedDefinitions {
+    /// The catalog of the point that has them.
+    pub layer: LayerCatalog,
+    details: PointDetails,
+    /// The state after the segment that names that point.
+    described: SegmentState,
+}
+
+/// How the lines of the tables are read.
+#[derive(Default)]
+struct TableLines {
+    /// The tables that DDL has not touched.
+    plain: BTreeSet<Oid>,
+    bound: Vec<BoundTable>,
+    contents: BTreeMap<Oid, Content>,
+}
+
+impl RevisedDefinitions {
+    /// Returns `None` unless DDL precedes a moment after `base`, and the point that `segment` names has the
+    /// same definitions as that moment. The segment must not precede the moment's own.
+    pub async fn find(
+        chain: ChainReader<'_>,
+        base: &DatabaseCatalog,
+        as_of: Position,
+        segment: SegmentId,
+    ) -> Result<Option<Self>, Fault> {
+        let database = base.relation_id(Oid(0));
+        let described = SegmentState::read(chain.log, database, segment).await?;
+        let revisions = described.description.revisions.as_ref();
+        let settled = revisions.filter(|own| own.open_until.is_none());
+        let Some(since) = settled.and_then(|own| own.steady_since) else {
+            return Ok(None);
+        };
+        let is_after_ddl = match as_of.time() {
+            Some(time) => since.time <= time,
+            None => since.end <= end_after(as_of)?,
+        };
+        if !is_after_ddl || since.end <= base.end {
+            return Ok(None);
+        }
+        let point = chain.log.point(database, segment).await?;
+        let Some(point) = point.filter(|own| since.time < own.time && since.end.0 <= own.end)
+        else {
+            return Ok(None);
+        };
+        let details = PointDetails::decode(&point.details)?;
+        let catalog = chain
+            .layer_reader
+            .blob(POINT_LAYER, &details.catalog)
+            .await?;
+        let catalog = DatabaseCatalog {
+            hold: base.hold.clone(),
+            ..DatabaseCatalog::decode(&catalog)?
+        };
+        Ok(Some(Self {
+            layer: LayerCatalog::new(POINT_LAYER, catalog),
+            details,
+            described,
+        }))
+    }
+
+    /// Returns `None` if the log does not lead from `base` to the definition of each table.
+    fn bind_tables(&self, base: &LayerCatalog, tables: &BTreeSet<Oid>) -> Option<TableLines> {
+        let catalog = &base.catalog;
+        let description = &self.described.description;
+        let courses = Courses::of(catalog, description.clone())?;
+        let snapshot: SnapshotIds = catalog.definitions.as_ref()?.snapshot.parse().ok()?;
+        let mut lines = TableLines::default();
+        for table in tables {
+            let now = &self.layer.relation(*table)?.layout;
+            let then = base.relation(*table);
+            if !now.is_tracked() || then.is_some_and(|entry| entry.standing.lag.is_some()) {
+                return None;
+            }
+            let start = CourseStart {
+                table: *table,
+                layout: then.map(|entry| &entry.layout),
+                snapshot: &snapshot,
+            };
+            let Some(course) = courses.follow(start, ALWAYS.end) else {
+                then.filter(|entry| has_own_lines(entry, catalog.end, catalog, description))?;
+                lines.plain.insert(*table);
+                lines.contents.insert(*table, Content::Continued);
+                continue;
+            };
+            let followed = course.select_columns(|span| !span.is_dropped());
+            if course.find_break(|_| true).is_some() || !is_same_table(&followed, now) {
+                return None;
+            }
+            lines.bound.push(BoundTable {
+                layout: Arc::new(now.clone()),
+                binding: Arc::new(course.binding()),
+                needs: NeededValues::OfLayout,
+            });
+            let added = course.list_added_values();
+            lines.contents.insert(*table, Content::Carried { added });
+        }
+        Some(lines)
+    }
+}
+
+fn is_same_table(one: &Layout, other: &Layout) -> bool {
+    one.qualified_name() == other.qualified_name()
+        && one.columns == other.columns
+        && one.key == other.key
+}
+
+impl DatabaseState {
+    /// Moves some tables to the moment of `selection`, which has these definitions. Returns whether the log has
+    /// their rows. If not, nothing has changed.
+    pub async fn add_revised_log(
+        &mut self,
+        chain: ChainReader<'_>,
+        selection: &LogSelection,
+        definitions: RevisedDefinitions,
+        tables: &BTreeSet<Oid>,
+        reads_rows: bool,
+    ) -> Result<bool, Fault> {
+        let base = self.newest()?;
+        let Some(mut lines) = definitions.bind_tables(base, tables) else {
+            return Ok(false);
+        };
+        let folding = self.fold_bound_log(chain, selection, &lines.plain, lines.bound, reads_rows);
+        let log = folding.await?;
+        if log.reached.is_some() || log.reshaped().next().is_some() {
+            return Ok(false);
+        }
+        let mut catalog = definitions.layer.catalog;
+        catalog.start = base.catalog.end;
+        catalog.end = log.upto;
+        for entry in &mut catalog.relations {
+            if let Some(content) = lines.contents.remove(&entry.layout.oid) {
+                entry.content = content;
+            }
+        }
+        log.changes.record_in(&mut catalog, false);
+        // A new table has no older rows, like one that was truncated.
+        for table in tables
+            .iter()
+            .filter(|table| base.relation(**table).is_none())
+        {
+            catalog
+                .truncations
+                .push((*table, ChangePosition::start_of(catalog.start)));
+        }
+        catalog.truncations.sort();
+
+        let contents = chain
+            .layer_reader
+            .blob(POINT_LAYER, &definitions.details.contents);
+        let mut contents: PointContents = from_json(&contents.await?)?;
+        definitions
+            .details
+            .update_sequences(&mut contents.sequences);
+        selection.state.update(&mut contents.sequences);
+        let last = selection
+            .segments
+            .last()
+            .ok_or_else(|| broken("its log is empty"))?;
+        let point =
+            RestoredPoint::without_rows(selection.as_of.time().unwrap_or(last.until), contents);
+        let layer = LayerCatalog::new(POINT_LAYER, catalog);
+        self.add_changes(layer, log.changes, LogEnd::Point(Box::new(point)));
+        Ok(true)
+    }
+}

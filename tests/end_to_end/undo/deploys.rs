@@ -1,0 +1,222 @@
+//! Undos, lists and restores in the seconds after DDL, as the owner of the tables.
+
+use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
+
+const TABLES: &str = "CREATE ROLE owner LOGIN; GRANT ALL ON DATABASE shop TO owner; GRANT ALL ON SCHEMA public TO owner;
+    SET ROLE owner;
+    CREATE TABLE schema_migrations (version text PRIMARY KEY);
+    CREATE TABLE posts (id serial PRIMARY KEY, title text NOT NULL, price numeric(6, 2), note text DEFAULT 'none' NOT NULL);
+    CREATE UNIQUE INDEX posts_note ON posts (note);
+    INSERT INTO posts (title, price, note) SELECT 'post ' || n, n + 0.25, 'note ' || n FROM generate_series(1, 6) n;
+    CREATE TABLE posts_tags (post_id int REFERENCES posts ON DELETE CASCADE, tag int);
+    INSERT INTO posts_tags SELECT id, generate_series(1, 3) FROM posts";
+
+/// A followed database.
+struct Deploy {
+    shop: ShopServer,
+    follower: Process,
+}
+
+impl Deploy {
+    async fn begin(more_tables: &str) -> Self {
+        let shop = ShopServer::new(&format!("{TABLES}; {more_tables}"));
+        let follower = shop.follow().await;
+        Self { shop, follower }
+    }
+
+    /// Runs one transaction, and returns its number.
+    fn commit(&self, sql: &str) -> String {
+        self.shop.sql(&format!(
+            "BEGIN; SET LOCAL ROLE owner; {sql}; SELECT pg_current_xact_id(); COMMIT"
+        ))
+    }
+
+    /// Keeps the follower from making a complete point until [`Self::add_point`].
+    fn freeze_follower(&self) {
+        self.follower.freeze(true);
+    }
+
+    /// Returns when the collection has a complete point of the present.
+    fn add_point(&self) {
+        self.follower.freeze(false);
+        self.shop
+            .types("holdfast point add deployed ./c")
+            .assert_ok();
+    }
+
+    fn undo(&self, transaction: &str, more: &str) -> Output {
+        let owner = self.shop.server.dsn_as("owner", "shop");
+        self.shop.types(&format!(
+            "holdfast undo ./c --to {owner} --transaction {transaction} {more}"
+        ))
+    }
+
+    fn read_rows(&self, table: &str) -> String {
+        self.shop.sql(&format!(
+            "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"
+        ))
+    }
+}
+
+#[tokio::test]
+async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
+    let deploy = Deploy::begin("").await;
+    let shop = &deploy.shop;
+    let posts = deploy.read_rows("posts");
+    let migration = deploy.commit(
+        "ALTER TABLE posts ALTER price TYPE int, DROP note, ADD slug text; INSERT INTO schema_migrations VALUES ('2')",
+    );
+    deploy.add_point();
+    let listed = shop.types(&format!("holdfast changes ./c --transaction {migration}"));
+    assert_ends(
+        &listed,
+        0,
+        "changed column price from numeric(6,2) to integer; dropped column note",
+    );
+
+    // A plan and a script change nothing.
+    let planned = deploy.undo(&migration, "--sql undo.sql");
+    assert!(
+        planned
+            .stdout
+            .contains("ADD COLUMN \"note\" \"text\" DEFAULT 'none'"),
+        "{planned:?}"
+    );
+    assert_eq!(shop.sql("SELECT sum(price) FROM posts"), "21");
+    shop.types("psql -X -v ON_ERROR_STOP=1 $SERVER/shop -f undo.sql")
+        .assert_ok();
+    assert_eq!(
+        shop.sql("SELECT sum(price), to_regclass('posts_note') FROM posts"),
+        "22.50|posts_note"
+    );
+
+    let partial = deploy.undo(&migration, "--yes");
+    assert_ends(
+        &partial,
+        8,
+        "run `ALTER TABLE \"public\".\"posts\" DROP COLUMN \"slug\";`",
+    );
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
+    deploy.commit("ALTER TABLE posts DROP slug");
+    deploy.undo(&migration, "--yes").assert_ok();
+    assert_eq!(deploy.read_rows("schema_migrations"), "");
+    assert_eq!(deploy.read_rows("posts"), posts);
+}
+
+#[tokio::test]
+async fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE large (id int PRIMARY KEY, body text, score int);
+        INSERT INTO large SELECT n, repeat('x', 1000), n FROM generate_series(1, 5000) n",
+    )
+    .await;
+    let shop = &deploy.shop;
+    let migration = deploy.commit("ALTER TABLE large DROP score; ALTER TABLE posts DROP note");
+    // Both rows will get the column's default, which its unique index does not allow.
+    deploy.commit("INSERT INTO posts (title) VALUES ('new'), ('newer')");
+    deploy.add_point();
+
+    let statement = "ALTER TABLE \"public\".\"large\" ADD COLUMN \"score\" integer;";
+    let partial = deploy.undo(&migration, "--yes");
+    assert_ends(&partial, 8, &format!("run `{statement}`, and undo again"));
+    assert_ends(
+        &partial,
+        8,
+        "mend those rows, run `CREATE UNIQUE INDEX \"posts_note\"",
+    );
+    assert_eq!(shop.sql("SELECT note FROM posts WHERE id = 6"), "note 6");
+    deploy.commit(&format!(
+        "{statement} UPDATE posts SET note = title WHERE id > 6"
+    ));
+    deploy.undo(&migration, "--yes").assert_ok();
+    assert_eq!(
+        shop.sql("SELECT count(*) FROM large WHERE score = id"),
+        "5000"
+    );
+}
+
+#[tokio::test]
+async fn the_rows_of_a_join_table_are_known_by_their_parents() {
+    let deploy = Deploy::begin("").await;
+    let shop = &deploy.shop;
+    deploy.freeze_follower();
+    deploy.commit("DELETE FROM posts_tags WHERE post_id = 6 AND tag = 1; INSERT INTO posts_tags VALUES (1, 9)");
+    let cascade = deploy.commit("DELETE FROM posts WHERE id <= 2");
+    let unrelated = deploy.commit(
+        "DELETE FROM posts_tags WHERE post_id = 5; UPDATE posts SET title = 'wrong' WHERE id = 5",
+    );
+    deploy.commit("DELETE FROM posts_tags WHERE post_id = 4 AND tag = 1");
+    deploy.add_point();
+
+    deploy.undo(&cascade, "--yes").assert_ok();
+    let counts = "SELECT string_agg(format('%s:%s', post_id, n), ' ') FROM (SELECT post_id, count(*) n FROM posts_tags GROUP BY 1 ORDER BY 1) t";
+    assert_eq!(shop.sql(counts), "1:4 2:3 3:3 4:2 6:2");
+
+    // Nothing tells these rows from those that others deleted. The other table does not wait for them.
+    let partial = deploy.undo(&unrelated, "--yes");
+    assert_ends(
+        &partial,
+        8,
+        "public.posts_tags is not undone: it has no key",
+    );
+    assert_eq!(shop.sql(counts), "1:4 2:3 3:3 4:2 6:2");
+    assert_eq!(shop.sql("SELECT title FROM posts WHERE id = 5"), "post 5");
+}
+
+#[tokio::test]
+async fn new_renamed_and_altered_tables_have_every_commit() {
+    let deploy = Deploy::begin("").await;
+    let shop = &deploy.shop;
+    deploy.freeze_follower();
+    deploy.commit(
+        "ALTER TABLE posts ADD likes int DEFAULT 7 NOT NULL, DROP note; ALTER TABLE posts RENAME TO articles;
+        CREATE TABLE drafts (id serial PRIMARY KEY, body text); INSERT INTO drafts (body) VALUES ('first')",
+    );
+    let good = deploy.commit(
+        "UPDATE articles SET likes = 8 WHERE id = 1; INSERT INTO drafts (body) VALUES ('second')",
+    );
+    let expected = ["articles", "drafts"].map(|table| deploy.read_rows(table));
+    let mistake = deploy.commit("UPDATE articles SET likes = 0; DELETE FROM drafts");
+    deploy.add_point();
+
+    let versions = shop.types("holdfast changes ./c --table articles --key id=1");
+    assert_ends(&versions, 0, "likes");
+    assert!(
+        versions.stdout.contains(&good) && versions.stdout.contains(&mistake),
+        "{versions:?}"
+    );
+    eventually("a backup has the new tables", || async {
+        let shown = shop.types("holdfast backups show ./c");
+        shown.stdout.contains("drafts").then_some(())
+    })
+    .await;
+    for (copy, moment) in [
+        ("early", format!("before:{mistake}")),
+        ("late", format!("after:{good}")),
+    ] {
+        let tables = "--table shop.public.articles --table shop.public.drafts";
+        let line = format!(
+            "holdfast restore ./c --to $SERVER/postgres {tables} --into-db {copy} --as-of {moment}"
+        );
+        shop.sql(&format!("CREATE DATABASE {copy}"));
+        shop.types(&line).assert_ok();
+        let read = |table| {
+            shop.server.psql(
+                copy,
+                &format!("SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"),
+            )
+        };
+        assert_eq!(["articles", "drafts"].map(read), expected, "{moment}");
+        assert_eq!(
+            shop.server
+                .psql(copy, "INSERT INTO drafts DEFAULT VALUES RETURNING id"),
+            "3"
+        );
+    }
+
+    deploy.undo(&mistake, "--yes").assert_ok();
+    assert_eq!(
+        ["articles", "drafts"].map(|table| deploy.read_rows(table)),
+        expected
+    );
+}
