@@ -22,8 +22,8 @@ use holdfast_types::Timestamp;
 
 use self::commands::{
     commands, commands_with_options, cutover_commands, held_commands, later_commands,
-    moving_commands, placing_commands, replacement_commands, resealing_commands,
-    shortfall_commands, waiting_commands,
+    later_table_commands, moving_commands, placing_commands, replacement_commands,
+    resealing_commands, shortfall_commands, waiting_commands,
 };
 
 fn directory() -> PathBuf {
@@ -180,6 +180,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("undos", crate::undos::commands(), 2),
         ("replacement", replacement_commands(), 2),
         ("cutover", cutover_commands(), 2),
+        ("later-tables", later_table_commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);

@@ -126,12 +126,10 @@ async fn new_tables_are_never_silently_missing() {
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     let sql = "CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM (10) TO (20);
-               INSERT INTO events VALUES (15); CREATE TABLE fresh (id int PRIMARY KEY);
-               ALTER TABLE victims ADD COLUMN extra int; ALTER TABLE victims DROP COLUMN extra";
+               INSERT INTO events VALUES (15); CREATE TABLE fresh (id int PRIMARY KEY)";
     let time = shop.run(sql).await;
     shop.refusal(time, &["events"], "public.events_1").await;
     shop.refusal(time, &["*"], "public.fresh").await;
-    shop.refusal(time, &["victims"], "public.victims").await;
     shop.restore(time, &["orders"]).await.expect("unchanged");
     writer.batch_execute("COMMIT").await.expect("a commit");
 

@@ -297,11 +297,12 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
     shop.sql(
         "ALTER TYPE state RENAME VALUE 'done' TO 'archived'; ALTER TYPE state ADD VALUE 'done'",
     );
-    assert_refused(
-        accident.undo("--yes"),
-        "exactly: public.nested (a label of its enum type was renamed",
+    let rest = accident.undo("--yes");
+    assert_ends(
+        &rest,
+        8,
+        "public.nested is not undone: a label of its enum type was renamed",
     );
-    let rest = accident.undo("--exclude-table nested --yes");
     assert_eq!(
         accident.rows("tasks"),
         r#"(1,archived,"{open,NULL,archived}")"#

@@ -24,12 +24,13 @@ async fn a_changed_definition_is_carried_or_refused_by_name() {
     let accident = shop.commit("DELETE FROM people WHERE id = 2").await;
     shop.run_to_point("").await;
     shop.psql("ALTER TABLE sales ALTER state TYPE int USING 0");
+    let why = "its column state was text, and is now integer";
     assert_refused(
-        &shop.undo(&accident, &["--yes"]),
-        "public.sales (its column state was text, and is now integer)",
+        &shop.undo(&accident, &["--yes", "--table", "sales"]),
+        &format!("public.sales ({why})"),
     );
-    shop.undo(&accident, &["--yes", "--exclude-table", "sales"])
-        .assert_ok();
+    let partial = shop.undo(&accident, &["--yes"]);
+    holdfast_tests::assert_ends(&partial, 8, &format!("public.sales is not undone: {why}"));
     assert_eq!(shop.psql("SELECT count(*) FROM people"), "20");
 }
 

@@ -177,6 +177,7 @@ async fn new_renamed_and_altered_tables_have_every_commit() {
     );
     let expected = ["articles", "drafts"].map(|table| deploy.read_rows(table));
     let mistake = deploy.commit("UPDATE articles SET likes = 0; DELETE FROM drafts");
+    deploy.commit("ALTER TABLE schema_migrations ADD later int");
     deploy.add_point();
 
     let versions = shop.types("holdfast changes ./c --table articles --key id=1");
@@ -219,4 +220,73 @@ async fn new_renamed_and_altered_tables_have_every_commit() {
         ["articles", "drafts"].map(|table| deploy.read_rows(table)),
         expected
     );
+}
+
+#[tokio::test]
+async fn values_that_a_rewrite_has_computed_are_never_guessed() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE stock (id int PRIMARY KEY, amount int); INSERT INTO stock VALUES (1, 1), (2, 2);
+        CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1), (2)",
+    )
+    .await;
+    let shop = &deploy.shop;
+    deploy.freeze_follower();
+    deploy.commit("ALTER TABLE stock ALTER amount TYPE bigint USING amount * 100");
+    deploy.commit("ALTER TABLE users ADD token uuid NOT NULL DEFAULT gen_random_uuid()");
+    let since = shop.now();
+    deploy.commit("DELETE FROM stock WHERE id = 2");
+    let until = shop.now();
+    let deletion = deploy.commit("DELETE FROM users WHERE id = 2");
+    deploy.add_point();
+
+    let period = format!("--since {since} --until {until} --table stock");
+    let refused = shop.types(&format!(
+        "holdfast undo ./c --to $SERVER/shop {period} --yes"
+    ));
+    assert_ends(&refused, 4, "a migration rewrote its column amount");
+    assert_eq!(deploy.read_rows("stock"), "(1,100)");
+    assert_ends(
+        &deploy.undo(&deletion, "--yes"),
+        8,
+        "column token of public.users was added",
+    );
+}
+
+#[tokio::test]
+async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE _prisma_migrations (id int PRIMARY KEY, is_finished bool);
+        CREATE TYPE mood AS ENUM ('sad', 'calm', 'glad');
+        CREATE TABLE lines (id int PRIMARY KEY, number serial, amount int, mood mood DEFAULT 'glad',
+            twice int GENERATED ALWAYS AS (amount * 2) STORED);
+        INSERT INTO lines (id, amount) VALUES (1, 5), (2, 6)",
+    )
+    .await;
+    let shop = &deploy.shop;
+    let insertion = deploy.commit("INSERT INTO _prisma_migrations VALUES (1, false)");
+    let migration = deploy.commit(
+        "ALTER TABLE lines DROP number, DROP amount CASCADE, ALTER mood DROP DEFAULT;
+        ALTER TYPE mood RENAME TO old_mood; CREATE TYPE mood AS ENUM ('sad', 'glad');
+        ALTER TABLE lines ALTER mood TYPE mood USING mood::text::mood, ALTER mood SET DEFAULT 'glad'; DROP TYPE old_mood",
+    );
+    let update = deploy.commit("UPDATE _prisma_migrations SET is_finished = true");
+    deploy.add_point();
+
+    let partial = deploy.undo(&format!("{migration},{update}"), "--yes");
+    assert_ends(&partial, 8, &format!("by adding {insertion} to its list"));
+    for line in partial
+        .stdout
+        .lines()
+        .filter(|line| line.starts_with("PROBLEM"))
+    {
+        if let Some(statements) = line.split('`').nth(1) {
+            deploy.commit(statements);
+        }
+    }
+    deploy
+        .undo(&format!("{insertion},{migration},{update}"), "--yes")
+        .assert_ok();
+    assert_eq!(deploy.read_rows("_prisma_migrations"), "");
+    let row = "INSERT INTO lines (id, amount, mood) VALUES (3, 7, 'calm') RETURNING number, twice";
+    assert_eq!(shop.sql(row), "3|14");
 }

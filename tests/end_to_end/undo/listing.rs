@@ -36,7 +36,7 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
         deleted,
         json!({"public.customers": 10, "public.sales": 100})
     );
-    assert_eq!(numbers(&shop.list(&["--limit", "1000"])).len(), 123);
+    assert_eq!(numbers(&shop.list(&["--limit", "1000"])).len(), 124);
     assert_eq!(numbers(&shop.list(&["--min-rows", "3"])), [&accident]);
     assert_eq!(numbers(&shop.list(&["--table", "events"])), [&event]);
     assert_eq!(numbers(&shop.list(&["--transaction", &first])), [&first]);

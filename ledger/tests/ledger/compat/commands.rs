@@ -199,6 +199,20 @@ pub(super) fn replacement_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns a restore of a table that was created after its newest layer.
+pub(super) fn later_table_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 4 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        let table = "shop.public.drafts".parse().expect("a name");
+        restore.job_options.later_tables = vec![table];
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 4);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns the promotion of a cutover.
 pub(super) fn cutover_commands() -> Vec<Command> {
     let mut world = World::new();

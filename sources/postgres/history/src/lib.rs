@@ -93,6 +93,7 @@ impl PostgresHistory {
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
         let logs = Vec::from_iter(chains.iter().map(|it| it.whole_log()));
+        let began = self.env.clock.now();
         let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
         loop {
             let mut opened = Vec::new();
@@ -116,6 +117,7 @@ impl PostgresHistory {
                     server,
                     undo,
                     steps,
+                    began,
                     may_await_point: has_time && databases().any(|own| own.will_reach(now)),
                 };
                 if let Some(prepared) = Box::pin(PreparedUndo::new(request, &opened)).await? {

@@ -46,6 +46,8 @@ pub struct Revision {
     pub snapshot: SnapshotIds,
     /// The transactions that wrote the definition, each with its commit if the log has that.
     pub writers: BTreeMap<u32, Option<WalPosition>>,
+    /// A moment after the last of them. `None` until the log has passed the DDL.
+    pub since: Option<LogMoment>,
     /// `None` if the table is new.
     pub before: Option<FormerTable>,
     pub after: RevisedTable,

@@ -8,8 +8,10 @@ use holdfast_postgres_layer::course::{CourseStart, Courses};
 use holdfast_postgres_layer::gaps::has_own_lines;
 use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_layer::point::{PointContents, PointDetails};
+use holdfast_postgres_layer::revisions::{LogMoment, Revision};
 use holdfast_postgres_log::changes::{ALWAYS, BoundTable, ChangePosition, NeededValues};
 use holdfast_postgres_log::visibility::SnapshotIds;
+use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_source::POINT_LAYER;
 use holdfast_types::{Fault, Position, SegmentId};
@@ -22,13 +24,15 @@ use crate::moment::ChainReader;
 use crate::point::RestoredPoint;
 use crate::segment::SegmentState;
 
-/// The definitions of a database at a moment after DDL.
+/// The definitions of a database at a complete point near a moment.
 pub struct RevisedDefinitions {
     /// The catalog of the point that has them.
     pub layer: LayerCatalog,
     details: PointDetails,
     /// The state after the segment that names that point.
     described: SegmentState,
+    /// Whether no definition of the database has changed between the moment and the point.
+    pub is_steady: bool,
 }
 
 /// How the lines of the tables are read.
@@ -41,8 +45,8 @@ struct TableLines {
 }
 
 impl RevisedDefinitions {
-    /// Returns `None` unless DDL precedes a moment after `base`, and the point that `segment` names has the
-    /// same definitions as that moment. The segment must not precede the moment's own.
+    /// Reads the point that `segment` names, if DDL has followed `base`. The segment must not precede the one
+    /// that contains `as_of`.
     pub async fn find(
         chain: ChainReader<'_>,
         base: &DatabaseCatalog,
@@ -56,18 +60,14 @@ impl RevisedDefinitions {
         let Some(since) = settled.and_then(|own| own.steady_since) else {
             return Ok(None);
         };
-        let is_after_ddl = match as_of.time() {
-            Some(time) => since.time <= time,
-            None => since.end <= end_after(as_of)?,
-        };
-        if !is_after_ddl || since.end <= base.end {
+        if since.end <= base.end {
             return Ok(None);
         }
-        let point = chain.log.point(database, segment).await?;
-        let Some(point) = point.filter(|own| since.time < own.time && since.end.0 <= own.end)
-        else {
+        let Some(point) = chain.log.point(database, segment).await? else {
             return Ok(None);
         };
+        let is_steady =
+            precedes(since, as_of) && since.time < point.time && since.end.0 <= point.end;
         let details = PointDetails::decode(&point.details)?;
         let catalog = chain
             .layer_reader
@@ -81,7 +81,25 @@ impl RevisedDefinitions {
             layer: LayerCatalog::new(POINT_LAYER, catalog),
             details,
             described,
+            is_steady,
         }))
+    }
+
+    /// Whether some of the tables have DDL, and all of that precedes both a moment and the point.
+    pub fn have_settled(&self, tables: &BTreeSet<Oid>, as_of: Position) -> bool {
+        let all = self.described.description.revisions.iter();
+        let own = all.flat_map(|all| tables.iter().filter_map(|table| all.tables.get(table)));
+        let revisions: Vec<&Revision> = own.flatten().collect();
+        let is_settled = |revision: &&Revision| {
+            revision.since.is_some_and(|since| precedes(since, as_of))
+                && revision.is_seen_by(&self.details.snapshot)
+        };
+        !revisions.is_empty() && revisions.iter().all(is_settled)
+    }
+
+    /// Returns an object's mark at or after the point.
+    pub fn find_mark(&self, object: &ObjectKey) -> Option<&DefinitionMark> {
+        self.described.description.schema.marks.get(object)
     }
 
     /// Returns `None` if the log does not lead from `base` to the definition of each table.
@@ -121,6 +139,13 @@ impl RevisedDefinitions {
             lines.contents.insert(*table, Content::Carried { added });
         }
         Some(lines)
+    }
+}
+
+fn precedes(moment: LogMoment, as_of: Position) -> bool {
+    match as_of.time() {
+        Some(time) => moment.time <= time,
+        None => end_after(as_of).is_ok_and(|upto| moment.end <= upto),
     }
 }
 

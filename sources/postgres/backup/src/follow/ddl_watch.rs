@@ -195,6 +195,7 @@ impl DdlWatch {
                     commits: commits.clone(),
                     snapshot: snapshot.clone(),
                     writers: own.into_iter().flatten().map(|xid| (*xid, None)).collect(),
+                    since: None,
                     before,
                     after,
                 };
@@ -289,6 +290,9 @@ fn date_revisions(
             && let Some(xid) = now.file_writer
         {
             now.is_truncated |= round.has_truncated(xid, &now.layout.display_name());
+        }
+        if is_passed {
+            revision.since = Some(ddl.first_moment_after_writers(revision.writers.keys().copied()));
         }
         let has_commits = revision.writers.values().all(Option::is_some);
         let is_traced = is_passed && has_commits && !revision.writers.is_empty();

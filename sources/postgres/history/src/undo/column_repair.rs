@@ -150,6 +150,10 @@ impl ColumnRepair {
             let opening: Vec<ReverseStep> = own.extract_if(.., is_opening).collect();
             repair.opening.extend(list_statements(&opening));
             repair.opening.extend(statement);
+            let is_default =
+                |step: &mut ReverseStep| matches!(step.kind, StepKind::ResetDefault(_));
+            let defaults: Vec<ReverseStep> = own.extract_if(.., is_default).collect();
+            repair.opening.extend(list_statements(&defaults));
             own.retain(|step| matches!(step.kind, StepKind::FinishColumn(_) | StepKind::Recreate));
             repair.finishing.extend(list_statements(&own));
             live.assume_column(&column, !opening.is_empty());
@@ -166,9 +170,12 @@ impl ColumnRepair {
             } else {
                 "the application would wait for an undo to"
             };
+            let mut sql = repair.opening.join(" ");
+            if repair.opening.len() > 1 {
+                sql = format!("BEGIN; {sql} COMMIT;");
+            }
             return Err(Obstacle::Advice(format!(
-                "its values need their columns, and {why} alter it: run `{}`, and undo again",
-                repair.opening.join(" ")
+                "its values need their columns, and {why} alter it: run `{sql}`, and undo again"
             )));
         }
         steps.retain(|step| !step.is_of(&lost.name) || !repair.has_opened(step));
@@ -219,6 +226,7 @@ fn is_for_column(step: &ReverseStep, column: &str) -> bool {
         StepKind::AddColumn(own)
         | StepKind::RetypeColumn(own)
         | StepKind::OpenColumn(own)
+        | StepKind::ResetDefault(own)
         | StepKind::FinishColumn(own) => own == column,
         StepKind::Recreate | StepKind::Redefine => {
             step.statement().is_some_and(|sql| has_name(sql, column))
@@ -306,8 +314,8 @@ async fn check_conversion(
         }
     }
     Err(Obstacle::Advice(format!(
-        "some values of its column {} do not fit the former type {}: give the column that type yourself, and undo again",
-        former.name, former.type_name
+        "the former type {} would round or reject some values that were written to its column {} since: find them with `SELECT * FROM {} WHERE {twice}::text <> {name}::text`, change them, and undo again",
+        former.type_name, former.name, live.quoted
     )))
 }
 

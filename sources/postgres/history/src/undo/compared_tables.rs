@@ -161,9 +161,7 @@ impl ComparedTables {
         }
         let untouched = self.waiting.into_keys().chain(self.refused.into_keys());
         left.extend(schema.list_problems(&untouched.collect()));
-        if left.is_empty() {
-            left.extend(schema.describe_later_record());
-        } else {
+        if !left.is_empty() {
             left.extend(keep_orm_record(&mut self.tables));
         }
         plan.problems.append(&mut left);

@@ -214,6 +214,26 @@ pub(super) fn list_keyless(
     Ok(ends)
 }
 
+/// Says so if rows come back without the values that a default such as `gen_random_uuid()` may have given them.
+fn describe_computed_values(
+    live: &LiveTable,
+    columns: &ColumnMatch,
+    difference: &TableDifference,
+) -> Option<String> {
+    let computed = live.columns.iter().find(|own| {
+        own.has_default
+            && own.added_value.is_none()
+            && !own.is_generated
+            && columns.unknown.contains(&own.column.name)
+    })?;
+    (live.is_original && difference.counts.deleted > 0).then(|| {
+        format!(
+            "column {} of {} was added at about that time, and the log lacks its values: the rows that come back get its default, which may differ from what they had",
+            computed.column.name, live.name
+        )
+    })
+}
+
 /// What the comparisons of all tables share.
 pub(super) struct UndoComparison<'a> {
     pub(super) session: &'a Session,
@@ -276,6 +296,7 @@ impl UndoComparison<'_> {
                 Box::pin(self.compare_lost(lost, &mut live, &labels, reversal)).await?
             }
         };
+        let doubt = doubt.or_else(|| describe_computed_values(&live, &columns, &difference));
         self.check_key_order(&live, &columns).await?;
         let env = stored.history.chain.scratch_dirs.env();
         if columns.has_taken_label(env, labels, &difference).await? {
@@ -489,9 +510,26 @@ impl UndoComparison<'_> {
         let difference = Box::pin(finding)
             .await?
             .map_err(|mismatch| mismatch.message)?;
-        pair.check_counts(difference.counts)
-            .map_or(Ok(ComparedRows::new(columns, difference)), |why| {
-                Err(why.into())
-            })
+        if let Some(why) = pair.check_counts(difference.counts) {
+            return Err(why.into());
+        }
+        // The rows that nobody has changed show whether a rewrite has kept the values.
+        let layout = &relations[0].layout;
+        for attnum in pair.list_rewritten()? {
+            let now = layout
+                .column(attnum)
+                .and_then(|(_, old)| live.find_column(old));
+            let Some(place) = now.and_then(|now| columns.place_of(&now.column.name)) else {
+                continue;
+            };
+            if pair.own_keys.is_some() || difference.updated_columns.contains(&place) {
+                return Err(format!(
+                    "a migration rewrote its column {} at about that time, and the log lacks the new values",
+                    columns.columns[place].name
+                )
+                .into());
+            }
+        }
+        Ok(ComparedRows::new(columns, difference))
     }
 }

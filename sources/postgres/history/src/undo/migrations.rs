@@ -5,15 +5,20 @@
 
 use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record, is_orm_record};
 use holdfast_postgres_server::layout::WalPosition;
-use holdfast_types::changes::TransactionSummary;
+use holdfast_types::changes::{Alteration, TransactionSummary};
 use holdfast_types::{Fault, Millis, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::moves::Commits;
 use crate::chains::JoinedHistory;
+use crate::transaction_test::is_in_period;
 use crate::walk::{HistoryPart, Visitor};
 
 /// How long before its record a part of a migration is looked for, and how long after it the record.
 const MAX_DISTANCE: Millis = Millis(5 * 60_000);
+
+/// How long after the last part of a migration an ORM records it.
+const MAX_RECORD_DELAY: Millis = Millis(10_000);
 
 /// The undone transactions that changed definitions or an ORM's record, and those around them.
 #[derive(Debug, Default)]
@@ -22,8 +27,8 @@ pub(super) struct Migrations {
     pub(super) own: Vec<TransactionSummary>,
     /// Other transactions and stand-ins that changed definitions, and may belong to an undone record.
     pub(super) related: Vec<TransactionSummary>,
-    /// A transaction that is not undone, and has only recorded the last of the undone migrations.
-    pub(super) later_record: Option<TransactionSummary>,
+    /// The transactions that are not undone, and have only recorded an undone migration.
+    pub(super) records: Vec<TransactionSummary>,
 }
 
 /// Collects the transactions and stand-ins of a period that changed definitions or an ORM's record.
@@ -70,6 +75,38 @@ async fn list_steps(
     Ok(steps.found)
 }
 
+pub(super) async fn has_ddl_since(
+    history: &JoinedHistory<'_>,
+    since: Timestamp,
+) -> Result<bool, Fault> {
+    let steps = list_steps(history, since, history.last().kept_until()).await?;
+    Ok(steps
+        .iter()
+        .any(|step| since < step.time && !step.schema.is_empty()))
+}
+
+/// Lists, by table, the columns that migrations have retyped in a period.
+pub(super) async fn list_retyped(
+    history: &JoinedHistory<'_>,
+    since: Timestamp,
+    until: Timestamp,
+) -> Result<BTreeMap<String, BTreeSet<String>>, Fault> {
+    let mut tables: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for step in list_steps(history, since, until).await? {
+        if !is_in_period(&step, since, until) {
+            continue;
+        }
+        for (table, alterations) in step.alterations {
+            for alteration in alterations {
+                if let Alteration::RetypedColumn { column, .. } = alteration {
+                    tables.entry(table.clone()).or_default().insert(column);
+                }
+            }
+        }
+    }
+    Ok(tables)
+}
+
 impl Migrations {
     /// `commits` lie between `since` and `until`.
     pub(super) async fn find(
@@ -108,12 +145,18 @@ impl Migrations {
                 .iter()
                 .filter(|other| may_be_by(other, step))
                 .collect();
-            if step.schema.is_empty() && records_migration(step) {
+            let has_ddl = !step.schema.is_empty() || !related.is_empty();
+            if !has_ddl && records_migration(step) {
                 let unrecorded = earlier
                     .iter()
                     .rev()
                     .take_while(|other| !has_orm_record(other));
-                related.extend(unrecorded.filter(|other| is_near(other, step)));
+                if earlier
+                    .last()
+                    .is_some_and(|last| step.time.since(last.time) <= MAX_RECORD_DELAY)
+                {
+                    related.extend(unrecorded.filter(|other| is_near(other, step)));
+                }
                 // The catalogs name only the last writer of a column.
                 if related.is_empty() && step.tables.len() == 1 {
                     related.extend(later.first().filter(|other| is_near(step, other)));
@@ -124,11 +167,12 @@ impl Migrations {
                     found.related.push(other.clone());
                 }
             }
-            let next = later.iter().find(|other| other.commit.is_some());
-            found.later_record = next
-                .filter(|next| !has_orm_record(step) && is_only_record(next))
-                .filter(|next| !is_undone(next) && is_near(step, next))
-                .cloned();
+            if !has_orm_record(step) {
+                let records = list_records(earlier, step, later).into_iter();
+                found
+                    .records
+                    .extend(records.filter(|record| !is_undone(record)).cloned());
+            }
         }
         found
     }
@@ -136,6 +180,32 @@ impl Migrations {
     pub(super) fn is_empty(&self) -> bool {
         self.own.is_empty() && self.related.is_empty()
     }
+}
+
+/// Lists the transactions that have only recorded a migration.
+fn list_records<'a>(
+    earlier: &'a [TransactionSummary],
+    migration: &TransactionSummary,
+    later: &'a [TransactionSummary],
+) -> Vec<&'a TransactionSummary> {
+    let later = later.iter().filter(|step| step.commit.is_some());
+    let mut later = later
+        .take_while(|step| is_only_record(step) && is_near(migration, step))
+        .peekable();
+    // Prisma inserts its record before the migration, and updates it afterwards.
+    let is_update = |step: &&TransactionSummary| {
+        let mut tables = step.tables.iter();
+        tables.all(|(table, counts)| table.ends_with("._prisma_migrations") && counts.inserted == 0)
+    };
+    if !later.peek().is_some_and(is_update) {
+        return later.take(1).collect();
+    }
+    let insertion = earlier.iter().rfind(|step| has_orm_record(step));
+    let insertion = insertion.filter(|step| is_only_record(step) && !is_update(step));
+    insertion
+        .into_iter()
+        .chain(later.take_while(is_update))
+        .collect()
 }
 
 /// Whether a transaction lies in the time of a stand-in.

@@ -7,8 +7,8 @@ use holdfast_postgres_schema::expressions::join_paths;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::Steps;
-use holdfast_types::Fault;
 use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
+use holdfast_types::{Fault, Timestamp};
 use std::sync::Arc;
 
 use super::compared_tables::ComparedTables;
@@ -35,6 +35,8 @@ pub(crate) struct UndoRequest<'a> {
     pub(crate) server: &'a Dsn,
     pub(crate) undo: &'a Undo,
     pub(crate) steps: &'a Steps,
+    /// When the user asked for it.
+    pub(crate) began: Timestamp,
     /// Whether the caller would try again with a later complete point.
     pub(crate) may_await_point: bool,
 }
@@ -51,6 +53,7 @@ impl PreparedUndo {
             server,
             undo,
             steps,
+            began,
             may_await_point,
         } = request;
         steps.begin("reading the changes", 0, 0);
@@ -69,7 +72,9 @@ impl PreparedUndo {
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
         left_out::check_patterns(&changes, patterns)?;
         let mut schema = Box::pin(changes.add_migrations(undo, &session)).await?;
-        if may_await_point && changes.awaits_point {
+        if may_await_point
+            && (changes.awaits_point || schema.may_be_outdated(&changes.history, began).await?)
+        {
             return Ok(None);
         }
         let is_same = is_same_database(&session, newest.newest()).await?;

@@ -32,7 +32,9 @@ pub(super) enum StepKind {
     RetypeColumn(String),
     /// It changes a column so that it takes its former values.
     OpenColumn(String),
-    /// It sets a column's default or `NOT NULL` again.
+    /// It sets a column's default again. Insertions may fail until then.
+    ResetDefault(String),
+    /// It makes a column `NOT NULL` again.
     FinishColumn(String),
     /// It creates an index or a constraint again, whose definition names its columns.
     Recreate,
@@ -68,6 +70,19 @@ pub(super) enum Remedy {
 impl ReverseStep {
     pub(super) fn is_of(&self, table: &QualifiedName) -> bool {
         matches!(&self.object, StepObject::Relation(own) if own == table)
+    }
+
+    /// Whether the live database was asked if it needs the step. Otherwise the newest whole state has said so.
+    pub(super) fn was_checked_live(&self) -> bool {
+        self.is_done.is_some()
+    }
+
+    /// Returns a warning that is needed for as long as this step is.
+    fn make_caution(&self, text: String) -> Self {
+        Self {
+            remedy: Remedy::Advice(text),
+            ..self.clone()
+        }
     }
 
     pub(super) fn statement(&self) -> Option<&str> {
@@ -233,7 +248,14 @@ impl<'a> SchemaDifference<'a> {
         for entry in self.after.archive.entries.iter().rev() {
             let is_new = self.before.find(entry).is_none() && self.newest.find(entry).is_some();
             if is_new && self.is_written(entry, &self.after) && !is_renamed(entry, &self.after) {
-                steps.extend(self.drop_entry(entry));
+                let step = self.drop_entry(entry);
+                if let Some(step) = &step
+                    && entry.is_table()
+                {
+                    let text = "first copy the rows that the application has written to it since, or they are lost";
+                    steps.push(step.make_caution(text.to_owned()));
+                }
+                steps.extend(step);
             }
         }
         for entry in &self.before.archive.entries {
@@ -248,6 +270,8 @@ impl<'a> SchemaDifference<'a> {
                 continue;
             } else if after.is_none() {
                 steps.push(self.create_entry(entry));
+            } else if let Some(labels) = self.list_label_steps(entry) {
+                steps.extend(labels);
             } else if entry.is_table() {
                 steps.extend(self.list_table_steps(entry));
             } else if !has_renames {
@@ -359,7 +383,8 @@ impl<'a> SchemaDifference<'a> {
 
     fn create_entry(&self, entry: &Entry) -> ReverseStep {
         let home = self.before.find_home(entry);
-        let mut step = self.make_step(entry, &self.before, &entry.definition);
+        let sql = entry.definition.clone() + &write_restart(entry).unwrap_or_default();
+        let mut step = self.make_step(entry, &self.before, &sql);
         step.is_done = ask_existence(entry, home);
         if let Some(table) = home.filter(|home| home.is_table() && self.after.find(home).is_none())
         {
@@ -372,6 +397,35 @@ impl<'a> SchemaDifference<'a> {
             step.kind = StepKind::Recreate;
         }
         step
+    }
+
+    /// Returns the steps that give an enum type its labels again, unless it has lost none.
+    fn list_label_steps(&self, entry: &Entry) -> Option<Vec<ReverseStep>> {
+        let before = list_labels(entry)?;
+        let after = list_labels(self.after.find(entry)?)?;
+        if after.iter().any(|label| !before.contains(label)) {
+            return None;
+        }
+        let name = qualified(entry.schema.as_deref()?, &entry.name);
+        let mut steps = Vec::new();
+        for (place, label) in before
+            .iter()
+            .enumerate()
+            .filter(|(_, label)| !after.contains(label))
+        {
+            let position = match place.checked_sub(1) {
+                Some(previous) => format!("AFTER {}", before[previous]),
+                None => format!("BEFORE {}", after.first()?),
+            };
+            let sql = format!("ALTER TYPE {name} ADD VALUE {label} {position};");
+            steps.push(ReverseStep {
+                is_done: Some(format!(
+                    "{label} = ANY (pg_catalog.enum_range(NULL::{name})::text[])"
+                )),
+                ..self.make_step(entry, &self.before, &sql)
+            });
+        }
+        (!steps.is_empty()).then_some(steps)
     }
 
     fn redefine_entry(&self, entry: &Entry) -> Option<ReverseStep> {
@@ -460,6 +514,35 @@ fn name_column(alteration: &Alteration) -> Option<&String> {
     }
 }
 
+/// Lists the labels of an enum type, as literals.
+fn list_labels(entry: &Entry) -> Option<Vec<&str>> {
+    let (_, labels) = entry.definition.split_once(" AS ENUM (")?;
+    let tokens = split_tokens(labels);
+    (entry.kind() == Kind::Type).then(|| tokens.filter(|token| token.starts_with('\'')).collect())
+}
+
+/// Returns the statement that moves a column's sequence past its values, if an entry makes such a sequence.
+fn write_restart(entry: &Entry) -> Option<String> {
+    let sql = entry.definition.trim();
+    let (table, column) = match sql.split_once(" OWNED BY ") {
+        Some((_, owner)) if sql.starts_with("ALTER SEQUENCE ") => {
+            let owner = owner.strip_suffix(';')?;
+            let dot = owner.rfind("\".\"")? + 1;
+            (&owner[..dot], &owner[dot + 1..])
+        }
+        _ => {
+            let (start, _) = sql
+                .strip_prefix("ALTER TABLE ")?
+                .split_once(" ADD GENERATED ")?;
+            start.split_once(" ALTER COLUMN ")?
+        }
+    };
+    let sequence = literal(&qualified(entry.schema.as_deref()?, &entry.name));
+    Some(format!(
+        " SELECT setval({sequence}, max({column})) FROM {table};"
+    ))
+}
+
 fn is_index_or_constraint(entry: &Entry) -> bool {
     matches!(
         entry.kind(),
@@ -514,6 +597,13 @@ fn ask_existence(entry: &Entry, home: Option<&Entry>) -> Option<String> {
             Some(ask_constraint(
                 &name_relation(table),
                 entry.own_name(&table.name),
+            ))
+        }
+        Kind::Type => {
+            let name = qualified(entry.schema.as_deref()?, &entry.name);
+            Some(format!(
+                "(pg_catalog.to_regtype({}) IS NOT NULL)",
+                literal(&name)
             ))
         }
         kind if is_relation(entry) || matches!(kind, Kind::Index | Kind::Sequence) => Some(

@@ -8,16 +8,17 @@ use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
-use holdfast_types::Fault;
 use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
 use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
+use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lost_columns::LostColumns;
-use super::migrations::Migrations;
+use super::migrations::{Migrations, has_ddl_since};
 use super::reversal::{Remedy, ReverseStep, SchemaDifference, StepKind, StepObject};
 use super::undone_changes::{TableChanges, UndoneChanges, list};
 use super::{UndoTable, UndoWork};
+use crate::chains::JoinedHistory;
 
 /// What is left to do to the schema.
 #[derive(Debug, Default)]
@@ -28,8 +29,6 @@ pub(super) struct SchemaWork {
     problems: Vec<String>,
     /// Whether the transactions changed definitions, or may have.
     has_migrations: bool,
-    /// Says so if the record of an undone migration stays.
-    later_record: Option<String>,
 }
 
 fn name_transaction(transaction: &TransactionSummary) -> String {
@@ -83,6 +82,7 @@ impl<'a> UndoneChanges<'a> {
         for other in &migrations.related {
             let mut steps = self.list_steps(other, session, &mut work).await?;
             steps.retain(|step| has_record || self.is_chosen(&step.object));
+            steps.retain(|step| work.steps.iter().all(|own| own.remedy != step.remedy));
             for (object, remedies) in describe_steps(&steps) {
                 let remedy = match other.id() {
                     Some(_) => "undo it too".to_owned(),
@@ -98,13 +98,14 @@ impl<'a> UndoneChanges<'a> {
                 ));
             }
         }
-        if let Some(record) = &migrations.later_record
+        if let Some(record) = migrations.records.first()
             && scope.tables.is_empty()
         {
-            work.later_record = Some(format!(
-                "{} has recorded the migration in {}: undo it too",
-                name_transaction(record),
-                list(record.tables.keys())
+            let ids = migrations.records.iter().filter_map(TransactionSummary::id);
+            work.problems.push(format!(
+                "other transactions have recorded the migration in {}: undo them together with it, by adding {} to its list",
+                list(record.tables.keys()),
+                list(ids)
             ));
         }
         Ok(work)
@@ -238,12 +239,22 @@ fn describe_steps(steps: &[ReverseStep]) -> Vec<(String, String)> {
     objects.into_iter().map(describe).collect()
 }
 
+/// Lets an index be built while the application writes. A partitioned index cannot be.
+fn avoid_index_lock(sql: &str) -> String {
+    let is_index = sql.starts_with("CREATE INDEX ") || sql.starts_with("CREATE UNIQUE INDEX ");
+    if is_index && !sql.contains(" ON ONLY ") {
+        sql.replacen("INDEX ", "INDEX CONCURRENTLY ", 1)
+    } else {
+        sql.to_owned()
+    }
+}
+
 fn describe_remedies(remedies: &[&Remedy]) -> String {
     let mut statements = Vec::new();
     let mut parts = Vec::new();
     for remedy in remedies {
         match remedy {
-            Remedy::Statement(sql) => statements.push(sql.as_str()),
+            Remedy::Statement(sql) => statements.push(avoid_index_lock(sql)),
             Remedy::Advice(advice) => parts.push(advice.clone()),
         }
     }
@@ -254,6 +265,20 @@ fn describe_remedies(remedies: &[&Remedy]) -> String {
 }
 
 impl SchemaWork {
+    /// Whether the user may have taken a step before `began` that only the next complete point will show.
+    pub(super) async fn may_be_outdated(
+        &self,
+        history: &JoinedHistory<'_>,
+        began: Timestamp,
+    ) -> Result<bool, Fault> {
+        if self.steps.iter().all(ReverseStep::was_checked_live) {
+            return Ok(false);
+        }
+        let [newest, _] = history.last().find_whole_states(&|_| false).await?;
+        let since = newest.map(|state| state.time).unwrap_or_default();
+        Ok(history.last().kept_until() < began || has_ddl_since(history, since).await?)
+    }
+
     pub(super) fn has_migrations(&self) -> bool {
         self.has_migrations
     }
@@ -270,10 +295,6 @@ impl SchemaWork {
             ));
         }
         problems
-    }
-
-    pub(super) fn describe_later_record(&self) -> Option<String> {
-        self.later_record.clone()
     }
 }
 

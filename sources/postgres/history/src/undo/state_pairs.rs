@@ -6,7 +6,7 @@
 
 use holdfast_postgres_layer::lineage::broken;
 use holdfast_postgres_log::summary::OtherTransactions;
-use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_state::moment::TableStates;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation};
@@ -16,6 +16,7 @@ use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::migrations::list_retyped;
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
 use super::table_names::SHARED_COUNTS;
@@ -54,6 +55,8 @@ pub(super) struct TablePair<'a> {
     pub(super) expected: Option<RowCounts>,
     /// Whether the states lie exactly around the changes.
     is_exact: bool,
+    /// The columns that a migration has given another type or computed anew between the states.
+    pub(super) retyped: BTreeSet<String>,
 }
 
 impl TablePair<'_> {
@@ -74,6 +77,25 @@ impl TablePair<'_> {
             "the log lacks its rows, and other changes at about that time hide which they were"
         };
         (!fits).then(|| why.to_owned())
+    }
+
+    /// Lists the numbers of the columns whose values a rewrite may have changed between the states.
+    pub(super) fn list_rewritten(&self) -> Result<Vec<i16>, Fault> {
+        let [before, after] = self.relations()?.map(|relation| &relation.layout);
+        if before.file_node == after.file_node {
+            return Ok(Vec::new());
+        }
+        let is_rewritten = |old: &&Column| {
+            let new = after.column(old.attnum);
+            self.retyped.contains(&old.name)
+                || new.is_some_and(|(_, new)| new.type_name != old.type_name)
+        };
+        Ok(before
+            .columns
+            .iter()
+            .filter(is_rewritten)
+            .map(|old| old.attnum)
+            .collect())
     }
 
     /// Returns the position from which the later state has no commit.
@@ -123,6 +145,7 @@ impl<'a> UndoneChanges<'a> {
                         only_deleted: false,
                         expected: None,
                         is_exact: false,
+                        retyped: BTreeSet::new(),
                     });
                     continue;
                 }
@@ -168,7 +191,13 @@ impl<'a> UndoneChanges<'a> {
         let is_wanted = |layout: &Layout| names.contains(&layout.qualified_name());
         let before = histories[0].select_whole(states[0], &is_wanted).await?;
         let after = histories[1].select_whole(states[1], &is_wanted).await?;
-        Ok(self.pair_states(histories, [before, after], &names))
+        let mut pairs = self.pair_states(histories, [before, after], &names);
+        let listing = list_retyped(&self.history, states[0].time, states[1].time);
+        let mut retyped = Box::pin(listing).await?;
+        for pair in &mut pairs {
+            pair.retyped = retyped.remove(&pair.name.to_string()).unwrap_or_default();
+        }
+        Ok(pairs)
     }
 
     pub(super) async fn pair_transaction(&mut self, undo: &Undo, commit: u64) -> Result<(), Fault> {

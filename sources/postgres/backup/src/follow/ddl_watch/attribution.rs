@@ -129,7 +129,7 @@ pub(super) struct SeenDdl {
     /// Those that no transaction was found for yet.
     alterations: Vec<WrittenAlteration>,
     /// The writers, each with its commit once the log has shown that.
-    writers: BTreeMap<u32, Option<WalPosition>>,
+    writers: BTreeMap<u32, Option<LoggedCommit>>,
     /// The first and the last transaction that look like a migration.
     first: Option<LoggedCommit>,
     last: Option<LoggedCommit>,
@@ -183,7 +183,7 @@ impl SeenDdl {
     }
 
     pub(super) fn find_commit(&self, xid: u32) -> Option<WalPosition> {
-        *self.writers.get(&xid)?
+        self.writers.get(&xid)?.map(|logged| logged.commit)
     }
 
     /// Whether the transaction was found that made the changes without a writer.
@@ -202,8 +202,24 @@ impl SeenDdl {
     /// Returns the first moment that is known to follow all of it. The log must have passed it.
     pub(super) fn first_moment_after(&self) -> LogMoment {
         let is_traced = self.writers.values().all(Option::is_some);
-        match self.last {
-            Some(last) if is_traced && last.time != Timestamp::default() => LogMoment {
+        self.moment_after(if is_traced { self.last } else { None })
+    }
+
+    /// Like [`Self::first_moment_after`], for the part that some transactions have written.
+    pub(super) fn first_moment_after_writers(
+        &self,
+        writers: impl Iterator<Item = u32>,
+    ) -> LogMoment {
+        let commits: Option<Vec<LoggedCommit>> =
+            writers.map(|xid| *self.writers.get(&xid)?).collect();
+        let commits = commits.into_iter().flatten();
+        self.moment_after(commits.max_by_key(|logged| logged.commit))
+    }
+
+    /// Returns the moment after a commit, or else the end of the whole range.
+    fn moment_after(&self, last: Option<LoggedCommit>) -> LogMoment {
+        match last {
+            Some(last) if last.time != Timestamp::default() => LogMoment {
                 end: last.commit.plus(1),
                 time: last.time,
             },
@@ -243,7 +259,7 @@ impl SeenDdl {
         self.has_earlier_rounds = true;
         for logged in suspects {
             if let Some(commit) = self.writers.get_mut(&logged.xid) {
-                *commit = Some(logged.commit);
+                *commit = Some(logged);
                 self.add_migration(logged, round, summary);
             }
         }

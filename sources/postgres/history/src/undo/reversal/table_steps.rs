@@ -31,6 +31,17 @@ fn ask_column(table: &QualifiedName, column: &str, condition: &str) -> String {
     )
 }
 
+/// The text of the default of a row in `pg_attribute`.
+const DEFAULT: &str = "(SELECT pg_catalog.pg_get_expr(adbin, adrelid) FROM pg_catalog.pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum))";
+
+/// Returns the condition that an expression gives a text of pg_dump, which quotes every name.
+fn has_text(expression: &str, dumped: &str) -> String {
+    format!(
+        "pg_catalog.replace({expression}, '\"', '') = {}",
+        literal(&dumped.replace('"', ""))
+    )
+}
+
 fn alter_table(table: &QualifiedName, kind: StepKind, action: &str) -> ReverseStep {
     let quoted = qualified(&table.schema, &table.name);
     ReverseStep {
@@ -61,14 +72,19 @@ impl AlteredTable<'_> {
             }
         }
         for new in &self.after.columns {
-            if self.is_own(&new.name) && self.before.column(&new.name).is_none() {
+            if self.is_own(new) && self.before.column(&new.name).is_none() {
                 let action = format!("DROP COLUMN {}", quote(&new.name));
                 let is_done = format!("NOT {}", ask_column(&self.name, &new.name, "true"));
-                steps.push(self.make_step(StepKind::Other, &action, Some(is_done)));
+                let step = self.make_step(StepKind::Other, &action, Some(is_done));
+                steps.push(step.make_caution(format!(
+                    "first copy what the application has written to column {} since, or that is lost",
+                    new.name
+                )));
+                steps.push(step);
             }
         }
         for old in &self.before.columns {
-            if self.is_own(&old.name) && self.after.column(&old.name) != Some(old) {
+            if self.is_own(old) && self.after.column(&old.name) != Some(old) {
                 steps.extend(self.list_column_steps(old));
             }
         }
@@ -83,9 +99,10 @@ impl AlteredTable<'_> {
         steps
     }
 
-    fn is_own(&self, column: &String) -> bool {
-        !self.renamed.contains(column)
-            && self.columns.as_ref().is_none_or(|own| own.contains(column))
+    /// The log names no generated column, so each of those counts.
+    fn is_own(&self, column: &DumpedColumn) -> bool {
+        let is_named = (self.columns.as_ref()).is_none_or(|own| own.contains(&column.name));
+        !self.renamed.contains(&column.name) && (is_named || column.generation.is_some())
     }
 
     fn make_step(&self, kind: StepKind, action: &str, is_done: Option<String>) -> ReverseStep {
@@ -128,18 +145,34 @@ impl AlteredTable<'_> {
             steps.push(alter(opening(), "DROP NOT NULL", ask("NOT attnotnull")));
         }
         let is_retyped = now.type_name != old.type_name;
+        let has_type = has_text(
+            "pg_catalog.format_type(atttypid, atttypmod)",
+            &old.type_name,
+        );
         // The server may be unable to convert a default.
-        if now.default.is_some() && (is_retyped || old.default.is_none()) {
-            steps.push(alter(opening(), "DROP DEFAULT", None));
+        if now.default.is_some() && old.default.is_none() {
+            steps.push(alter(opening(), "DROP DEFAULT", ask("NOT atthasdef")));
+        } else if now.default.is_some() && is_retyped {
+            steps.push(alter(opening(), "DROP DEFAULT", ask(&has_type)));
         }
         if is_retyped {
             let kind = StepKind::RetypeColumn(name.clone());
-            steps.push(alter(kind, &format!("TYPE {}", old.type_name), None));
+            let step = alter(kind, &format!("TYPE {}", old.type_name), ask(&has_type));
+            steps.push(step.make_caution(format!(
+                "first check that the values of column {name} fit its former type, or they are rounded"
+            )));
+            steps.push(step);
         }
         if let Some(default) = &old.default
             && (is_retyped || now.default != old.default)
         {
-            steps.push(alter(finishing(), &format!("SET DEFAULT {default}"), None));
+            let is_done = format!("{has_type} AND {}", has_text(DEFAULT, default));
+            let kind = StepKind::ResetDefault(name.clone());
+            steps.push(alter(
+                kind,
+                &format!("SET DEFAULT {default}"),
+                ask(&is_done),
+            ));
         }
         if old.not_null && !now.not_null {
             steps.push(alter(finishing(), "SET NOT NULL", ask("attnotnull")));
