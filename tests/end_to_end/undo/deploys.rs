@@ -51,6 +51,19 @@ impl Deploy {
         ))
     }
 
+    /// Runs the statements that the problems of an undo advise.
+    fn follow_advice(&self, output: &Output) {
+        for line in output
+            .stdout
+            .lines()
+            .filter(|line| line.starts_with("PROBLEM"))
+        {
+            if let Some((_, advice)) = line.split_once("run `") {
+                self.commit(advice.split('`').next().expect("statements"));
+            }
+        }
+    }
+
     fn read_rows(&self, table: &str) -> String {
         self.shop.sql(&format!(
             "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"
@@ -116,7 +129,7 @@ async fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named(
     deploy.commit("INSERT INTO posts (title) VALUES ('new'), ('newer')");
     deploy.add_point();
 
-    let statement = "ALTER TABLE \"public\".\"large\" ADD COLUMN \"score\" integer;";
+    let statement = "ALTER TABLE public.large ADD COLUMN \"score\" integer;";
     let partial = deploy.undo(&migration, "--yes");
     assert_ends(&partial, 8, &format!("run `{statement}`, and undo again"));
     assert_ends(
@@ -215,6 +228,10 @@ async fn new_renamed_and_altered_tables_have_every_commit() {
         );
     }
 
+    let beside =
+        format!("holdfast restore ./c --to $SERVER/shop --table drafts --as-of before:{mistake}");
+    assert_ends(&shop.types(&beside), 0, "the table is restored as");
+
     deploy.undo(&mistake, "--yes").assert_ok();
     assert_eq!(
         ["articles", "drafts"].map(|table| deploy.read_rows(table)),
@@ -274,19 +291,80 @@ async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record()
 
     let partial = deploy.undo(&format!("{migration},{update}"), "--yes");
     assert_ends(&partial, 8, &format!("by adding {insertion} to its list"));
-    for line in partial
-        .stdout
-        .lines()
-        .filter(|line| line.starts_with("PROBLEM"))
-    {
-        if let Some(statements) = line.split('`').nth(1) {
-            deploy.commit(statements);
-        }
-    }
+    deploy.follow_advice(&partial);
     deploy
         .undo(&format!("{insertion},{migration},{update}"), "--yes")
         .assert_ok();
     assert_eq!(deploy.read_rows("_prisma_migrations"), "");
     let row = "INSERT INTO lines (id, amount, mood) VALUES (3, 7, 'calm') RETURNING number, twice";
     assert_eq!(shop.sql(row), "3|14");
+}
+
+#[tokio::test]
+async fn columns_and_tables_that_have_taken_a_name_keep_their_values() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE a (id int PRIMARY KEY, price numeric); INSERT INTO a VALUES (1, 1.25);
+        CREATE TABLE b (id int PRIMARY KEY, price numeric, cents int); INSERT INTO b VALUES (1, 1.25, 125);
+        CREATE TABLE c (id int PRIMARY KEY); INSERT INTO c VALUES (1);
+        CREATE TABLE d (id int PRIMARY KEY); INSERT INTO d VALUES (1);
+        CREATE TABLE e (id int PRIMARY KEY, note text DEFAULT 'none') PARTITION BY RANGE (id);
+        CREATE TABLE e1 PARTITION OF e FOR VALUES FROM (0) TO (2); CREATE TABLE e2 PARTITION OF e DEFAULT;
+        INSERT INTO e VALUES (1, 'one'), (2, 'two')",
+    )
+    .await;
+    let migration = deploy.commit(
+        "ALTER TABLE a RENAME price TO old_price; ALTER TABLE a ADD price int; UPDATE a SET price = old_price;
+        ALTER TABLE b DROP price; ALTER TABLE b RENAME cents TO price;
+        ALTER TABLE c RENAME TO old_c; CREATE TABLE c (id text PRIMARY KEY);
+        DROP TABLE d; CREATE TABLE d (id int PRIMARY KEY);
+        ALTER TABLE e DROP note; INSERT INTO schema_migrations VALUES ('2')",
+    );
+    deploy.add_point();
+
+    let first = deploy.undo(&migration, "--yes");
+    assert_eq!(
+        ["a", "b"].map(|table| deploy.read_rows(table)),
+        ["(1,1.25,1)", "(1,125)"]
+    );
+    deploy.follow_advice(&first);
+    let second = deploy.undo(&migration, "--yes");
+    assert_ends(
+        &second,
+        8,
+        "public.d stays: it was dropped, and another table has its name",
+    );
+    assert!(!second.stdout.contains("run `"), "{second:?}");
+    let rows = ["a", "b", "c", "e", "schema_migrations"].map(|table| deploy.read_rows(table));
+    assert_eq!(
+        rows,
+        ["(1,1.25)", "(1,125,1.25)", "(1)", "(1,one) (2,two)", "(2)"]
+    );
+}
+
+#[tokio::test]
+async fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made() {
+    let deploy = Deploy::begin("").await;
+    deploy.freeze_follower();
+    deploy.commit("ALTER TABLE posts ADD token text; UPDATE posts SET token = id; INSERT INTO schema_migrations VALUES ('2')");
+    let migration = deploy.commit(
+        "ALTER TABLE posts ALTER token SET NOT NULL, DROP price; INSERT INTO schema_migrations VALUES ('3')",
+    );
+    deploy
+        .commit("CREATE INDEX later ON posts (title); INSERT INTO schema_migrations VALUES ('4')");
+    deploy.add_point();
+
+    let partial = deploy.undo(&migration, "--yes");
+    assert_ends(
+        &partial,
+        8,
+        "column token is new, and may be of an earlier migration",
+    );
+    assert!(!partial.stdout.contains("DROP"), "{partial:?}");
+    assert_eq!(
+        deploy
+            .shop
+            .sql("SELECT count(token), sum(price) FROM posts"),
+        "6|22.50"
+    );
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2) (3) (4)");
 }

@@ -107,7 +107,8 @@ fn new_names(
     let Target::Tables(tables) = newest.narrow(member, &spec.target) else {
         return Vec::new();
     };
-    let tables = tables.iter().filter(|table| !exclude.covers(table));
+    let tables = tables.iter().chain(&spec.job_options.later_tables);
+    let tables = tables.filter(|table| !exclude.covers(table));
     tables.map(|table| spec.new_name(table)).collect()
 }
 

@@ -261,9 +261,6 @@ impl Follower {
             unusable = std::mem::take(&mut decoder.unusable);
             for transaction in decoder.take_empty(&window) {
                 read.commits.add_empty(transaction);
-                if open.contains(&transaction.xid) {
-                    read.open_committed.insert(transaction.xid);
-                }
             }
         }
         let mut is_new = false;

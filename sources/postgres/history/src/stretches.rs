@@ -127,8 +127,10 @@ impl<'a> OwnWindow<'a> {
             .history
             .list_courses(self.window, table, self.commits.end);
         let courses = listing.await?;
-        if courses.is_empty() {
-            return self.find_unaltered(segments, table).await;
+        // A complete point after the DDL spares the lines that a course may be unable to read.
+        let unaltered = TableStretches(self.find_unaltered(segments, table).await?);
+        if courses.is_empty() || unaltered.cover(&self.commits) {
+            return Ok(unaltered.0);
         }
         let stretches = courses.iter().map(|own| self.begin_course(own));
         Ok(stretches

@@ -488,6 +488,14 @@ impl TableCourse {
             .min_by_key(|own| own.commits.start)
     }
 
+    /// Lists the numbers of the columns that one transaction has added.
+    pub fn list_added(&self, commit: WalPosition) -> impl Iterator<Item = i16> {
+        let spans = self.columns.values().map(|own| &own.span);
+        spans
+            .filter(move |span| span.certain.start == commit.plus(1))
+            .map(|span| span.attnum)
+    }
+
     /// Lists the columns that one transaction has dropped.
     pub fn list_dropped(&self, commit: WalPosition) -> Vec<&Column> {
         let columns = self.columns.values();

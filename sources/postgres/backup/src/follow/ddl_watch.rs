@@ -309,7 +309,9 @@ fn date_revisions(
         // The lines under the name of a dropped table are its own, unless another has taken the name.
         if is_dropped && !names.contains(&name) {
             let last = if is_passed {
-                last_changes.get(&name).copied()
+                last_changes
+                    .get(&name)
+                    .map(|change| ddl.leave_out_dropper(*change))
             } else {
                 round.last_moment()
             };

@@ -9,6 +9,7 @@ use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
+use holdfast_types::changes::Alteration;
 use holdfast_types::{ByteCount, Fault};
 
 use super::comparison::Obstacle;
@@ -133,6 +134,7 @@ impl ColumnRepair {
         let mut repair = Self::default();
         let mut left = steps.clone();
         for old in lost.list_lost() {
+            check_name_is_free(lost, old, live)?;
             let mut own: Vec<ReverseStep> = left
                 .extract_if(.., |step| {
                     step.is_of(&lost.name) && is_for_column(step, &old.name)
@@ -142,7 +144,7 @@ impl ColumnRepair {
                 Some(now) => plan_present(session, old, now, next).await?,
                 None => plan_missing(session, old).await?,
             };
-            let statement = column.write_statement(&root, &own);
+            let statement = column.write_statement(&root, live.ancestors.len() > 1, &own);
             if column.conversion.is_some() {
                 check_conversion(session, live, &column).await?;
             }
@@ -212,6 +214,32 @@ impl ColumnRepair {
     pub(super) fn has_statements(&self) -> bool {
         !self.opening.is_empty() || !self.finishing.is_empty()
     }
+}
+
+/// Refuses to give a dropped column's values to an older column that has only taken its name.
+fn check_name_is_free(
+    lost: &LostColumns<'_>,
+    old: &Column,
+    live: &LiveTable,
+) -> Result<(), Obstacle> {
+    let has_column = |name: &str| live.columns.iter().any(|own| own.column.name == name);
+    let alterations = lost.migration.alterations.get(&lost.name.to_string());
+    for alteration in alterations.into_iter().flatten() {
+        if let Alteration::RenamedColumn { from, to } = alteration
+            && *to == old.name
+            && live.find_column(old).is_none()
+            && has_column(to)
+            && !has_column(from)
+        {
+            return Err(Obstacle::Advice(format!(
+                "another column has taken the name of its dropped column {to}: run `ALTER TABLE {} RENAME COLUMN {} TO {};`, and undo again",
+                live.quoted,
+                quote(to),
+                quote(from)
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn list_statements(steps: &[ReverseStep]) -> impl Iterator<Item = String> {
@@ -321,7 +349,12 @@ async fn check_conversion(
 
 impl RepairedColumn {
     /// Returns the statement that adds or converts the column in `table`, if it needs one.
-    fn write_statement(&self, table: &str, steps: &[ReverseStep]) -> Option<String> {
+    fn write_statement(
+        &self,
+        table: &str,
+        is_partition: bool,
+        steps: &[ReverseStep],
+    ) -> Option<String> {
         let name = quote(&self.former.name);
         let type_name = match &self.former.collation {
             Some(collation) => format!("{} COLLATE {collation}", self.former.type_name),
@@ -340,10 +373,13 @@ impl RepairedColumn {
         let dumped = steps
             .iter()
             .find(|step| matches!(step.kind, StepKind::AddColumn(_)));
-        Some(match dumped.and_then(ReverseStep::statement) {
-            Some(sql) => sql.to_owned(),
-            None => format!("ALTER TABLE {table} ADD COLUMN {name} {type_name};"),
-        })
+        let dumped = dumped.and_then(|step| step.statement()?.split_once(" ADD COLUMN "));
+        let definition = dumped.map_or(format!("{name} {type_name};"), |(_, rest)| rest.to_owned());
+        // Each partition asks for the column of its parent.
+        let condition = if is_partition { "IF NOT EXISTS " } else { "" };
+        Some(format!(
+            "ALTER TABLE {table} ADD COLUMN {condition}{definition}"
+        ))
     }
 }
 
@@ -495,7 +531,7 @@ impl UndoTable {
         let count = try_query(session, &counting).await?;
         Ok((count != Some(0)).then(|| {
             format!(
-                "the migration computed column {} of {} anew, and {} rows that were written since keep such values: check those rows",
+                "the migration computed column {} of {} anew, and up to {} rows that were written since may keep such values: check the conflicts, and the new rows",
                 former.name,
                 self.live.name,
                 count.map_or("some".to_owned(), |count| count.to_string())

@@ -242,6 +242,8 @@ pub(super) struct UndoComparison<'a> {
     pub(super) on_conflict: OnConflict,
     pub(super) period: AccidentPeriod,
     pub(super) commits: &'a Commits,
+    /// See [`UndoneChanges::added_columns`](super::undone_changes::UndoneChanges::added_columns).
+    pub(super) added_columns: &'a BTreeSet<(Oid, i16)>,
     pub(super) moves: Arc<RowMoves>,
     pub(super) departures: Arc<Departures>,
     pub(super) repairs: Arc<Repairs>,
@@ -261,6 +263,12 @@ impl UndoComparison<'_> {
         let layout = stored.layout;
         let live = LiveTable::read(self.session, layout, self.is_same).await?;
         let mut live = live.ok_or(Obstacle::Missing)?;
+        let is_added = |attnum: i16| self.added_columns.contains(&(layout.oid, attnum));
+        for column in &mut live.columns {
+            if is_added(column.column.attnum) {
+                column.stored_attnum = 0;
+            }
+        }
         let mut labels = LabelChanges::default();
         let mut stamp = None;
         if let Some(time) = stored.point_time {
@@ -278,7 +286,7 @@ impl UndoComparison<'_> {
             .await?;
         }
         let ComparedRows {
-            columns,
+            mut columns,
             difference,
             doubt,
             repair,
@@ -296,6 +304,13 @@ impl UndoComparison<'_> {
                 Box::pin(self.compare_lost(lost, &mut live, &labels, reversal)).await?
             }
         };
+        for added in layout
+            .columns
+            .iter()
+            .filter(|column| is_added(column.attnum))
+        {
+            columns.dropped.retain(|name| *name != added.name);
+        }
         let doubt = doubt.or_else(|| describe_computed_values(&live, &columns, &difference));
         self.check_key_order(&live, &columns).await?;
         let env = stored.history.chain.scratch_dirs.env();

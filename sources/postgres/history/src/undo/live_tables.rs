@@ -54,7 +54,7 @@ pub(super) struct LiveColumn {
     pub(super) added_value: Option<String>,
     /// If its type is a domain, the type below all domains.
     pub(super) base_type: Option<String>,
-    /// The number of the stored column whose values it takes.
+    /// The number of the stored column whose values it takes, or zero.
     pub(super) stored_attnum: i16,
     /// If the undo has yet to add or convert it, the expression for the value that it will have then.
     pub(super) future_value: Option<String>,

@@ -59,8 +59,8 @@ impl Visitor for DeploySteps {
     }
 }
 
-/// Lists them, oldest first.
-async fn list_steps(
+/// Lists the transactions and stand-ins around a period that changed definitions or an ORM's record, oldest first.
+pub(super) async fn list_steps(
     history: &JoinedHistory<'_>,
     since: Timestamp,
     until: Timestamp,
@@ -268,7 +268,7 @@ mod tests {
         let found = undo(&steps, 2);
         assert_eq!(found.own, [steps[1].clone()]);
         assert_eq!(found.related, []);
-        assert_eq!(found.later_record, None);
+        assert_eq!(found.records, []);
     }
 
     #[test]
@@ -279,9 +279,16 @@ mod tests {
             make_step(3, false, true),
         ];
         assert_eq!(undo(&steps, 3).related, [steps[1].clone()]);
-        assert_eq!(undo(&steps, 2).later_record, Some(steps[2].clone()));
+        assert_eq!(undo(&steps, 2).records, [steps[2].clone()]);
         let both = Migrations::relate(&steps, |step| step.number > Some(1));
-        assert_eq!((both.related, both.later_record), (Vec::new(), None));
+        assert_eq!(both.related, []);
+        assert_eq!(both.records, []);
+    }
+
+    #[test]
+    fn ddl_long_before_a_record_is_no_part_of_its_migration() {
+        let steps = [make_step(1, true, false), make_step(60, false, true)];
+        assert_eq!(undo(&steps, 60).related, []);
     }
 
     #[test]

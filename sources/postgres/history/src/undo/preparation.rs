@@ -177,6 +177,7 @@ async fn begin_comparison<'a>(
         on_conflict: undo.on_conflict,
         period: AccidentPeriod::of(&undo.scope),
         commits,
+        added_columns: &changes.added_columns,
         moves: Arc::new(moves),
         departures: Arc::new(departures),
         repairs: Arc::new(repairs),

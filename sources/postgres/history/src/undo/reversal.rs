@@ -16,9 +16,12 @@ use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::migrations::list_steps;
+use super::moves::Commits;
 use crate::chains::JoinedHistory;
 use crate::states::WholeState;
 use crate::windows::DatabaseHistory;
+use holdfast_postgres_server::layout::WalPosition;
 
 /// The length of the longest statement that is printed, in bytes.
 const MAX_STATEMENT_BYTES: usize = 2000;
@@ -180,6 +183,8 @@ pub(super) struct SchemaDifference<'a> {
     before: DumpedState,
     after: DumpedState,
     newest: DumpedState,
+    /// The migrations between `before` and `after` that are not undone.
+    neighbours: Vec<TransactionSummary>,
 }
 
 impl<'a> SchemaDifference<'a> {
@@ -187,6 +192,7 @@ impl<'a> SchemaDifference<'a> {
     pub(super) async fn read(
         joined: &JoinedHistory<'_>,
         migration: &'a TransactionSummary,
+        undone: &Commits,
     ) -> Result<Option<Self>, Fault> {
         let history = joined.reaching(migration.time);
         let ([before, _], [_, after]) = match migration.since {
@@ -205,8 +211,16 @@ impl<'a> SchemaDifference<'a> {
         let (Some(before), Some(after), Some(newest)) = (before, after, newest) else {
             return Ok(None);
         };
+        let mut neighbours = list_steps(joined, before.time, after.time).await?;
+        neighbours.retain(|other| {
+            let is_other = other
+                .commit
+                .is_some_and(|commit| !undone.has(WalPosition(commit)));
+            is_other && other.commit != migration.commit && !before.has(other) && after.has(other)
+        });
         Ok(Some(Self {
             migration,
+            neighbours,
             before: DumpedState::read(history, &before).await?,
             after: DumpedState::read(history, &after).await?,
             newest: DumpedState::read(joined.last(), &newest).await?,
@@ -229,7 +243,57 @@ impl<'a> SchemaDifference<'a> {
                 needed.push(step);
             }
         }
+        let cautions: Vec<ReverseStep> = needed
+            .iter()
+            .filter_map(|step| self.warn_of_neighbour(step))
+            .collect();
+        needed.extend(cautions);
         Ok(needed)
+    }
+
+    /// Finds another migration that may have changed a table. A later one may have hidden all traces of it.
+    fn find_neighbour(&self, table: &QualifiedName) -> Option<&TransactionSummary> {
+        let name = table.to_string();
+        self.neighbours.iter().find(|other| {
+            let is_hidden =
+                other.commit < self.migration.commit && other.tables.contains_key(&name);
+            other.schema.contains_key(&name) || is_hidden
+        })
+    }
+
+    fn warn_of_neighbour(&self, step: &ReverseStep) -> Option<ReverseStep> {
+        let StepObject::Relation(table) = &step.object else {
+            return None;
+        };
+        let other = self.find_neighbour(table)?.id()?;
+        (step.kind == StepKind::Other).then(|| step.make_caution(format!(
+            "transaction {other} changed it within the same seconds, so leave out what is of that one, and then remove the ORM's record yourself"
+        )))
+    }
+
+    /// Whether a table of `before` has lost its name to another.
+    fn is_replaced(&self, table: &Entry) -> bool {
+        table.is_table()
+            && self
+                .after
+                .find(table)
+                .is_some_and(|other| other.oid != table.oid)
+    }
+
+    /// Returns the step for a table that was dropped, and whose name another has taken.
+    fn restore_replaced(&self, table: &Entry) -> Option<ReverseStep> {
+        let other = self.after.find(table)?;
+        let name = name_relation(table);
+        let advice = format!(
+            "it was dropped, and another table has its name: swap that for `holdfast restore --table {name} --as-of {}`",
+            self.before.time
+        );
+        (self.after.catalog.relation(table.oid).is_none()).then(|| ReverseStep {
+            is_done: Some(format!("{}::oid <> {}", find_relation(&name), other.oid)),
+            object: StepObject::Relation(name),
+            kind: StepKind::Other,
+            remedy: Remedy::Advice(advice),
+        })
     }
 
     fn list_all_steps(&self) -> Vec<ReverseStep> {
@@ -237,12 +301,14 @@ impl<'a> SchemaDifference<'a> {
         // Definitions name other objects, so they can only be compared once those have their names back.
         let has_renames = !steps.is_empty();
         let is_renamed = |entry: &Entry, state: &DumpedState| {
-            let home = state
-                .find_home(entry)
-                .map(|home| name_relation(home).to_string());
-            home.is_some_and(|home| {
+            state.find_home(entry).is_some_and(|home| {
+                let name = name_relation(home).to_string();
                 self.list_renamed_tables()
-                    .any(|names| names.contains(&&home))
+                    .any(|names| names.contains(&&name))
+                    || self
+                        .before
+                        .find(home)
+                        .is_some_and(|old| self.is_replaced(old))
             })
         };
         for entry in self.after.archive.entries.iter().rev() {
@@ -251,6 +317,7 @@ impl<'a> SchemaDifference<'a> {
                 let step = self.drop_entry(entry);
                 if let Some(step) = &step
                     && entry.is_table()
+                    && step.statement().is_some()
                 {
                     let text = "first copy the rows that the application has written to it since, or they are lost";
                     steps.push(step.make_caution(text.to_owned()));
@@ -259,6 +326,9 @@ impl<'a> SchemaDifference<'a> {
             }
         }
         for entry in &self.before.archive.entries {
+            if self.is_replaced(entry) && self.is_written(entry, &self.before) {
+                steps.extend(self.restore_replaced(entry));
+            }
             if !self.is_written(entry, &self.before) || is_renamed(entry, &self.before) {
                 continue;
             }
@@ -314,6 +384,8 @@ impl<'a> SchemaDifference<'a> {
             names.find(|name| tables().any(|entry| name_relation(entry) == *name))
         };
         let mut steps = Vec::new();
+        // A table that needs its name back from another comes last.
+        let mut last_steps = Vec::new();
         for (printed, alterations) in &self.migration.alterations {
             let Some(table) = find_table(&self.before, printed) else {
                 continue;
@@ -321,17 +393,43 @@ impl<'a> SchemaDifference<'a> {
             for alteration in alterations {
                 match alteration {
                     Alteration::Renamed { to } => {
-                        steps.extend(
-                            find_table(&self.after, to).map(|now| rename_table(&now, &table)),
-                        );
+                        let Some(now) = find_table(&self.after, to) else {
+                            continue;
+                        };
+                        let mut renaming = rename_table(&now, &table);
+                        if find_table(&self.after, printed).is_none() {
+                            renaming.is_done = Some(format!(
+                                "{} IS NOT NULL OR {} IS NULL",
+                                find_relation(&table),
+                                find_relation(&now)
+                            ));
+                            steps.push(renaming);
+                            continue;
+                        }
+                        if self
+                            .list_renamed_tables()
+                            .all(|[_, later]| later != printed)
+                        {
+                            last_steps.push(set_aside(&table, &now));
+                        }
+                        last_steps.push(renaming);
                     }
                     Alteration::RenamedColumn { from, to } => {
-                        steps.push(table_steps::rename_column(&table, to, from));
+                        let addition = Alteration::AddedColumn {
+                            column: from.clone(),
+                        };
+                        steps.extend(table_steps::rename_column(
+                            &table,
+                            to,
+                            from,
+                            alterations.contains(&addition),
+                        ));
                     }
                     _ => {}
                 }
             }
         }
+        steps.append(&mut last_steps);
         steps
     }
 
@@ -367,16 +465,23 @@ impl<'a> SchemaDifference<'a> {
         // Another migration of the same seconds has created the table.
         let change = self.migration.schema.get(&name_relation(entry).to_string());
         if entry.is_table() && change != Some(&SchemaChange::Created) {
-            return None;
+            let is_creation_undone = self.find_neighbour(&name_relation(entry)).is_none();
+            let step = self.make_step(entry, &self.after, "");
+            let advice =
+                "its former definition is unknown: take the change back yourself".to_owned();
+            return (!is_creation_undone).then(|| step.make_caution(advice));
         }
-        let is_earlier = self
-            .migration
-            .number
-            .and_then(|xid| ask_if_earlier(entry, home, xid));
-        let is_earlier = is_earlier.unwrap_or_else(|| "false".to_owned());
+        let others: Vec<u32> = self
+            .neighbours
+            .iter()
+            .filter_map(|other| other.number)
+            .collect();
+        let is_of_other =
+            (self.migration.number).and_then(|xid| ask_if_of_other(entry, home, xid, &others));
+        let is_of_other = is_of_other.unwrap_or_else(|| "false".to_owned());
         Some(ReverseStep {
             is_done: ask_existence(entry, home)
-                .map(|exists| format!("NOT {exists} OR {is_earlier}")),
+                .map(|exists| format!("NOT {exists} OR {is_of_other}")),
             ..self.make_step(entry, &self.after, &entry.drop)
         })
     }
@@ -486,11 +591,15 @@ impl<'a> SchemaDifference<'a> {
         let renamed = renamed
             .into_iter()
             .flatten()
-            .flat_map(|alteration| match alteration {
-                Alteration::RenamedColumn { from, to } => vec![from, to],
-                _ => Vec::new(),
+            .filter_map(|alteration| match alteration {
+                Alteration::RenamedColumn { from, to } => Some((from, to)),
+                _ => None,
             });
+        let neighbour = self.find_neighbour(&name);
         let table = table_steps::AlteredTable {
+            has_neighbour: neighbour.is_some(),
+            has_earlier_neighbour: neighbour
+                .is_some_and(|other| other.commit < self.migration.commit),
             before: TableItems::parse(&entry.definition),
             after,
             newest,
@@ -574,6 +683,20 @@ fn rename_table(now: &QualifiedName, former: &QualifiedName) -> ReverseStep {
     }
 }
 
+/// Frees the name of a table for the one that had it, and is called `former_table` now.
+fn set_aside(name: &QualifiedName, former_table: &QualifiedName) -> ReverseStep {
+    let aside = QualifiedName::new(&name.schema, &format!("{}_replaced", name.name));
+    ReverseStep {
+        object: StepObject::Relation(name.clone()),
+        is_done: Some(format!(
+            "{} IS NULL OR {} IS NULL",
+            find_relation(name),
+            find_relation(former_table)
+        )),
+        ..rename_table(name, &aside)
+    }
+}
+
 /// Returns an expression for the OID of a relation, or null.
 fn find_relation(name: &QualifiedName) -> String {
     let name = literal(&qualified(&name.schema, &name.name));
@@ -613,8 +736,13 @@ fn ask_existence(entry: &Entry, home: Option<&Entry>) -> Option<String> {
     }
 }
 
-/// Returns the condition that an older transaction than `xid` has made an entry's index or constraint.
-fn ask_if_earlier(entry: &Entry, home: Option<&Entry>, xid: u32) -> Option<String> {
+/// Returns the condition that one of `others`, or an older transaction than `xid`, has made an entry's index or constraint.
+fn ask_if_of_other(
+    entry: &Entry,
+    home: Option<&Entry>,
+    xid: u32,
+    others: &[u32],
+) -> Option<String> {
     let rows = match entry.kind() {
         Kind::Index => format!(
             "pg_index WHERE indexrelid = {}",
@@ -631,7 +759,7 @@ fn ask_if_earlier(entry: &Entry, home: Option<&Entry>, xid: u32) -> Option<Strin
         _ => return None,
     };
     Some(format!(
-        "EXISTS (SELECT FROM pg_catalog.{rows} AND pg_catalog.age(xmin) > pg_catalog.age('{xid}'::xid))"
+        "EXISTS (SELECT FROM pg_catalog.{rows} AND (pg_catalog.age(xmin) > pg_catalog.age('{xid}'::xid) OR xmin::text::int8 = ANY (ARRAY{others:?}::int8[])))"
     ))
 }
 

@@ -74,20 +74,20 @@ impl<'a> UndoneChanges<'a> {
             if !is_period {
                 Box::pin(self.add_lost_columns(migration)).await?;
             }
-            let mut steps = self.list_steps(migration, session, &mut work).await?;
+            let mut steps = Box::pin(self.list_steps(migration, session, &mut work)).await?;
             steps.retain(|step| has_record || self.is_chosen(&step.object));
             work.steps.append(&mut steps);
             self.leave_created(migration);
         }
         for other in &migrations.related {
-            let mut steps = self.list_steps(other, session, &mut work).await?;
+            let mut steps = Box::pin(self.list_steps(other, session, &mut work)).await?;
             steps.retain(|step| has_record || self.is_chosen(&step.object));
             steps.retain(|step| work.steps.iter().all(|own| own.remedy != step.remedy));
             for (object, remedies) in describe_steps(&steps) {
                 let remedy = match other.id() {
                     Some(_) => "undo it too".to_owned(),
                     None if steps.iter().any(destroys_values) => format!(
-                        "restore {object} as of {} beside the live one to see its values",
+                        "undo with --table and --dropped-column, or restore {object} as of {} beside the live one",
                         other.since.unwrap_or(other.time)
                     ),
                     None => remedies,
@@ -117,7 +117,7 @@ impl<'a> UndoneChanges<'a> {
         session: &Session,
         work: &mut SchemaWork,
     ) -> Result<Vec<ReverseStep>, Fault> {
-        let reading = SchemaDifference::read(&self.history, migration);
+        let reading = SchemaDifference::read(&self.history, migration, &self.commits);
         if let Some(difference) = Box::pin(reading).await? {
             return difference.list_steps(session).await;
         }
@@ -173,6 +173,25 @@ impl<'a> UndoneChanges<'a> {
 
     async fn add_lost_columns(&mut self, migration: &TransactionSummary) -> Result<(), Fault> {
         let commit = WalPosition(migration.commit.unwrap_or_default());
+        for own in self.history.list_windows(&(commit..commit.plus(1))) {
+            for table in own
+                .window
+                .courses
+                .iter()
+                .flat_map(|all| all.list_written_by(commit))
+            {
+                if let Some(based) = own.history.follow_layer(own.window, table, commit.plus(1))
+                    && based.base.entry.is_some()
+                {
+                    self.added_columns.extend(
+                        based
+                            .course
+                            .list_added(commit)
+                            .map(|attnum| (table, attnum)),
+                    );
+                }
+            }
+        }
         for found in LostColumns::find_all(&self.history, migration).await? {
             let name = match &found {
                 Ok(lost) => lost.name.clone(),

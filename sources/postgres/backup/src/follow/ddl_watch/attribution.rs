@@ -199,6 +199,18 @@ impl SeenDdl {
         })
     }
 
+    /// Returns the moment after a dropped table's last change, or the one before if that transaction may have
+    /// dropped it too. Such a transaction may also have rewritten the table.
+    pub(super) fn leave_out_dropper(&self, change: LogMoment) -> LogMoment {
+        if self.last.is_some_and(|last| change.end <= last.commit) {
+            return change;
+        }
+        LogMoment {
+            end: WalPosition(change.end.0.saturating_sub(1)),
+            time: Timestamp::from_micros(change.time.as_micros().saturating_sub(1)),
+        }
+    }
+
     /// Returns the first moment that is known to follow all of it. The log must have passed it.
     pub(super) fn first_moment_after(&self) -> LogMoment {
         let is_traced = self.writers.values().all(Option::is_some);

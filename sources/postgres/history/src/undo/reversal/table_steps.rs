@@ -4,7 +4,7 @@ use holdfast_postgres_schema::table_items::{DumpedColumn, TableItems};
 use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Timestamp;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Remedy, ReverseStep, StepKind, StepObject, ask_constraint, find_relation};
 
@@ -16,8 +16,12 @@ pub(super) struct AlteredTable<'a> {
     pub(super) newest: TableItems,
     /// The columns that the migration has changed, if that is known.
     pub(super) columns: Option<BTreeSet<&'a String>>,
-    /// Both names of the columns that it has renamed.
-    pub(super) renamed: BTreeSet<&'a String>,
+    /// The former and the later name of each column that it has renamed.
+    pub(super) renamed: BTreeMap<&'a String, &'a String>,
+    /// Whether another migration between the two states may have changed the table too.
+    pub(super) has_neighbour: bool,
+    /// Whether that precedes the migration.
+    pub(super) has_earlier_neighbour: bool,
     /// The time of `before`.
     pub(super) time: Timestamp,
 }
@@ -52,12 +56,41 @@ fn alter_table(table: &QualifiedName, kind: StepKind, action: &str) -> ReverseSt
     }
 }
 
-pub(super) fn rename_column(table: &QualifiedName, now: &str, former: &str) -> ReverseStep {
+/// With `is_name_taken`, the migration has also added a column under the former name.
+pub(super) fn rename_column(
+    table: &QualifiedName,
+    now: &str,
+    former: &str,
+    is_name_taken: bool,
+) -> Vec<ReverseStep> {
+    let has_former = ask_column(table, former, "true");
     let action = format!("RENAME COLUMN {} TO {}", quote(now), quote(former));
-    ReverseStep {
-        is_done: Some(ask_column(table, former, "true")),
-        ..alter_table(table, StepKind::Other, &action)
+    let mut renaming = alter_table(table, StepKind::Other, &action);
+    if !is_name_taken {
+        renaming.is_done = Some(has_former);
+        return vec![renaming];
     }
+    let is_renamed = format!("NOT {}", ask_column(table, now, "true"));
+    let mut steps =
+        drop_column(table, former, format!("{is_renamed} OR NOT {has_former}")).to_vec();
+    renaming.is_done = Some(is_renamed);
+    steps.push(renaming);
+    steps
+}
+
+fn drop_column(table: &QualifiedName, column: &str, is_done: String) -> [ReverseStep; 2] {
+    let step = ReverseStep {
+        is_done: Some(is_done),
+        ..alter_table(
+            table,
+            StepKind::Other,
+            &format!("DROP COLUMN {}", quote(column)),
+        )
+    };
+    let caution = format!(
+        "first copy what the application has written to column {column} since, or that is lost"
+    );
+    [step.make_caution(caution), step]
 }
 
 impl AlteredTable<'_> {
@@ -72,19 +105,25 @@ impl AlteredTable<'_> {
             }
         }
         for new in &self.after.columns {
-            if self.is_own(new) && self.before.column(&new.name).is_none() {
-                let action = format!("DROP COLUMN {}", quote(&new.name));
-                let is_done = format!("NOT {}", ask_column(&self.name, &new.name, "true"));
-                let step = self.make_step(StepKind::Other, &action, Some(is_done));
+            let is_renamed = self.renamed.values().any(|name| **name == new.name);
+            if !self.is_own(new) || is_renamed || self.before.column(&new.name).is_some() {
+                continue;
+            }
+            let is_done = format!("NOT {}", ask_column(&self.name, &new.name, "true"));
+            let [caution, step] = drop_column(&self.name, &new.name, is_done);
+            if self.has_earlier_neighbour {
+                // The catalogs name only the last writer of a column.
                 steps.push(step.make_caution(format!(
-                    "first copy what the application has written to column {} since, or that is lost",
+                    "column {} is new, and may be of an earlier migration: drop it only if it is of this one",
                     new.name
                 )));
-                steps.push(step);
+            } else {
+                steps.extend([caution, step]);
             }
         }
         for old in &self.before.columns {
-            if self.is_own(old) && self.after.column(&old.name) != Some(old) {
+            let is_changed = self.is_replaced(old) || self.after.column(&old.name) != Some(old);
+            if self.is_own(old) && !self.renamed.contains_key(&old.name) && is_changed {
                 steps.extend(self.list_column_steps(old));
             }
         }
@@ -102,7 +141,12 @@ impl AlteredTable<'_> {
     /// The log names no generated column, so each of those counts.
     fn is_own(&self, column: &DumpedColumn) -> bool {
         let is_named = (self.columns.as_ref()).is_none_or(|own| own.contains(&column.name));
-        !self.renamed.contains(&column.name) && (is_named || column.generation.is_some())
+        is_named || column.generation.is_some()
+    }
+
+    /// Whether another column has taken the name of a former one.
+    fn is_replaced(&self, old: &DumpedColumn) -> bool {
+        self.renamed.values().any(|name| **name == old.name)
     }
 
     fn make_step(&self, kind: StepKind, action: &str, is_done: Option<String>) -> ReverseStep {
@@ -125,7 +169,12 @@ impl AlteredTable<'_> {
         let opening = || StepKind::OpenColumn(name.clone());
         let finishing = || StepKind::FinishColumn(name.clone());
         let mut steps = Vec::new();
-        let Some(now) = self.newest.column(name) else {
+        let now = if self.is_replaced(old) {
+            None
+        } else {
+            self.newest.column(name)
+        };
+        let Some(now) = now else {
             let default = old.default.as_ref().map(|value| format!("DEFAULT {value}"));
             let clause = old.generation.clone().or(default);
             let words = ["ADD COLUMN", &quote(name), &old.type_name].map(str::to_owned);
@@ -142,7 +191,13 @@ impl AlteredTable<'_> {
             return steps;
         };
         if now.not_null && !old.not_null {
-            steps.push(alter(opening(), "DROP NOT NULL", ask("NOT attnotnull")));
+            // The undo never runs what may take back another migration.
+            let kind = if self.has_neighbour {
+                StepKind::Other
+            } else {
+                opening()
+            };
+            steps.push(alter(kind, "DROP NOT NULL", ask("NOT attnotnull")));
         }
         let is_retyped = now.type_name != old.type_name;
         let has_type = has_text(
