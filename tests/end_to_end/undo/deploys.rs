@@ -1,5 +1,6 @@
 //! Undos, lists and restores in the seconds after DDL, as the owner of the tables.
 
+use holdfast_postgres_testing::connect;
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 
 const TABLES: &str = "CREATE ROLE owner LOGIN; GRANT ALL ON DATABASE shop TO owner; GRANT ALL ON SCHEMA public TO owner;
@@ -367,4 +368,34 @@ async fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made()
         "6|22.50"
     );
     assert_eq!(deploy.read_rows("schema_migrations"), "(2) (3) (4)");
+}
+
+#[tokio::test]
+async fn tables_that_cannot_be_undone_are_named_and_stop_no_other() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE cache (id int PRIMARY KEY); INSERT INTO cache VALUES (1);
+        CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN feeling AS mood; CREATE TABLE moods (id feeling PRIMARY KEY)",
+    )
+    .await;
+    // An open writer keeps the next backup from recording that the table is unlogged.
+    let writer = connect(&deploy.shop.server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    deploy.commit("ALTER TABLE cache SET UNLOGGED");
+    let mistake = deploy
+        .commit("DELETE FROM cache; INSERT INTO moods VALUES ('sad'); UPDATE posts SET price = 0");
+    deploy.add_point();
+
+    let partial = deploy.undo(&mistake, "--yes");
+    assert_ends(
+        &partial,
+        8,
+        "public.cache is not undone, but it is not in the change log",
+    );
+    assert_ends(
+        &partial,
+        8,
+        "public.moods is not undone: the server cannot compare",
+    );
+    assert_eq!(deploy.shop.sql("SELECT sum(price) FROM posts"), "22.50");
 }

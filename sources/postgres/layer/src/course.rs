@@ -104,6 +104,14 @@ impl Courses {
         revisions.filter_map(|revision| Some(&revision.definition()?.layout))
     }
 
+    /// Lists the former names of the tables whose values the log has stopped keeping.
+    pub fn list_unkept(&self) -> impl Iterator<Item = QualifiedName> {
+        let revisions = self.revisions.tables.values().flatten();
+        revisions
+            .filter(|revision| revision.after == RevisedTable::Unkept)
+            .flat_map(Revision::list_names)
+    }
+
     /// Lists the tables with a revision.
     pub fn list_tables(&self) -> impl Iterator<Item = Oid> {
         self.revisions.tables.keys().copied()

@@ -360,7 +360,16 @@ impl UndoComparison<'_> {
             types.push(column.type_name.clone());
             let sort =
                 |name| format!("SELECT k FROM (SELECT NULL::{name} LIMIT 0) t (k) ORDER BY k;");
-            let sql = String::from_iter(types.iter().map(sort));
+            let mut sql = String::from_iter(types.iter().map(sort));
+            // The server sorts a domain over an enum type, but has no operator that takes one.
+            let mut key = columns.projection.key.iter().zip(&columns.operators);
+            if let Some((_, operator)) = key.find(|(own, _)| **own == place) {
+                let comparison = operator.compare("k", "k");
+                sql += &format!(
+                    "SELECT {comparison} FROM (SELECT NULL::{} LIMIT 0) t (k);",
+                    column.type_name
+                );
+            }
             match self.session.execute(&sql).await {
                 Err(fault) if is_undefined_function(&fault) => {
                     let name = &column.name;

@@ -1,6 +1,7 @@
 //! Finds the changes that an undo takes back, and the tables that they are in.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::course::Courses;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
@@ -211,7 +212,20 @@ impl<'a> UndoneChanges<'a> {
         let unlogged = catalogs
             .flat_map(DatabaseCatalog::unlogged_tables)
             .map(Layout::qualified_name);
-        self.unlogged = unlogged.filter(|it| !self.excluded.has(it)).collect();
+        let windows = self
+            .history
+            .histories()
+            .iter()
+            .flat_map(|history| &history.windows);
+        let courses = windows.filter_map(|window| window.courses.as_deref());
+        // A table that became unlogged after the transactions has its changes in the log.
+        let unkept = courses
+            .flat_map(Courses::list_unkept)
+            .filter(|name| !self.changed.contains(name));
+        self.unlogged = unlogged
+            .chain(unkept)
+            .filter(|name| !self.excluded.has(name))
+            .collect();
         if self.unlogged.is_empty() {
             return Ok(());
         }

@@ -271,7 +271,9 @@ mod tests {
             after: parse(after),
             newest: parse(newest),
             columns: None,
-            renamed: BTreeSet::new(),
+            renamed: BTreeMap::new(),
+            has_neighbour: false,
+            has_earlier_neighbour: false,
             time: Timestamp::default(),
         };
         let steps = table.list_steps();
