@@ -1,5 +1,7 @@
 //! Undoing in tables whose definitions have changed since, and in tables that the log lacks.
 
+use holdfast_tests::assert_ends;
+
 use super::{SHOP, assert_refused};
 use crate::exactness::followed_database::FollowedDatabase;
 
@@ -30,7 +32,7 @@ async fn a_changed_definition_is_carried_or_refused_by_name() {
         &format!("public.sales ({why})"),
     );
     let partial = shop.undo(&accident, &["--yes"]);
-    holdfast_tests::assert_ends(&partial, 8, &format!("public.sales is not undone: {why}"));
+    assert_ends(&partial, 8, &format!("public.sales is not undone: {why}"));
     assert_eq!(shop.psql("SELECT count(*) FROM people"), "20");
 }
 
@@ -73,5 +75,22 @@ async fn a_dropped_column_comes_back_by_sql() {
         cluster.collection()
     );
     cluster.command(&["sql", &statement]).assert_ok();
+    assert_eq!(shop.psql(emails), before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_is_listed_planned_and_undone_by_sql() {
+    let shop = FollowedDatabase::new(SHOP).await;
+    let emails = "SELECT id, email FROM customers ORDER BY id";
+    let before = shop.psql(emails);
+    let migration = shop.commit("ALTER TABLE customers DROP email").await;
+    shop.run_to_point("").await;
+    let cluster = &shop.followed.system.cluster;
+    let target = format!("TRANSACTION {migration} IN '{}'", cluster.collection());
+    let run = |statement: String| cluster.command(&["sql", &statement]);
+    let listed = run(format!("SHOW CHANGES OF {target}"));
+    assert_ends(&listed, 0, "dropped column email");
+    assert_ends(&run(format!("UNDO {target} DRY RUN")), 0, "ADD COLUMN");
+    run(format!("UNDO {target}")).assert_ok();
     assert_eq!(shop.psql(emails), before);
 }

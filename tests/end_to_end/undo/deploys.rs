@@ -34,6 +34,8 @@ impl Deploy {
 
     /// Keeps the follower from making a complete point until [`Self::add_point`].
     fn freeze_follower(&self) {
+        // The follower then has nothing to read, and so holds no lock on a table.
+        self.add_point();
         self.follower.freeze(true);
     }
 

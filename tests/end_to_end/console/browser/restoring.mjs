@@ -206,6 +206,10 @@ export async function bugAndDroppedColumn({ page, checkLooks }) {
 
   await open(page, "shop");
   await page.getByRole("link", { name: "Find an accident" }).click();
+  const migration = page.getByRole("row").filter({ hasText: "dropped column note" });
+  await migration.getByRole("link", { name: "Undo" }).click();
+  await page.getByText("500 to set back").waitFor();
+  await page.goBack();
   await page.getByText("Bring back a dropped column").click();
   await page.getByLabel("Table that has lost it").fill("<b>lines");
   await page.getByLabel("Its name").fill("note");

@@ -3,12 +3,14 @@
 //! The whole states around the migration have pg_dump's definitions of all objects. What differs between
 //! them in the objects that the migration wrote is its work.
 
+mod live_checks;
+mod renames;
 mod table_steps;
 
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_schema::table_items::TableItems;
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
-use holdfast_postgres_server::identifier::{literal, qualified, quote};
+use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::sql_tokens::split_tokens;
@@ -16,6 +18,7 @@ use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::live_checks::{ask_existence, ask_if_of_other, find_relation};
 use super::migrations::list_steps;
 use super::moves::Commits;
 use crate::chains::JoinedHistory;
@@ -361,78 +364,6 @@ impl<'a> SchemaDifference<'a> {
         written.keys().any(|name| name.contains(' '))
     }
 
-    /// Lists the former and the later name of each renamed table.
-    fn list_renamed_tables(&self) -> impl Iterator<Item = [&String; 2]> {
-        self.migration.alterations.iter().flat_map(|(table, own)| {
-            own.iter().filter_map(move |alteration| match alteration {
-                Alteration::Renamed { to } => Some([table, to]),
-                _ => None,
-            })
-        })
-    }
-
-    fn list_renames(&self) -> Vec<ReverseStep> {
-        let find_table = |state: &DumpedState, printed: &str| {
-            let mut names = QualifiedName::list_readings(printed);
-            let tables = || {
-                state
-                    .archive
-                    .entries
-                    .iter()
-                    .filter(|entry| entry.is_table())
-            };
-            names.find(|name| tables().any(|entry| name_relation(entry) == *name))
-        };
-        let mut steps = Vec::new();
-        // A table that needs its name back from another comes last.
-        let mut last_steps = Vec::new();
-        for (printed, alterations) in &self.migration.alterations {
-            let Some(table) = find_table(&self.before, printed) else {
-                continue;
-            };
-            for alteration in alterations {
-                match alteration {
-                    Alteration::Renamed { to } => {
-                        let Some(now) = find_table(&self.after, to) else {
-                            continue;
-                        };
-                        let mut renaming = rename_table(&now, &table);
-                        if find_table(&self.after, printed).is_none() {
-                            renaming.is_done = Some(format!(
-                                "{} IS NOT NULL OR {} IS NULL",
-                                find_relation(&table),
-                                find_relation(&now)
-                            ));
-                            steps.push(renaming);
-                            continue;
-                        }
-                        if self
-                            .list_renamed_tables()
-                            .all(|[_, later]| later != printed)
-                        {
-                            last_steps.push(set_aside(&table, &now));
-                        }
-                        last_steps.push(renaming);
-                    }
-                    Alteration::RenamedColumn { from, to } => {
-                        let addition = Alteration::AddedColumn {
-                            column: from.clone(),
-                        };
-                        steps.extend(table_steps::rename_column(
-                            &table,
-                            to,
-                            from,
-                            alterations.contains(&addition),
-                        ));
-                    }
-                    _ => {}
-                }
-            }
-        }
-        steps.append(&mut last_steps);
-        steps
-    }
-
     fn make_step(&self, entry: &Entry, state: &DumpedState, sql: &str) -> ReverseStep {
         let object = match state.find_home(entry) {
             Some(home) => StepObject::Relation(name_relation(home)),
@@ -657,110 +588,6 @@ fn is_index_or_constraint(entry: &Entry) -> bool {
         entry.kind(),
         Kind::Index | Kind::Constraint | Kind::ForeignKey
     )
-}
-
-fn rename_table(now: &QualifiedName, former: &QualifiedName) -> ReverseStep {
-    let mut statements = Vec::new();
-    let table = qualified(&now.schema, &now.name);
-    if now.name != former.name {
-        statements.push(format!(
-            "ALTER TABLE {table} RENAME TO {};",
-            quote(&former.name)
-        ));
-    }
-    if now.schema != former.schema {
-        let table = qualified(&now.schema, &former.name);
-        statements.push(format!(
-            "ALTER TABLE {table} SET SCHEMA {};",
-            quote(&former.schema)
-        ));
-    }
-    ReverseStep {
-        object: StepObject::Relation(former.clone()),
-        kind: StepKind::Other,
-        remedy: Remedy::Statement(statements.join(" ")),
-        is_done: Some(format!("{} IS NULL", find_relation(now))),
-    }
-}
-
-/// Frees the name of a table for the one that had it, and is called `former_table` now.
-fn set_aside(name: &QualifiedName, former_table: &QualifiedName) -> ReverseStep {
-    let aside = QualifiedName::new(&name.schema, &format!("{}_replaced", name.name));
-    ReverseStep {
-        object: StepObject::Relation(name.clone()),
-        is_done: Some(format!(
-            "{} IS NULL OR {} IS NULL",
-            find_relation(name),
-            find_relation(former_table)
-        )),
-        ..rename_table(name, &aside)
-    }
-}
-
-/// Returns an expression for the OID of a relation, or null.
-fn find_relation(name: &QualifiedName) -> String {
-    let name = literal(&qualified(&name.schema, &name.name));
-    format!("pg_catalog.to_regclass({name})")
-}
-
-/// Returns the condition that a table has a constraint.
-fn ask_constraint(table: &QualifiedName, name: &str) -> String {
-    format!(
-        "EXISTS (SELECT FROM pg_catalog.pg_constraint WHERE conrelid = {} AND conname = {})",
-        find_relation(table),
-        literal(name)
-    )
-}
-
-/// Returns the condition that the live database has an entry's object.
-fn ask_existence(entry: &Entry, home: Option<&Entry>) -> Option<String> {
-    match entry.kind() {
-        Kind::Constraint | Kind::ForeignKey => {
-            let table = home?;
-            Some(ask_constraint(
-                &name_relation(table),
-                entry.own_name(&table.name),
-            ))
-        }
-        Kind::Type => {
-            let name = qualified(entry.schema.as_deref()?, &entry.name);
-            Some(format!(
-                "(pg_catalog.to_regtype({}) IS NOT NULL)",
-                literal(&name)
-            ))
-        }
-        kind if is_relation(entry) || matches!(kind, Kind::Index | Kind::Sequence) => Some(
-            format!("({} IS NOT NULL)", find_relation(&name_relation(entry))),
-        ),
-        _ => None,
-    }
-}
-
-/// Returns the condition that one of `others`, or an older transaction than `xid`, has made an entry's index or constraint.
-fn ask_if_of_other(
-    entry: &Entry,
-    home: Option<&Entry>,
-    xid: u32,
-    others: &[u32],
-) -> Option<String> {
-    let rows = match entry.kind() {
-        Kind::Index => format!(
-            "pg_index WHERE indexrelid = {}",
-            find_relation(&name_relation(entry))
-        ),
-        Kind::Constraint | Kind::ForeignKey => {
-            let table = home?;
-            format!(
-                "pg_constraint WHERE conrelid = {} AND conname = {}",
-                find_relation(&name_relation(table)),
-                literal(entry.own_name(&table.name))
-            )
-        }
-        _ => return None,
-    };
-    Some(format!(
-        "EXISTS (SELECT FROM pg_catalog.{rows} AND (pg_catalog.age(xmin) > pg_catalog.age('{xid}'::xid) OR xmin::text::int8 = ANY (ARRAY{others:?}::int8[])))"
-    ))
 }
 
 /// Writes statements on one line. Returns `None` if there are none, or if that could change their meaning.

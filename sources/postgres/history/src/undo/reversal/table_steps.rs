@@ -6,7 +6,8 @@ use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Remedy, ReverseStep, StepKind, StepObject, ask_constraint, find_relation};
+use super::live_checks::{ask_constraint, find_relation};
+use super::{Remedy, ReverseStep, StepKind, StepObject};
 
 /// A table before and after a migration, and as it was dumped last.
 pub(super) struct AlteredTable<'a> {
