@@ -49,7 +49,8 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
         .json();
     assert_eq!(
         row["versions"][0]["change"]["columns"],
-        json!([{"name": "state", "before": "new", "after": "paid"}])
+        json!([{"name": "state", "before": "new", "after": "paid"}]),
+        "{row}"
     );
     assert_eq!(row["versions"][1]["change"]["kind"], "delete");
     assert_eq!(row["versions"][1]["transaction"]["id"], *accident);

@@ -495,15 +495,15 @@ impl DatabaseHistory<'_> {
             stretches.0.retain(|stretch| has_key(stretch.layout()));
             let mut is_whole = stretches.cover(&window.commits);
             for stretch in &stretches.0 {
-                let Some(bound) = stretch.bind() else {
-                    continue;
-                };
-                let layout = Arc::clone(&bound.layout);
+                let layout = Arc::new(stretch.layout().clone());
+                let bound = stretch.bind();
+                let unbound = bound.is_none().then(|| Arc::clone(&layout));
                 let segments = versions.select_segments(window).to_vec();
                 let stored = self.chain.log.changes(self.id, segments);
                 let commits = stretch.commits.clone();
-                let mut stream = ChangeStream::of_segments(stored, commits, Timestamp::MAX, []);
-                stream.bind(vec![bound]);
+                let mut stream =
+                    ChangeStream::of_segments(stored, commits, Timestamp::MAX, unbound);
+                stream.bind(bound.into_iter().collect());
                 is_whole &= versions.add_stream(stream, window, &layout).await?;
             }
             return Ok(is_whole);

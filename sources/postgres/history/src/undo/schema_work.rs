@@ -171,8 +171,14 @@ impl<'a> UndoneChanges<'a> {
         problems
     }
 
-    async fn add_lost_columns(&mut self, migration: &TransactionSummary) -> Result<(), Fault> {
-        let commit = WalPosition(migration.commit.unwrap_or_default());
+    /// Finds the columns that a migration has added to a table in which it has also renamed or dropped one.
+    fn keep_successors(&mut self, migration: &TransactionSummary, commit: WalPosition) {
+        let frees_name = |alteration: &Alteration| {
+            matches!(
+                alteration,
+                Alteration::RenamedColumn { .. } | Alteration::DroppedColumn { .. }
+            )
+        };
         for own in self.history.list_windows(&(commit..commit.plus(1))) {
             for table in own
                 .window
@@ -180,18 +186,26 @@ impl<'a> UndoneChanges<'a> {
                 .iter()
                 .flat_map(|all| all.list_written_by(commit))
             {
-                if let Some(based) = own.history.follow_layer(own.window, table, commit.plus(1))
-                    && based.base.entry.is_some()
-                {
-                    self.added_columns.extend(
-                        based
-                            .course
-                            .list_added(commit)
-                            .map(|attnum| (table, attnum)),
-                    );
+                let Some(based) = own.history.follow_layer(own.window, table, commit.plus(1))
+                else {
+                    continue;
+                };
+                let names = based.course.binding().names.into_iter();
+                let mut alterations = names
+                    .filter_map(|span| migration.alterations.get(&span.name.to_string()))
+                    .flatten();
+                if alterations.any(frees_name) {
+                    let added = based.course.list_added(commit);
+                    self.added_columns
+                        .extend(added.map(|attnum| (table, attnum)));
                 }
             }
         }
+    }
+
+    async fn add_lost_columns(&mut self, migration: &TransactionSummary) -> Result<(), Fault> {
+        let commit = WalPosition(migration.commit.unwrap_or_default());
+        self.keep_successors(migration, commit);
         for found in LostColumns::find_all(&self.history, migration).await? {
             let name = match &found {
                 Ok(lost) => lost.name.clone(),

@@ -82,8 +82,8 @@ pub(super) struct UndoneChanges<'a> {
     pub(super) around: Option<[Timestamp; 2]>,
     /// For a list or filters, the commits from the first change of each table's rows to the last.
     pub(super) changed_commits: BTreeMap<QualifiedName, Range<WalPosition>>,
-    /// The tables and numbers of the columns that undone migrations have added. They keep their values, because
-    /// the application may use them.
+    /// The tables and numbers of the columns that undone migrations have added in the place of others. They keep
+    /// their values, because the application may use them.
     pub(super) added_columns: BTreeSet<(Oid, i16)>,
     /// Whether the next complete point would let the undo do more.
     pub(super) awaits_point: bool,
