@@ -52,7 +52,7 @@ pub use jobs::{
     AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, OneShotArgs, RestoreArgs, TargetArgs,
 };
 pub use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
-pub use member::{MemberAddress, ONLY_MEMBER, RawAddress};
+pub use member::{MemberAddress, ONLY_MEMBER, RawAddress, ReplicaChoice};
 pub use node::{
     DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand, MvccCommand,
     NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,

@@ -8,7 +8,7 @@ use holdfast_postgres_local::server_address::{ProcessEnvironment, ServerAddress,
 use holdfast_postgres_local::{OpenServer, PasswordPrompt};
 use holdfast_types::{Fault, MemberName, SourceName};
 
-use crate::args::{MemberAddress, OneShotArgs, RawAddress};
+use crate::args::{MemberAddress, OneShotArgs, RawAddress, ReplicaChoice};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::local_cluster::{KEY_FILE, LocalCluster, LocalOptions, StateDirectory};
@@ -28,6 +28,7 @@ const EXTRA_TASK_SLOTS: u32 = 1;
 pub struct OneShot {
     cluster: LocalCluster,
     streams: u32,
+    replica: ReplicaChoice,
 }
 
 impl OneShot {
@@ -117,7 +118,13 @@ impl OneShot {
         Ok(Self {
             cluster: LocalCluster::start_in(&context.env, directory, options).await?,
             streams: arguments.streams,
+            replica: ReplicaChoice::Keep,
         })
+    }
+
+    /// Sets the replica of the server that is registered next.
+    pub fn set_replica(&mut self, replica: ReplicaChoice) {
+        self.replica = replica;
     }
 
     /// Returns the cluster that runs the job.
@@ -200,10 +207,11 @@ impl OneShot {
         server: ServerAddress,
     ) -> Result<(), Fault> {
         let kind = server.kind.to_string();
-        let member = v1::Member {
+        let mut member = v1::Member {
             streams: Some(self.streams),
             ..MemberAddress::nowhere(name, server).wire()
         };
+        self.replica.apply_to(&mut member);
         self.cluster.register(source, kind, vec![member]).await
     }
 

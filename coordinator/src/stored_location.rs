@@ -77,6 +77,7 @@ pub(crate) fn for_worker(
             member.address.clone_from(&now.address);
             member.secret.clone_from(&now.secret);
             member.limits = now.limits;
+            member.replica.clone_from(&now.replica);
         }
     }
     let resolve = |address: &str, access: &mut CollectionAccess| {

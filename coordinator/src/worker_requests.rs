@@ -115,6 +115,7 @@ pub(crate) fn unconnected_member(
         locality: locality.unwrap_or_default(),
         address: String::new(),
         secret: None,
+        replica: None,
         limits: MemberLimits::default(),
     }
 }

@@ -273,6 +273,7 @@ fn members() -> Vec<MemberRecord> {
             locality: Locality::default(),
             address: "127.0.0.1:1".into(),
             secret: None,
+            replica: None,
             limits: holdfast_types::MemberLimits::default(),
         })
         .collect()

@@ -28,7 +28,7 @@ use crate::version_1;
 ///
 /// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
 /// the comparisons of chains with their servers. Level 4 adds the options `replace` and
-/// `exclude_table_data`, and the promotion of a cutover.
+/// `exclude_table_data`, the promotion of a cutover, and a member's replica.
 pub const COMMAND_LEVEL: u32 = 4;
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.
@@ -384,6 +384,11 @@ impl Action {
                 if channel.kind == ChannelKind::Heartbeat =>
             {
                 3
+            }
+            Self::RegisterSource { source } | Self::UpdateSource { source, .. }
+                if source.members.iter().any(|member| member.replica.is_some()) =>
+            {
+                4
             }
             _ if option_level > 1 => option_level,
             Self::Access(change) if change.names_role(Role::Promoter) => 3,

@@ -46,14 +46,13 @@ impl Ledger {
             }
         };
         let credential = |address: &str| SealPurpose::Credential(address.to_owned());
-        let password = |member: &MemberRecord| credential(&member.address);
 
         let members = self
             .sources
             .values_mut()
             .flat_map(|source| &mut source.members);
         for member in members.chain(self.former_holds.values_mut().map(|hold| &mut hold.member)) {
-            visit(password(member), member.secret.as_mut());
+            visit_passwords(member, &mut visit);
         }
         for (name, connection) in &mut self.connections {
             visit(credential(name.as_str()), Some(&mut connection.sealed));
@@ -96,12 +95,25 @@ impl Ledger {
                 visit(SealPurpose::ScheduleKeys, standby.keys.as_mut());
             }
             for member in spec.members_mut() {
-                visit(password(member), member.secret.as_mut());
+                visit_passwords(member, &mut visit);
             }
             for key in spec.chain_keys_mut() {
                 visit(SealPurpose::DataKey(key.id), Some(&mut key.sealed));
             }
         }
+    }
+}
+
+/// Visits the password of each of a member's addresses.
+fn visit_passwords(
+    member: &mut MemberRecord,
+    visit: &mut impl FnMut(SealPurpose, Option<&mut SealedBytes>),
+) {
+    let purpose = SealPurpose::Credential(member.address.clone());
+    visit(purpose, member.secret.as_mut());
+    if let Some(replica) = &mut member.replica {
+        let purpose = SealPurpose::Credential(replica.address.clone());
+        visit(purpose, replica.secret.as_mut());
     }
 }
 

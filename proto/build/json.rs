@@ -92,7 +92,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
         (r#"rename = "address""#, "address"),
-        (IF_SET, "streams bytes_per_second wal_budget"),
+        (IF_SET, "streams bytes_per_second wal_budget replica"),
         (SKIP, "clear_password"),
     ]),
     ("MemberResidency", &[(NULL, "locality")]),

@@ -161,6 +161,7 @@ mod tests {
                         locality: Locality::default(),
                         address: "localhost:1".to_owned(),
                         secret: Some(SealedBytes::from_sealed(vec![1, 2])),
+                        replica: None,
                         limits: holdfast_types::MemberLimits {
                             streams: Some(2),
                             ..holdfast_types::MemberLimits::default()

@@ -105,6 +105,7 @@ pub(crate) fn member_record(source: &str, region: &str) -> MemberRecord {
         locality: locality(&format!("region={region}")),
         address: member_address(source, region),
         secret: None,
+        replica: None,
         limits: holdfast_types::MemberLimits::default(),
     }
 }

@@ -125,7 +125,8 @@ pub use seal::{SealPurpose, SealedBytes};
 pub use secret::Secret;
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
-    DatabaseName, MemberLimits, MemberRecord, Relation, SourceRecord, TableName, Target,
+    DatabaseName, MemberLimits, MemberRecord, Relation, ReplicaRecord, SourceRecord, TableName,
+    Target,
 };
 pub use source_kind::{AddressSyntax, SourceContract, SourceDescriptor, SourceKind};
 pub use span::{KeyRange, ObjectKind, ObjectRef, PlannedSpan};

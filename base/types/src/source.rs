@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use crate::added;
 use crate::error::Fault;
 use crate::ids::{MemberName, RelationId, SourceName};
 use crate::locality::Locality;
@@ -27,6 +28,18 @@ pub struct MemberRecord {
     /// The limits on the resources that backups may use.
     #[serde(default)]
     pub limits: MemberLimits,
+    /// The replica from which backups read its large tables.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub replica: Option<ReplicaRecord>,
+}
+
+/// A member's second address, which is only read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaRecord {
+    /// A connection string without password.
+    pub address: String,
+    /// Its password, sealed with the cluster key for this address.
+    pub secret: Option<SealedBytes>,
 }
 
 /// The limits on a member's resources that backups may use. `None` selects the default for the kind

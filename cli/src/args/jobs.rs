@@ -128,6 +128,9 @@ pub struct BackupArgs {
     /// Retain the server's log from now on, so that incrementals can follow
     #[arg(long, conflicts_with = "append", help_heading = HERE)]
     pub start_chain: bool,
+    /// Read large tables from this streaming replica of the server
+    #[arg(long, value_name = "postgres://ROLE@HOST", help_heading = HERE)]
+    pub replica: Option<RawAddress>,
     #[command(flatten)]
     pub one_shot: OneShotArgs,
     /// Use only workers in this locality

@@ -2,7 +2,8 @@
 
 use holdfast_client::v1;
 use holdfast_postgres_local::server_address::{
-    Environment, ServerAddress, ServerList, connection_string, is_server_address, resolve,
+    Environment, ProcessEnvironment, ServerAddress, ServerList, connection_string,
+    is_server_address, resolve,
 };
 use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
@@ -12,6 +13,46 @@ pub const ONLY_MEMBER: &str = "server";
 
 /// The hint that shows the syntax of a member.
 const FORM: &str = "write NAME=HOST:PORT[@LOCALITY], NAME=postgres://ROLE@HOST[:PORT]/DATABASE[@LOCALITY], or NAME=\"host=HOST user=ROLE\"";
+
+/// What a command says about a member's replica.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum ReplicaChoice {
+    /// A registered member keeps its replica.
+    #[default]
+    Keep,
+    Remove,
+    Use(Box<ServerAddress>),
+}
+
+impl ReplicaChoice {
+    /// Parses the value of `--replica`: an address, or `none`. `password` applies if the address has
+    /// none.
+    pub fn read(given: Option<&RawAddress>, password: Option<&RawAddress>) -> Result<Self, Fault> {
+        let text = match given.map(RawAddress::expose) {
+            None => return Ok(Self::Keep),
+            Some("none") => return Ok(Self::Remove),
+            Some(text) => text,
+        };
+        let password = password.and_then(RawAddress::secret);
+        let server = resolve(text, password.as_ref(), &ProcessEnvironment)
+            .and_then(ServerList::single)
+            .map_err(|fault| fault.context("--replica"))?;
+        Ok(Self::Use(Box::new(server.with_absolute_paths())))
+    }
+
+    /// Writes the choice into a member of a request.
+    pub fn apply_to(&self, member: &mut v1::Member) {
+        match self {
+            Self::Keep => {}
+            Self::Remove => member.replica = Some(String::new()),
+            Self::Use(server) => {
+                member.replica = Some(server.address.clone());
+                let password = server.password.as_ref().map(Secret::expose);
+                member.replica_password = password.unwrap_or_default().to_owned();
+            }
+        }
+    }
+}
 
 /// A member on the command line: `NAME=ADDRESS[@LOCALITY]`.
 #[derive(Debug, Clone, PartialEq, Eq)]

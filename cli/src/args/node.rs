@@ -198,6 +198,10 @@ pub struct SourceArgs {
     /// The password of members whose address has none; prefer PGPASSWORD or a password file
     #[arg(long, value_name = "PASSWORD")]
     pub password: Option<RawAddress>,
+    /// PostgreSQL: a streaming replica from which backups read large tables; none removes it. Repeat
+    /// it as NAME=ADDRESS for several members
+    #[arg(long, value_name = "[NAME=]ADDRESS|none")]
+    pub replica: Vec<RawAddress>,
     #[command(flatten)]
     pub limits: LimitArgs,
 }

@@ -35,6 +35,9 @@ pub struct ProtectArgs {
         conflicts_with = "detach"
     )]
     pub standby: Option<RawAddress>,
+    /// Read large tables from this streaming replica of the server
+    #[arg(long, value_name = "postgres://ROLE@HOST|none")]
+    pub replica: Option<RawAddress>,
     /// Accept a collection whose backups have other keys or contents, or are not encrypted
     #[arg(long)]
     pub ignore_existing_backups: bool,

@@ -13,8 +13,8 @@ use self::restore_line::RestoreLine;
 use super::backups::losses;
 use super::{place_of, print_resolved_time, table_in, typed_collection, wire_target, wire_text};
 use crate::args::{
-    AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, StoreUris, TargetArgs,
-    first_and_others, read_backup, stores,
+    AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, ReplicaChoice, StoreUris,
+    TargetArgs, first_and_others, read_backup, stores,
 };
 use crate::context::Context;
 use crate::exit::Exit;
@@ -118,6 +118,12 @@ async fn run_by_cluster(
     into: Vec<CollectionArg>,
 ) -> Result<Exit, Fault> {
     arguments.one_shot.refuse_state()?;
+    if arguments.replica.is_some() {
+        return Err(Fault::invalid(
+            "--replica requires the address of a server, not a registered source",
+        )
+        .hint("give the source its replica with `holdfast source update`"));
+    }
     if arguments.start_chain {
         return Err(Fault::invalid(
             "--start-chain requires the address of a server, not a registered source",
@@ -176,9 +182,12 @@ async fn run_here(
         // Keep this job distinct from an interrupted backup of the whole server.
         job.push(database);
     }
+    let password = arguments.one_shot.password.as_ref();
+    let replica = ReplicaChoice::read(arguments.replica.as_ref(), password)?;
     let opening = Box::pin(async { open_server(context, &mut server.clone()).await });
     let (mut one_shot, opened) =
         OneShot::start(context, &arguments.one_shot, &job, opening).await?;
+    one_shot.set_replica(replica);
     let follows = arguments.follow;
     arguments.start_chain |= follows && arguments.append.is_none();
     let start_chain = arguments.start_chain;

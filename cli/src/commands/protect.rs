@@ -4,6 +4,7 @@ mod earlier_run;
 mod first_runs;
 mod passphrase;
 mod plan;
+mod replica;
 mod report;
 mod standby;
 
@@ -31,6 +32,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         .hint("leave it out"));
     }
     let mut plan = Box::pin(ProtectPlan::read(context, &arguments, own.as_ref())).await?;
+    Box::pin(replica::check(context, &plan)).await?;
     let new = own.as_ref().filter(|own| !own.exists());
     if let Some(new) = new {
         new.check_place(context).await?;
@@ -172,6 +174,7 @@ async fn set_up(
     let scheduling = async {
         let known = earlier_run::find_schedule(api, plan).await?;
         plan.is_repeated = known.is_some();
+        replica::register(context, api, plan, is_new).await?;
         match known {
             Some(schedule) => earlier_run::change(context, api, plan, &schedule)
                 .await

@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 use serde::Serialize;
 
 use super::{kind_of, only, read_members};
-use crate::args::{LimitArgs, MemberAddress, SourceArgs, SourceCommand};
+use crate::args::{LimitArgs, MemberAddress, RawAddress, ReplicaChoice, SourceArgs, SourceCommand};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::views::{CheckView, SourceView, SourcesView};
@@ -41,6 +41,9 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             let mut request = request(source, &members)?;
             for member in &mut request.members {
                 member.clear_password = clear_passwords;
+                if clear_passwords {
+                    member.replica_password.clear();
+                }
             }
             let source = api.update_source(request).await?;
             report_setting_origins(context, &members);
@@ -167,13 +170,43 @@ fn request(
     arguments: SourceArgs,
     members: &[MemberAddress],
 ) -> Result<v1::RegisterSourceRequest, Fault> {
-    Ok(v1::RegisterSourceRequest {
+    let mut request = v1::RegisterSourceRequest {
         kind: kind_of(arguments.kind.as_deref(), members)?.to_string(),
         members: (members.iter().map(MemberAddress::wire))
             .map(|member| limited(member, &arguments.limits))
             .collect(),
         name: arguments.name,
-    })
+    };
+    for replica in &arguments.replica {
+        set_replica(&mut request.members, replica, arguments.password.as_ref())?;
+    }
+    Ok(request)
+}
+
+/// Gives a replica to the member that it names, or to the only one.
+fn set_replica(
+    members: &mut [v1::Member],
+    replica: &RawAddress,
+    password: Option<&RawAddress>,
+) -> Result<(), Fault> {
+    let is_alone = members.len() == 1;
+    for member in members {
+        let address = match replica.expose().split_once('=') {
+            Some((name, address)) if name == member.name => RawAddress::from(address.to_owned()),
+            _ if is_alone => replica.clone(),
+            _ => continue,
+        };
+        if member.replica.is_some() {
+            let message = format!("member {} can have only one replica", member.name);
+            return Err(Fault::invalid(message));
+        }
+        ReplicaChoice::read(Some(&address), password)?.apply_to(member);
+        return Ok(());
+    }
+    Err(
+        Fault::invalid("--replica names none of the source's members")
+            .hint("write --replica NAME=ADDRESS"),
+    )
 }
 
 fn limited(member: v1::Member, limits: &LimitArgs) -> v1::Member {

@@ -3,11 +3,11 @@
 use holdfast_env::{Env, Net};
 use holdfast_mvcc::MvccFactory;
 use holdfast_node::ClusterKey;
-use holdfast_postgres::factory::PostgresFactory;
+use holdfast_postgres::factory::{MemberPasswords, PostgresFactory};
 use holdfast_source::{
     ChangeHistory, Exporter, LayerReader, LoggedRestore, LoggedSource, Source, SourceFactory,
 };
-use holdfast_types::{Fault, MemberRecord, Secret, SourceKind};
+use holdfast_types::{Fault, MemberRecord, SealedBytes, Secret, SourceKind};
 use std::sync::Arc;
 
 /// Creates clients for members of every kind.
@@ -39,10 +39,18 @@ impl Sources {
     }
 
     fn password(&self, member: &MemberRecord) -> Result<Option<Secret>, Fault> {
-        let Some(sealed) = &member.secret else {
+        self.open_password(&member.address, member.secret.as_ref())
+    }
+
+    fn open_password(
+        &self,
+        address: &str,
+        sealed: Option<&SealedBytes>,
+    ) -> Result<Option<Secret>, Fault> {
+        let Some(sealed) = sealed else {
             return Ok(None);
         };
-        let opened = self.key.open_secret(&member.address, sealed)?;
+        let opened = self.key.open_secret(address, sealed)?;
         Ok(Some(Secret::new(opened.as_str())))
     }
 }
@@ -59,8 +67,16 @@ impl SourceFactory for Sources {
     ) -> Result<Arc<dyn LoggedSource>, Fault> {
         match kind {
             SourceKind::Postgres => {
-                let password = self.password(member)?;
-                Ok(Arc::new(self.postgres.member(member, password)?))
+                let passwords = MemberPasswords {
+                    server: self.password(member)?,
+                    replica: match &member.replica {
+                        Some(replica) => {
+                            self.open_password(&replica.address, replica.secret.as_ref())?
+                        }
+                        None => None,
+                    },
+                };
+                Ok(Arc::new(self.postgres.member(member, passwords)?))
             }
             SourceKind::Mvcc => Err(Fault::unsupported(format!(
                 "this build cannot read a change log from a source of kind {kind}"

@@ -90,6 +90,16 @@ impl SourcesView {
                     member.address.clone(),
                     limits(member),
                 ]);
+                if let Some(replica) = &member.replica {
+                    table.row([
+                        source.name.clone(),
+                        source.kind.clone(),
+                        format!("{} (replica)", member.name),
+                        member.locality.clone(),
+                        replica.clone(),
+                        String::new(),
+                    ]);
+                }
             }
         }
         if table.is_empty() {

@@ -28,6 +28,10 @@ fn invalid(why: &str) -> Fault {
 }
 
 impl ServerLogin {
+    pub(super) fn has_role_of(&self, other: &Self) -> bool {
+        self.role == other.role
+    }
+
     /// Parses `postgres://role@host:port/database?name=value&…`.
     ///
     /// # Errors

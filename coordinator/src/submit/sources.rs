@@ -4,8 +4,8 @@ use holdfast_ledger::Ledger;
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AddressSyntax, ClusterId, Fault, MemberLimits, MemberName, MemberRecord, SealedBytes,
-    SourceKind, SourceName, SourceRecord, Timestamp,
+    AddressSyntax, ClusterId, Fault, MemberLimits, MemberName, MemberRecord, ReplicaRecord,
+    SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp,
 };
 use std::ops::RangeInclusive;
 
@@ -85,17 +85,65 @@ fn read_member(
             None
         }
         AddressSyntax::PostgresUrl => {
-            let place = ServerLogin::read(&wire.address).map_err(of_member)?;
-            secret(&wire, &place, before, key).map_err(of_member)?
+            let request = PasswordRequest {
+                address: &wire.address,
+                password: &wire.password,
+                clears: wire.clear_password,
+            };
+            let stored =
+                before.and_then(|member| Some((member.address.as_str(), member.secret.as_ref()?)));
+            seal_password(&request, stored, key).map_err(of_member)?
         }
     };
+    let known_replica = before.and_then(|member| member.replica.as_ref());
+    let replica = read_replica(&wire, kind, known_replica, key)
+        .map_err(|fault| fault.context(format_args!("the replica of member {name}")))?;
     Ok(MemberRecord {
         name,
         locality,
         address: wire.address,
         secret,
         limits,
+        replica,
     })
+}
+
+/// Returns a member's replica. It stays as it was unless the request names one, or an empty address.
+fn read_replica(
+    wire: &v1::Member,
+    kind: SourceKind,
+    before: Option<&ReplicaRecord>,
+    key: &ClusterKey,
+) -> Result<Option<ReplicaRecord>, Fault> {
+    let known = before.map(|replica| replica.address.as_str());
+    let address = wire.replica.as_deref().or(known).unwrap_or_default();
+    if address.is_empty() {
+        if wire.replica_password.is_empty() {
+            return Ok(None);
+        }
+        return Err(Fault::invalid("it has a password, but no address"));
+    }
+    if kind.descriptor().address != AddressSyntax::PostgresUrl {
+        return Err(Fault::invalid(format!("members of kind {kind} have none"))
+            .hint("leave it out, or register a source of kind postgres"));
+    }
+    // A role has the same password on a replica. A stored password never goes to another server.
+    let is_same_role = ServerLogin::read(address)?.has_role_of(&ServerLogin::read(&wire.address)?);
+    let password = if wire.replica_password.is_empty() && is_same_role {
+        &wire.password
+    } else {
+        &wire.replica_password
+    };
+    let request = PasswordRequest {
+        address,
+        password,
+        clears: wire.clear_password,
+    };
+    let stored = known.zip(before.and_then(|replica| replica.secret.as_ref()));
+    Ok(Some(ReplicaRecord {
+        address: address.to_owned(),
+        secret: seal_password(&request, stored, key)?,
+    }))
 }
 
 /// Returns a member's backup limits. Limits that are not given keep their previous values.
@@ -187,40 +235,43 @@ fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
     )
 }
 
-/// Returns the member's encrypted password. If none is given, keeps the previous one as long as the
-/// address has the same server and role.
-fn secret(
-    wire: &v1::Member,
-    place: &ServerLogin,
-    before: Option<&MemberRecord>,
+/// What a request says about the password of one address.
+struct PasswordRequest<'a> {
+    address: &'a str,
+    /// Empty if none is given.
+    password: &'a str,
+    clears: bool,
+}
+
+/// Validates an address, and returns its encrypted password. If none is given, keeps the one that is
+/// `stored` for an address with the same server and role.
+fn seal_password(
+    request: &PasswordRequest<'_>,
+    stored: Option<(&str, &SealedBytes)>,
     key: &ClusterKey,
 ) -> Result<Option<SealedBytes>, Fault> {
-    let password = &wire.password;
+    let login = ServerLogin::read(request.address)?;
+    let password = request.password;
     if !password.is_empty() {
-        if wire.clear_password {
-            return Err(Fault::invalid(
-                "cannot both set and clear the password".to_owned(),
-            ));
+        if request.clears {
+            return Err(Fault::invalid("cannot both set and clear the password"));
         }
         if password.len() > MAX_PASSWORD || password.contains('\0') {
             return Err(Fault::invalid(format!(
                 "a password must have at most {MAX_PASSWORD} bytes, and no NUL character"
             )));
         }
-        return Ok(Some(key.seal_secret(&wire.address, password)));
+        return Ok(Some(key.seal_secret(request.address, password)));
     }
-    let kept = before.filter(|_| !wire.clear_password);
-    let Some((member, sealed)) = kept.and_then(|it| Some((it, it.secret.as_ref()?))) else {
-        return Ok(None);
-    };
-    if member.address == wire.address {
-        return Ok(Some(sealed.clone()));
+    match stored {
+        _ if request.clears => Ok(None),
+        Some((address, sealed)) if address == request.address => Ok(Some(sealed.clone())),
+        Some((address, sealed)) if ServerLogin::read(address).as_ref() == Ok(&login) => {
+            let opened = key.open_secret(address, sealed)?;
+            Ok(Some(key.seal_secret(request.address, &opened)))
+        }
+        _ => Ok(None),
     }
-    if ServerLogin::read(&member.address).as_ref() != Ok(place) {
-        return Ok(None);
-    }
-    let opened = key.open_secret(&member.address, sealed)?;
-    Ok(Some(key.seal_secret(&wire.address, &opened)))
 }
 
 /// Converts a source to its API form.
@@ -241,6 +292,10 @@ pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
                 streams: member.limits.streams,
                 bytes_per_second: member.limits.bytes_per_second,
                 wal_budget: member.limits.wal_budget,
+                replica: member
+                    .replica
+                    .as_ref()
+                    .map(|replica| replica.address.clone()),
                 ..v1::Member::default()
             })
             .collect(),
@@ -544,5 +599,36 @@ mod tests {
         // An unchanged registration gives an equal record, so nothing is proposed twice.
         let again = read("postgres", vec![member("a", address)], Some(&before));
         assert_eq!(again, Ok(before));
+    }
+
+    #[test]
+    fn a_replica_stays_until_it_is_removed_and_gets_no_stored_password() {
+        const PRIMARY: &str = "postgres://backup@db/shop";
+        const REPLICA: &str = "postgres://backup@replica/shop";
+        let register = |replica: Option<&str>, password: &str, before: Option<&SourceRecord>| {
+            let member = v1::Member {
+                replica: replica.map(str::to_owned),
+                ..with_password(PRIMARY, password)
+            };
+            read("postgres", vec![member], before)
+        };
+        let first = register(Some(REPLICA), CANARY, None).expect("a source");
+        let replica = first.members[0].replica.clone().expect("a replica");
+        let sealed = replica.secret.as_ref().expect("a password");
+        let opened = key().open_secret(REPLICA, sealed).expect("it opens");
+        assert_eq!(opened.as_str(), CANARY);
+
+        let update = |address| {
+            let mut source = register(address, "", Some(&first)).expect("a source");
+            source.members.remove(0).replica
+        };
+        assert_eq!(update(None), Some(replica));
+        assert_eq!(update(Some("")), None);
+        let moved = update(Some("postgres://backup@other/shop"));
+        assert_eq!(moved.expect("a replica").secret, None);
+
+        let exposed = format!("postgres://backup:{CANARY}@replica/shop");
+        let fault = register(Some(&exposed), "", None).expect_err("a password in an address");
+        assert!(!fault.to_string().contains(CANARY), "{fault}");
     }
 }

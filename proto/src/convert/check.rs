@@ -268,6 +268,7 @@ mod tests {
                 locality: Locality::default(),
                 address: "postgres://backup@db/shop".to_owned(),
                 secret: None,
+                replica: None,
                 limits: holdfast_types::MemberLimits::default(),
             },
             what: CheckWhat::Backup,

@@ -36,6 +36,7 @@ impl WorkerRequest {
                 locality: Locality::default(),
                 address: String::new(),
                 secret: None,
+                replica: None,
                 limits: MemberLimits::default(),
             },
             what: match self {

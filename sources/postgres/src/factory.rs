@@ -27,11 +27,21 @@ pub struct PostgresFactory {
     clients: Mutex<Vec<Client>>,
 }
 
+/// The decrypted passwords of a member's addresses.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct MemberPasswords {
+    /// For its own address.
+    pub server: Option<Secret>,
+    /// For its replica.
+    pub replica: Option<Secret>,
+}
+
 #[derive(Debug)]
 struct Client {
     name: String,
     address: String,
-    password: Option<Secret>,
+    replica: Option<String>,
+    passwords: MemberPasswords,
     limits: MemberLimits,
     member: PostgresMember,
 }
@@ -70,13 +80,15 @@ impl PostgresFactory {
     pub fn member(
         &self,
         record: &MemberRecord,
-        password: Option<Secret>,
+        passwords: MemberPasswords,
     ) -> Result<PostgresMember, Fault> {
+        let replica = record.replica.as_ref().map(|replica| &replica.address);
         let mut clients = self.clients.lock();
         let is_same_client = |client: &Client| {
             client.name == record.name.as_str()
                 && client.address == record.address
-                && client.password == password
+                && client.replica.as_ref() == replica
+                && client.passwords == passwords
                 && client.limits == record.limits
         };
         if let Some(place) = clients.iter().position(is_same_client) {
@@ -86,17 +98,23 @@ impl PostgresFactory {
             return Ok(member);
         }
         let dsn = address(record.name.as_str(), &record.address)?;
-        let member = PostgresMember::with_scratch_dirs(
+        let mut member = PostgresMember::with_scratch_dirs(
             self.env.clone(),
             Dsn {
-                password: password.clone(),
+                password: passwords.server.clone(),
                 ..dsn
             },
             self.tag.as_str(),
             Arc::clone(&self.scratch_dirs),
             self.limits_of(&record.limits),
         )?;
-        // Replace the old client if the password or a limit has changed.
+        if let Some(replica) = replica {
+            member = member.with_replica(Dsn {
+                password: passwords.replica.clone(),
+                ..address(record.name.as_str(), replica)?
+            });
+        }
+        // Replace the old client if a password, the replica or a limit has changed.
         clients.retain(|client| {
             client.name != record.name.as_str() || client.address != record.address
         });
@@ -106,7 +124,8 @@ impl PostgresFactory {
         clients.push(Client {
             name: record.name.as_str().to_owned(),
             address: record.address.clone(),
-            password,
+            replica: replica.cloned(),
+            passwords,
             limits: record.limits,
             member: member.clone(),
         });
@@ -215,6 +234,7 @@ mod tests {
             locality: Locality::default(),
             address: address.to_owned(),
             secret: None,
+            replica: None,
             limits: MemberLimits::default(),
         }
     }
@@ -227,8 +247,11 @@ mod tests {
     fn tasks_of_a_member_share_a_client() {
         let factory = factory();
         let get = |address: &str, password: &str| {
-            let password = Some(Secret::new(password));
-            factory.member(&record(address), password).expect("one")
+            let passwords = MemberPasswords {
+                server: Some(Secret::new(password)),
+                replica: None,
+            };
+            factory.member(&record(address), passwords).expect("one")
         };
         let first = get("postgres://u@h/d", "one");
         assert!(first.is_same(&get("postgres://u@h/d", "one")));
@@ -244,12 +267,22 @@ mod tests {
     fn a_member_has_limits_of_its_own() {
         let factory = factory();
         let mut record = record("postgres://u@h/d");
-        let first = factory.member(&record, None).expect("one");
+        let first = factory
+            .member(&record, MemberPasswords::default())
+            .expect("one");
         record.limits.streams = Some(2);
         record.limits.wal_budget = Some(5);
-        let second = factory.member(&record, None).expect("one");
+        let second = factory
+            .member(&record, MemberPasswords::default())
+            .expect("one");
         assert!(!first.is_same(&second));
-        assert!(second.is_same(&factory.member(&record, None).expect("one")));
+        assert!(
+            second.is_same(
+                &factory
+                    .member(&record, MemberPasswords::default())
+                    .expect("one")
+            )
+        );
         let usual = Limits::default();
         let expected = Limits {
             streams: 2,
@@ -268,7 +301,9 @@ mod tests {
             "postgres://u@h/d?sslkey=-----BEGIN%20PRIVATE%20KEY-----hunter2",
             "hunter2",
         ] {
-            let fault = factory().member(&record(wrong), None).expect_err(wrong);
+            let fault = factory()
+                .member(&record(wrong), MemberPasswords::default())
+                .expect_err(wrong);
             assert_eq!(fault.code, ErrorCode::InvalidArgument);
             assert!(!format!("{fault} {fault:?}").contains("hunter2"), "{fault}");
         }

@@ -93,6 +93,7 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
     ];
     settings.iter().any(|it| it.is_some())
         || arguments.standby.is_some()
+        || arguments.replica.is_some()
         || arguments.heartbeat.is_some()
         || arguments.notify.is_some()
 }
@@ -229,7 +230,7 @@ pub(super) async fn change(
         let has_alarms = plan.alarms.heartbeat.is_some() || plan.alarms.notification.is_some();
         let outcome = if has_alarms {
             "only its alarms change"
-        } else if is_renewed {
+        } else if is_renewed || arguments.replica.is_some() {
             "nothing else was changed"
         } else {
             "nothing was changed"

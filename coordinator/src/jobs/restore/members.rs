@@ -424,6 +424,7 @@ mod tests {
                     locality: place.parse().expect("a locality"),
                     address: "postgres://a@h/d".into(),
                     secret: None,
+                    replica: None,
                     limits: holdfast_types::MemberLimits::default(),
                 })
                 .collect(),

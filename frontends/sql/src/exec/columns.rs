@@ -172,6 +172,7 @@ pub(super) fn columns_of(
             ("streams", Int),
             ("bytes_per_second", Int),
             ("wal_budget", Int),
+            ("replica", Text),
         ]),
         Statement::ShowCreateSource(_) => {
             fixed(&[("source_name", Text), ("create_statement", Text)])

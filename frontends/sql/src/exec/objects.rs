@@ -88,6 +88,8 @@ impl Execution<'_> {
             streams,
             bytes_per_second: number("max_rate")?,
             wal_budget: number("wal_budget")?,
+            replica: text("replica")?,
+            replica_password: text("replica_password")?.unwrap_or_default(),
             ..v1::Member::default()
         })
     }
@@ -139,6 +141,7 @@ impl Execution<'_> {
                 limit(member.streams.map(u64::from)),
                 limit(member.bytes_per_second),
                 limit(member.wal_budget),
+                member.replica.map_or(Value::Null, Value::Text),
             ]);
         }
         Ok(rows)
@@ -364,6 +367,7 @@ fn written(member: v1::Member) -> Member {
     give("streams", shown(member.streams.map(u64::from)));
     give("max_rate", shown(member.bytes_per_second));
     give("wal_budget", shown(member.wal_budget));
+    give("replica", member.replica.unwrap_or_default());
     Member {
         name: member.name,
         address: Str::Literal(member.address),

@@ -20,6 +20,8 @@ pub(crate) enum OptionKind {
     Text,
     /// A string that is hidden when printed.
     Secret,
+    /// A server's address, which is printed without any password.
+    Address,
     /// One or more URIs, which are hidden when printed.
     Uris,
     /// One or more strings.
@@ -402,6 +404,8 @@ pub(crate) static MEMBER: OptionTable = OptionTable {
         option("streams", Text),
         option("max_rate", Text),
         option("wal_budget", Text),
+        option("replica", OptionKind::Address),
+        option("replica_password", Secret),
     ],
     aliases: &[],
     refused: &[],

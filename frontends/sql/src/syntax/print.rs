@@ -144,6 +144,7 @@ impl Printer<'_, '_> {
                     self.put(" = ")?;
                     match spec.kind {
                         OptionKind::Secret => self.secret(text)?,
+                        OptionKind::Address => self.redacted(text)?,
                         _ => self.text(text)?,
                     }
                 }

@@ -73,7 +73,9 @@ fn option_value(kind: OptionKind) -> BoxedStrategy<OptionValue> {
         ]
         .prop_map(OptionValue::Bool)
         .boxed(),
-        OptionKind::Text | OptionKind::Secret => text().prop_map(OptionValue::Text).boxed(),
+        OptionKind::Text | OptionKind::Secret | OptionKind::Address => {
+            text().prop_map(OptionValue::Text).boxed()
+        }
         OptionKind::Uris => uris().prop_map(OptionValue::Uris).boxed(),
         OptionKind::Texts => uris().prop_map(OptionValue::Texts).boxed(),
     }

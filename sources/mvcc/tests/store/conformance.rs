@@ -125,6 +125,7 @@ impl Fixture for OverTheNetwork {
             locality: Locality::default(),
             address: served.address().to_owned(),
             secret: None,
+            replica: None,
             limits: holdfast_types::MemberLimits::default(),
         };
         self.served.push(served);

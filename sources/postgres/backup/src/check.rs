@@ -43,6 +43,9 @@ pub(crate) async fn check(
     let (word, mode) = mode(&report);
     let tool = tool(member, major).await?;
     let mut findings = vec![tool.clone()];
+    if let Some(replica) = &member.replica {
+        findings.push(replica.describe(dsn, report.mode).await);
+    }
     findings.extend(report.findings.iter().map(finding));
     for database in &report.databases {
         findings.extend(of_database(database));

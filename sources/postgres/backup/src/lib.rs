@@ -36,7 +36,9 @@ pub mod omissions;
 mod plan;
 mod point;
 pub mod preflight;
+mod range_sessions;
 mod read;
+mod replica;
 mod restore_watch;
 mod schedule_needs;
 pub mod settle;
@@ -67,6 +69,8 @@ use follow::seats::Seats;
 pub use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holds::UnplacedHolds;
 use idle_sessions::IdleSessions;
+use replica::ReadReplica;
+pub use replica::check_replica;
 pub use wal_budget::DEFAULT_BUDGET;
 use wal_budget::SlotChecks;
 use yielding::Lookouts;
@@ -143,6 +147,7 @@ pub struct PostgresMember {
     /// The cached `pg_dump`, with the server major version that it was found for.
     tool: Arc<Mutex<Option<(u32, DumpTool)>>>,
     restorer: Opaque<Restorer>,
+    replica: Option<Opaque<ReadReplica>>,
 }
 
 impl PostgresMember {
@@ -202,12 +207,33 @@ impl PostgresMember {
             next_probe: Arc::default(),
             tool: Arc::default(),
             restorer: Opaque::new(restorer),
+            replica: None,
             env,
             dsn,
             tag,
             limits,
             scratch_dirs,
         })
+    }
+
+    /// Lets backups read large tables from a streaming replica. The database in `dsn` does not matter.
+    #[must_use]
+    pub fn with_replica(mut self, dsn: Dsn) -> Self {
+        let client = Self {
+            dsn: dsn.with_database(&self.dsn.database),
+            idle: Arc::default(),
+            lookouts: Opaque::default(),
+            replica: None,
+            ..self.clone()
+        };
+        self.replica = Some(Opaque::new(ReadReplica::new(client)));
+        self
+    }
+
+    /// Whether the member has a second address for reading. That replica may be unusable at present.
+    #[must_use]
+    pub fn has_replica(&self) -> bool {
+        self.replica.is_some()
     }
 
     /// Whether `other` is a clone of this client.

@@ -14,8 +14,8 @@ use holdfast_source::{LayerWriter, LoggedBackup, TupleWriter};
 use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
 
 use crate::plan::{RelationPlan, relation_plan};
+use crate::range_sessions::RangeSessions;
 use crate::spans::page_bound;
-use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 use crate::{PostgresMember, unreadable_objects, wal_budget};
 
 /// The size of one block of rows, in bytes.
@@ -39,7 +39,7 @@ pub(crate) async fn read(
     let parts = plan.parts(start, page(&range.end)?);
     let hold = member.hold_names(backup.hold, split_relation_id(relation.id).0)?;
     let connecting = member.throttle.connecting().await;
-    let mut session = match member.data(database).await {
+    let session = match member.data(database).await {
         Ok(session) => session,
         Err(fault) => {
             unreadable_objects::give_up_database(member, backup, &hold, fault).await?;
@@ -56,25 +56,20 @@ pub(crate) async fn read(
         member.idle.give_back(session);
         return layer_writer.advance(None, ByteCount(0)).await;
     }
-    let lookout = Lookout::new(member);
-    let work = YieldingWork {
-        database,
-        sessions: WorkSessions::One(session.info().pid),
-        is_cheap: false,
-    };
+    let mut sessions = RangeSessions::new(member, &session, relation.created_at, &backup.notes)?;
     let mut renames = 0;
     let mut parts = parts.into_iter().peekable();
     while let Some(part) = parts.peek().copied() {
         wal_budget::check_now_and_then(member, &session, backup.hold, &hold, &backup.notes).await?;
         let stream = member.throttle.stream().await?;
-        let mut opened = match open_range(session, &plan.layout, part).await {
+        let opening = sessions.open(|session| open_range(session, &plan.layout, part));
+        let mut opened = match Box::pin(opening).await {
             Ok(OpenOutcome::Reading(opened)) => opened,
-            Ok(OpenOutcome::Changed(back, LayoutChange::Gone | LayoutChange::ColumnNames)) => {
+            Ok(OpenOutcome::Changed(_, LayoutChange::Gone | LayoutChange::ColumnNames)) => {
                 renames += 1;
                 if !follow(member, database, &mut plan, renames).await? {
                     break;
                 }
-                session = *back;
                 continue;
             }
             // The base copy is invalid. Settling copies the relation in full, unless a truncation
@@ -88,29 +83,27 @@ pub(crate) async fn read(
             }
         };
         let mut rows = RowWriter::begin(layer_writer, &plan.layout).await?;
-        let copying = copy(&mut opened, &member.throttle, &mut rows);
-        let copied = match lookout.watch(work, copying).await {
+        let copying = copy(&mut opened, &sessions, &member.throttle, &mut rows);
+        let copied = match sessions.watch(copying).await {
             // The rows are only valid once the WAL for everything they reflect is flushed.
-            Ok(()) => opened.finish().await,
+            Ok(()) => Box::pin(sessions.finish(opened)).await,
             Err(fault) => Err(fault),
         };
         drop(stream);
-        session = match copied {
-            Ok(session) => session,
-            Err(fault) => {
-                let fault = rows.cut_short(fault).await;
-                let of = (database, &hold);
-                let at = (&plan.layout, part.start);
-                unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
-                break;
-            }
-        };
+        if let Err(fault) = copied {
+            let fault = rows.cut_short(fault).await;
+            let of = (database, &hold);
+            let at = (&plan.layout, part.start);
+            unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
+            break;
+        }
         let read = rows.end().await?;
         parts.next();
         let upto = parts.peek().map(|next| page_bound(next.start));
         let is_over = upto.is_none();
         layer_writer.advance(upto, ByteCount(read)).await?;
         if is_over {
+            sessions.release();
             member.idle.give_back(session);
             return Ok(());
         }
@@ -162,12 +155,13 @@ fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
 /// Copies all rows of a part to `rows`.
 async fn copy(
     part: &mut PartRead,
+    sessions: &RangeSessions<'_>,
     throttle: &MemberThrottle,
     rows: &mut RowWriter<'_>,
 ) -> Result<(), Fault> {
     let mut blocks = CopyBlocks::default();
     while let Some(chunk) = part.next().await {
-        let chunk = chunk?;
+        let chunk = chunk.map_err(|fault| sessions.report_failure(fault))?;
         throttle.pass(chunk.len() as u64).await;
         if let Some(block) = blocks.feed(chunk)? {
             rows.push(block).await?;

@@ -39,19 +39,19 @@ const WAITS: &str = "
 WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'object')
 SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
        coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
-       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid))
+       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid)), pg_catalog.pg_is_in_recovery()
 FROM lock l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
     pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
 WHERE NOT l.granted AND l.locktype IN ('relation', 'virtualxid')
 UNION ALL
 SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
        coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
-       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid))
+       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid)), true
 FROM lock l JOIN pg_catalog.pg_locks b ON b.granted AND (b.database, b.relation) = (l.database, l.relation),
     pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
 WHERE pg_catalog.pg_is_in_recovery() AND NOT l.granted AND l.mode = 'AccessExclusiveLock'
 UNION ALL
-SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0, NULL
+SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0, NULL, false
 FROM lock l JOIN pg_catalog.pg_database d ON d.oid = l.objid
 WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
   AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND l.pid IS NOT NULL";
@@ -67,6 +67,8 @@ struct Wait {
     /// `None` if it waits for every session of the database.
     holder: Option<LockHolder>,
     waited: Duration,
+    /// Whether a standby's replay waits, and so all that the primary has committed since.
+    is_replay: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -88,6 +90,7 @@ impl Wait {
             table: row.get(2),
             holder,
             waited: Duration::try_from_secs_f64(row.get(5)).unwrap_or_default(),
+            is_replay: row.get(7),
         }
     }
 }
@@ -139,7 +142,8 @@ impl YieldingWork<'_> {
                 is_foreign && wait.table.is_none() && holder.application_name == name
             }
         };
-        let grace = if self.is_cheap {
+        let is_range = matches!(self.sessions, WorkSessions::One(_));
+        let grace = if self.is_cheap || is_range && wait.is_replay {
             Duration::ZERO
         } else {
             (FIRST_GRACE * 2_u32.pow(yields.min(8))).min(LONGEST_GRACE)
@@ -202,7 +206,11 @@ impl<'a> Lookout<'a> {
             self.cancel(dump.pid).await;
         }
         if work.is_cheap {
-            let message = "a statement of the application waited for a lock, and the point yielded";
+            let message = if wait.is_replay {
+                "replay waited for a lock, and the read gave way"
+            } else {
+                "a statement of the application waited for a lock, and the point yielded"
+            };
             return Err(Fault::unavailable(message));
         }
         yields.lock().insert(work.database.to_owned(), earlier + 1);

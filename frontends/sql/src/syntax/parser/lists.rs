@@ -209,7 +209,7 @@ impl Parser<'_> {
             OptionKind::Switch => Ok(Some(OptionValue::On)),
             OptionKind::Bool if self.symbol("=") => self.truth().map(OptionValue::Bool).map(Some),
             OptionKind::Bool => Ok(Some(OptionValue::Bool(Truth::Value(true)))),
-            OptionKind::Text | OptionKind::Secret => {
+            OptionKind::Text | OptionKind::Secret | OptionKind::Address => {
                 self.expect_symbol("=")?;
                 self.value().map(OptionValue::Text).map(Some)
             }
