@@ -6,6 +6,7 @@ mod restore_line;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress, is_server_address};
 use holdfast_postgres_local::{HOLD_PREFIX, OpenServer};
+use holdfast_types::check::MemberCheck;
 use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::following::FollowEnd;
@@ -221,10 +222,8 @@ async fn run_here(
     let is_kept = one_shot.end(context).await;
     if start_chain && !is_kept && matches!(done, Ok(FollowEnd::Exit(Exit::Ok | Exit::Problems))) {
         context.output.note(
-            "no chain was started: the server does not support logical decoding (check \
-             wal_level, and see snapshot mode in docs/reference/POSTGRES.md), so every \
-             backup of it must \
-             be a full backup",
+            "no chain was started: the server was backed up in snapshot mode, for the reason above, so \
+             every backup of it must be a full backup",
         );
     }
     done
@@ -284,11 +283,11 @@ async fn back_up(
         let appends = arguments.append.is_some();
         let request = v1::SubmitBackupRequest {
             encryption,
-            ..request(arguments, source, into, Some(start_chain))?
+            ..request(arguments, source.clone(), into, Some(start_chain))?
         };
         let submitted = match cluster.api().submit_backup(request).await {
             Err(fault) if appends && fault.code == ErrorCode::ChainRule => {
-                return Err(without_chain(cluster, fault).await);
+                return Err(without_chain(cluster, source, fault).await);
             }
             other => other?,
         };
@@ -318,7 +317,14 @@ async fn back_up(
 
 /// Explains why no incremental can follow, and adds the command that starts a chain. Only this
 /// command's state directory records the chains that it has started.
-async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
+async fn without_chain(cluster: &LocalCluster, source: String, fault: Fault) -> Fault {
+    if let Some(reason) = find_why_no_log(cluster, source).await {
+        let message =
+            format!("no incremental can follow, because the server keeps no chain: {reason}");
+        return Fault::new(ErrorCode::ChainRule, message).hint(
+            "mend that, or take full backups; for a standby, name its primary and add --replica",
+        );
+    }
     let request = v1::ListJobsRequest {
         all: true,
         ..v1::ListJobsRequest::default()
@@ -339,6 +345,23 @@ async fn without_chain(cluster: &LocalCluster, fault: Fault) -> Fault {
         None => start,
     };
     fault.hint(hint)
+}
+
+/// Returns why the server can only be backed up in snapshot mode, if a check says so.
+async fn find_why_no_log(cluster: &LocalCluster, source: String) -> Option<String> {
+    let request = v1::CheckSourceRequest {
+        name: source,
+        ..v1::CheckSourceRequest::default()
+    };
+    let member = cluster
+        .api()
+        .check_source(request)
+        .await
+        .ok()?
+        .members
+        .pop()?;
+    let check: MemberCheck = serde_json::from_str(&member.report).ok()?;
+    check.why_no_log
 }
 
 /// Reports which databases are backed up, in cases where the user may have meant something else by

@@ -45,6 +45,7 @@ pub(crate) async fn begin(
     let is_requested = backup.job_options.publication;
     let mut request = Request {
         publication: is_requested.then_some(PublicationReason::Requested),
+        decodes_on_standby: backup.keeps_hold,
         ..Request::default()
     };
     let relations = loop {
@@ -59,6 +60,13 @@ pub(crate) async fn begin(
             }
             Some(Plugin::Pgoutput) if !request.is_pgoutput_refused => {
                 request.is_pgoutput_refused = true
+            }
+            None if fault.code == ErrorCode::DeadlineExceeded
+                && session.info().in_recovery
+                && request.decodes_on_standby =>
+            {
+                backup.notes.add(fault.message);
+                request.decodes_on_standby = false;
             }
             _ => return Err(fault),
         }

@@ -31,6 +31,7 @@ use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_log::changes::wait_until_flushed;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::snapshot::{clock, log_end};
+use holdfast_postgres_log::standby::read_log_time;
 use holdfast_postgres_server::hurry::is_hurried;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::session::{Purpose, Session};
@@ -233,7 +234,7 @@ impl Follower {
         read: &mut RoundSummary,
     ) -> Result<ReadEnd, Fault> {
         // Read the clock first, so that every commit acknowledged by then precedes the end.
-        let now = clock(session).await?;
+        let now = read_log_time(session).await?;
         let server_end = log_end(session).await?.max(self.position);
         let open = hold::writers(session).await?.into_iter();
         let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();

@@ -100,7 +100,12 @@ pub(crate) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
         None => any_database(member).await?,
     };
     if session.info().in_recovery {
-        // Holds are never placed on a standby.
+        for database in databases(&session).await? {
+            let slot = member.hold_names(hold, database.oid)?.slot;
+            if hold::is_standbys_own(&session, &slot).await? {
+                hold::drop_slot(&session, &slot).await?;
+            }
+        }
         return Ok(());
     }
     if is_unplaced && !hold::has_slots(&session, &member.hold_tag(hold)).await? {

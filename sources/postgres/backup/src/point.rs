@@ -29,12 +29,13 @@ use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_layer::point::{
     PG_LARGEOBJECT, PointContents, PointDetails, WITHOUT_SEQUENCES,
 };
-use holdfast_postgres_log::snapshot::{clock, import, log_end};
+use holdfast_postgres_log::snapshot::{import, log_end};
+use holdfast_postgres_log::standby::{SnapshotTaker, read_log_time};
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::globals::Globals;
-use holdfast_postgres_schema::{definition_marks, sequences};
+use holdfast_postgres_schema::sequences;
 use holdfast_postgres_server::session::{
-    Purpose, Session, is_lock_timeout, is_permanent_read_error,
+    Purpose, Session, SessionLender, is_lock_timeout, is_permanent_read_error,
 };
 use holdfast_postgres_server::throttle::check_spare_connections;
 use holdfast_source::{
@@ -71,6 +72,7 @@ pub(crate) struct DatabasePoints {
     inherited: Option<CompletePoint>,
     base: Option<PointBase>,
     control: Option<Session>,
+    snapshots: SnapshotTaker,
     /// The settings and rights of the session that read the definitions.
     login_digest: i64,
     /// The session for rows, if the database's encoding is not that of the control session.
@@ -112,6 +114,7 @@ impl DatabasePoints {
             inherited,
             base: None,
             control: None,
+            snapshots: SnapshotTaker::default(),
             login_digest: 0,
             data: None,
             definitions: None,
@@ -200,13 +203,10 @@ impl DatabasePoints {
         control: &Session,
         meter: &mut Meter<'_>,
     ) -> Result<CompletePoint, Fault> {
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-        control.execute(begin).await?;
-        let snapshot: SnapshotIds = definition_marks::snapshot(control).await?.parse()?;
-        let time = clock(control).await?;
+        let snapshot: SnapshotIds = self.snapshots.begin(control).await?.parse()?;
+        let time = read_log_time(control).await?;
         let end = log_end(control).await?;
-        let exported = "SELECT pg_catalog.pg_export_snapshot()";
-        let exported: String = control.query_one(exported, &[]).await?.get(0);
+        let exported = export_snapshot(control).await?;
         prepare(control).await?;
 
         // The follower discards a point whose time is before it shares a new one of these.
@@ -228,7 +228,9 @@ impl DatabasePoints {
         let values = sequences::read_briefly(control, &definitions.sequences, UNLOCK).await?;
         let (mut details, mut contents) = match same {
             Some(same) => control.execute("COMMIT").await.map(|()| same)?,
-            None => Box::pin(self.store_changes(control, snapshot, &exported, meter)).await?,
+            None => {
+                Box::pin(self.store_changes(control, snapshot, exported.as_deref(), meter)).await?
+            }
         };
         contents.sequences = values;
         self.contents
@@ -279,7 +281,7 @@ impl DatabasePoints {
         &mut self,
         control: &Session,
         snapshot: SnapshotIds,
-        exported: &str,
+        exported: Option<&str>,
         meter: &mut Meter<'_>,
     ) -> Result<(PointDetails, PointContents), Fault> {
         let catalog = Box::pin(self.store_catalog(control, exported, meter)).await?;
@@ -305,7 +307,7 @@ impl DatabasePoints {
         let sums = self.sampler.sum_next(rows, &definitions.sampled).await?;
         rows.execute("COMMIT").await?;
         definitions.types.check(control).await?;
-        self.data = data;
+        self.data = data.filter(|session| !session.is_loan());
 
         self.scanner.store(&mut contents, meter).await?;
         let details = PointDetails {
@@ -326,7 +328,7 @@ impl DatabasePoints {
     async fn store_catalog(
         &mut self,
         control: &Session,
-        exported: &str,
+        exported: Option<&str>,
         meter: &mut Meter<'_>,
     ) -> Result<String, Fault> {
         let definitions = self.definitions.as_mut().ok_or_else(out_of_order)?;
@@ -355,11 +357,17 @@ impl DatabasePoints {
     async fn switch_to_data_session(
         &mut self,
         control: &Session,
-        exported: &str,
+        exported: Option<&str>,
     ) -> Result<Option<Session>, Fault> {
         if control.info().client_encoding == control.info().server_encoding {
             return Ok(None);
         }
+        let Some(exported) = exported else {
+            let lender = SessionLender::new(control.share()).await?;
+            let data = lender.lend(Purpose::Data).await?;
+            prepare(&data).await?;
+            return Ok(Some(data));
+        };
         let data = match self.data.take() {
             Some(session) => session,
             None => self.server.connect(Purpose::Data).await?,
@@ -409,6 +417,15 @@ impl DatabasePoints {
         }
         Ok(())
     }
+}
+
+/// Exports the session's snapshot, unless it is [a standby's](holdfast_postgres_log::snapshot).
+async fn export_snapshot(session: &Session) -> Result<Option<String>, Fault> {
+    if session.info().in_recovery {
+        return Ok(None);
+    }
+    let sql = "SELECT pg_catalog.pg_export_snapshot()";
+    Ok(session.query_one(sql, &[]).await?.get(0))
 }
 
 /// Limits the waits of a point's transaction, and sets the savepoint of [`UNLOCK`]. The second

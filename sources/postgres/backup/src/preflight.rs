@@ -50,6 +50,8 @@ pub struct Request {
     pub is_pgoutput_refused: bool,
     /// Whether to find the owners whose objects the role cannot restore.
     pub finds_owners: bool,
+    /// Whether a standby may decode its log. Its slots wait for the primary, which only a chain is worth.
+    pub decodes_on_standby: bool,
     /// Whether to use snapshot mode even if the server supports log mode.
     pub snapshot_mode: bool,
     /// The maximum number of sessions that a backup uses.
@@ -65,6 +67,7 @@ impl Default for Request {
             publication: None,
             is_pgoutput_refused: false,
             finds_owners: false,
+            decodes_on_standby: true,
             snapshot_mode: false,
             connections: CONNECTIONS,
         }
@@ -100,7 +103,7 @@ pub(crate) async fn check_with(
     // This runs alone, because it counts the open sessions.
     let connections = server::connections(session, request).await?;
     let of_server = async {
-        let mut findings = server::check_server(session, databases.len()).await?;
+        let mut findings = server::check_server(session, databases.len(), request).await?;
         findings.extend(plugin::check_allowed(request));
         let identity = server::try_replication(env, dsn, &mut findings).await;
         Ok((findings, identity))

@@ -5,6 +5,7 @@
 //! * Only the primary decides that a table has changed or cannot be read.
 
 use holdfast_postgres_log::pages::{OpenOutcome, PartRead};
+use holdfast_postgres_log::standby::check_recovered;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::Notes;
@@ -69,6 +70,8 @@ impl<'a> RangeSessions<'a> {
             }
             self.replica = None;
         }
+        // The member's own address may be that of a standby.
+        check_recovered(self.primary).await?;
         open(self.primary.share()).await
     }
 

@@ -18,7 +18,7 @@ use holdfast_postgres_log::snapshot::log_end;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
-use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
 use holdfast_postgres_server::throttle::check_spare_connections;
 use holdfast_source::{CheckFinding, CheckLevel, Notes};
 use holdfast_types::Fault;
@@ -32,6 +32,9 @@ use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 
 /// How long the primary serves after a failure, before one reader tries the replica again.
 const BACKOFF: Duration = Duration::from_secs(10);
+
+/// The same after an error that would repeat, such as a damaged page. It outlasts the backoff of a task.
+const DAMAGE_BACKOFF: Duration = Duration::from_secs(600);
 
 /// How long a reader waits for a replica that is catching up.
 const REPLAY_DEADLINE: Duration = Duration::from_secs(60);
@@ -119,9 +122,14 @@ impl ReadReplica {
             note = format!("{note}; {hint}");
         }
         notes.add(&note);
+        let backoff = if is_permanent_read_error(fault) {
+            DAMAGE_BACKOFF
+        } else {
+            BACKOFF
+        };
         *self.failure.lock() = Some(ReplicaFailure {
             note: note.clone(),
-            retry_at: self.client.env.clock.monotonic() + BACKOFF,
+            retry_at: self.client.env.clock.monotonic() + backoff,
         });
         Fault::unavailable(note)
     }
@@ -147,6 +155,7 @@ impl<'a> ReplicaSession<'a> {
     ) -> BoxFuture<'a, Option<Self>> {
         let opening = async move {
             let replica = member.replica.as_deref()?;
+            let is_retry = replica.failure.lock().is_some();
             if !replica.take_turn(notes) {
                 return None;
             }
@@ -166,7 +175,9 @@ impl<'a> ReplicaSession<'a> {
             };
             match connecting.await {
                 Ok(opened) => {
-                    *replica.failure.lock() = None;
+                    if is_retry {
+                        *replica.failure.lock() = None;
+                    }
                     Some(opened)
                 }
                 Err(fault) => {

@@ -64,6 +64,16 @@ pub(crate) async fn give_up_ranges(
 ) -> Result<(), Fault> {
     let fault = of_relation(backup, fault)?;
     let session = member.control(database).await?;
+    if session.info().in_recovery {
+        let message = format!(
+            "{} cannot be read on the standby: {}",
+            layout.display_name(),
+            fault.message
+        );
+        return Err(Fault::precondition(message).hint(
+            "exclude the table, or register the primary with this standby as its --replica",
+        ));
+    }
     hold::give_up_relation(&session, hold, layout.oid, page).await?;
     backup.notes.add(format!(
         "database {database}: {} cannot be read, and will be retried at the end of the backup: {}",

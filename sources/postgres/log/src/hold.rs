@@ -32,7 +32,8 @@ pub use publication::{
     refresh_decoding, take_bad_pages, try_publishing, unpublish_unidentified,
 };
 pub use slot::{
-    SlotState, WalStatus, advance, drop_slot, has_slots, release, state, verify, verify_present,
+    SlotState, WalStatus, advance, drop_slot, has_slots, is_standbys_own, release, state, verify,
+    verify_present,
 };
 pub use wait_reporter::WaitReporter;
 

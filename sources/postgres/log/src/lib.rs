@@ -12,5 +12,6 @@ pub mod pages;
 pub mod row_identity;
 pub mod scratch_dirs;
 pub mod snapshot;
+pub mod standby;
 pub mod summary;
 pub mod visibility;

@@ -11,23 +11,27 @@
 //! standby's pages, which hides those rows there for good. `tests/upstream/standby_snapshot.sql` shows it.
 //! SQL cannot tell whether a snapshot is affected. So a standby's snapshot is exported only if it has no open
 //! transaction to lose. Otherwise its one holder lends its transaction to each reader in turn.
+//! A slot builds its snapshot from the log, so that one is right. On a standby, all readers import it directly.
 //!
 //! # Crash consistency
 //! A snapshot is lost when all its holders are gone. Its work is then repeated under a later
 //! snapshot. Transactions that already imported it can finish.
+
+mod slot;
 
 use futures::try_join;
 use holdfast_env::Env;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_postgres_server::replication::ReplicationSession;
 use holdfast_postgres_server::session::{Purpose, Session, SessionLender, sql_state};
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Opaque, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::hold::{HoldWait, create_slot};
+use crate::hold::HoldWait;
+use crate::standby::check_recovered;
+pub use slot::SnapshotSlot;
 
 /// The number of sessions that hold a snapshot, so that it survives the loss of one.
 const HOLDERS: usize = 2;
@@ -36,10 +40,14 @@ const HOLDERS: usize = 2;
 const STANDBY_TRIES: u32 = 50;
 const STANDBY_PAUSE: Duration = Duration::from_millis(20);
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 const HAS_NO_OPEN_TRANSACTION: &str =
     "SELECT pg_catalog.pg_snapshot_xmin(s) = pg_catalog.pg_snapshot_xmax(s)
     FROM pg_catalog.pg_current_snapshot() AS s";
+
+/// Selects whether a standby knows of no open transaction, and has received nothing after `$1`.
+const IS_AT_REST: &str = "SELECT pg_catalog.age(pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot())::pg_catalog.xid) = 0
+    AND pg_catalog.pg_last_wal_receive_lsn() <= $1::text::pg_catalog.pg_lsn AND pg_catalog.pg_is_in_recovery()";
 
 /// A snapshot that sessions can enter as long as this value lives.
 #[derive(Debug)]
@@ -62,7 +70,7 @@ pub struct StandbyClock {
 
 impl StandbyClock {
     /// Returns `None` on a primary. The session must be outside a transaction.
-    async fn read(session: &Session) -> Result<Option<Self>, Fault> {
+    pub(crate) async fn read(session: &Session) -> Result<Option<Self>, Fault> {
         const LAST_COMMIT: &str = "SELECT (extract(epoch FROM pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::pg_catalog.int8";
         if !session.info().in_recovery {
             return Ok(None);
@@ -86,6 +94,11 @@ enum Holders {
     Exporting(Vec<Holder>),
     /// A standby's snapshot that must not be exported.
     Lending(Arc<SessionLender>),
+    /// A standby's exact snapshot, which its slot exports for as long as that lives.
+    Slot {
+        holder: Box<Holder>,
+        _exporter: Opaque<tokio::sync::Mutex<SnapshotSlot>>,
+    },
 }
 
 /// The way into a [`HeldSnapshot`]. It is valid until [`HeldSnapshot::keep`] replaces a holder.
@@ -161,36 +174,75 @@ impl HeldSnapshot {
         deadline: Duration,
         show: &(dyn Fn(&HoldWait) + Send + Sync),
     ) -> Result<Self, Fault> {
-        let holder = || Box::pin(Session::connect(env, dsn, Purpose::Control));
-        let creating = async {
-            let slots = Box::pin(ReplicationSession::connect(env, dsn));
-            let (first, mut slots) = try_join!(holder(), slots)?;
-            let system_id = slots.identify().await?.system_id;
-            // A temporary slot belongs to its session, so the backend's pid makes the name unique.
-            let name = format!("holdfast_exact_{}", slots.pid());
-            let usual = (name.as_str(), Plugin::Pgoutput);
-            let slot = match create_slot(&first, &mut slots, usual, true, deadline, show).await {
-                Err(fault) if Plugin::refused_by(&fault).is_some() => {
-                    let other = (name.as_str(), Plugin::TestDecoding);
-                    create_slot(&first, &mut slots, other, true, deadline, show).await?
-                }
-                created => created?,
-            };
-            Ok((first, slots, system_id, name, slot))
-        };
-        let ((first, mut slots, system_id, name, slot), second) = try_join!(creating, holder())?;
-        let holders = vec![
-            Holder::join(first, &slot.snapshot).await?,
-            Holder::join(second, &slot.snapshot).await?,
-        ];
-        // The slot would be dropped with its session, but release its WAL and catalog rows now.
-        slots.drop_slot(&name).await?;
-        Ok(Self {
-            lsn: slot.consistent_point,
+        let (held, slot) = Box::pin(Self::exact_with_slot(
+            env,
+            dsn,
+            Plugin::Pgoutput,
+            deadline,
+            show,
+        ))
+        .await?;
+        if let Some(slot) = slot {
+            slot.release().await?;
+        }
+        Ok(held)
+    }
+
+    /// Like [`HeldSnapshot::exact_showing`], but also returns the slot of a primary. The slot has `plugin`
+    /// if the server allows that.
+    ///
+    /// # Errors
+    /// The same as `exact`.
+    pub async fn exact_with_slot(
+        env: &Env,
+        dsn: &Dsn,
+        plugin: Plugin,
+        deadline: Duration,
+        show: &(dyn Fn(&HoldWait) + Send + Sync),
+    ) -> Result<(Self, Option<SnapshotSlot>), Fault> {
+        let holder = || Session::connect(env, dsn, Purpose::Control);
+        let connecting = Box::pin(SnapshotSlot::connect(env, dsn, plugin));
+        let (first, second, mut slot) = try_join!(holder(), holder(), connecting)?;
+        let system_id = slot.owner.identify().await?.system_id;
+        check_recovered(&first).await?;
+        let standby_clock = StandbyClock::read(&first).await?;
+        let hold = |lsn, holders| Self {
+            lsn,
             system_id: Some(system_id),
-            standby_clock: None,
-            holders: Holders::Exporting(holders),
-        })
+            standby_clock,
+            holders,
+        };
+        if standby_clock.is_none() {
+            let created = slot.create(&first, deadline, show).await?;
+            let holders = vec![
+                Holder::join(first, &created.snapshot).await?,
+                Holder::join(second, &created.snapshot).await?,
+            ];
+            return Ok((
+                hold(created.consistent_point, Holders::Exporting(holders)),
+                Some(slot),
+            ));
+        }
+        // A standby's slot waits for a record that a primary at rest never writes.
+        if let Some(lsn) = begin_at_rest(&first).await? {
+            let first = Holder::export(first).await?;
+            let second = Holder::join(second, &first.snapshot).await?;
+            return Ok((hold(lsn, Holders::Exporting(vec![first, second])), None));
+        }
+        // A heartbeat would end the export.
+        slot.owner
+            .query_value("SET idle_in_transaction_session_timeout = 0")
+            .await?;
+        let created = slot.create(&first, deadline, show).await?;
+        import(&first, &created.snapshot).await?;
+        let holders = Holders::Slot {
+            holder: Box::new(Holder {
+                session: first,
+                snapshot: created.snapshot,
+            }),
+            _exporter: Opaque::new(slot.into()),
+        };
+        Ok((hold(created.consistent_point, holders), None))
     }
 
     /// Takes a snapshot without a slot, for snapshot mode. Its position is only an upper bound: the
@@ -261,7 +313,7 @@ impl HeldSnapshot {
     /// Returns whether several sessions can be in the snapshot at once, pg_dump among them.
     #[must_use]
     pub fn is_exported(&self) -> bool {
-        matches!(self.holders, Holders::Exporting(_))
+        !matches!(self.holders, Holders::Lending(_))
     }
 
     /// Returns the id that any process can pass to [`import`]. An exact snapshot always has one.
@@ -271,6 +323,7 @@ impl HeldSnapshot {
     pub fn id(&self) -> Result<&str, Fault> {
         match &self.holders {
             Holders::Exporting(holders) => Ok(&holders.first().ok_or_else(lost)?.snapshot),
+            Holders::Slot { holder, .. } => Ok(&holder.snapshot),
             Holders::Lending(_) => {
                 Err(Fault::internal("a standby's snapshot must not be imported"))
             }
@@ -283,7 +336,9 @@ impl HeldSnapshot {
     /// `Unavailable` if no holder is left.
     pub fn access(&self) -> Result<SnapshotAccess, Fault> {
         match &self.holders {
-            Holders::Exporting(_) => Ok(SnapshotAccess::Exported(self.id()?.to_owned())),
+            Holders::Exporting(_) | Holders::Slot { .. } => {
+                Ok(SnapshotAccess::Exported(self.id()?.to_owned()))
+            }
             Holders::Lending(lender) => Ok(SnapshotAccess::Lent(Arc::clone(lender))),
         }
     }
@@ -317,9 +372,29 @@ impl HeldSnapshot {
     pub async fn session(&self) -> Result<Session, Fault> {
         match &self.holders {
             Holders::Exporting(holders) => Ok(holders.last().ok_or_else(lost)?.session.share()),
+            Holders::Slot { holder, .. } => Ok(holder.session.share()),
             Holders::Lending(lender) => lender.lend(Purpose::Control).await,
         }
     }
+}
+
+/// Begins a transaction at a moment when a standby has nothing to replay and no open transaction. Returns the
+/// exact position of its snapshot, or `None` outside a transaction if no such moment comes soon.
+async fn begin_at_rest(session: &Session) -> Result<Option<WalPosition>, Fault> {
+    for _ in 0..STANDBY_TRIES {
+        let replayed = log_end(session).await?;
+        session.execute(BEGIN).await?;
+        if session
+            .query_one(IS_AT_REST, &[&replayed.to_string()])
+            .await?
+            .get(0)
+        {
+            return Ok(Some(replayed));
+        }
+        session.execute("COMMIT").await?;
+        tokio::time::sleep(STANDBY_PAUSE).await;
+    }
+    Ok(None)
 }
 
 fn lost() -> Fault {

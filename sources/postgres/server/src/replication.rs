@@ -186,6 +186,15 @@ impl ReplicationSession {
         self.command(COMMAND_DEADLINE, &sql).await.map(drop)
     }
 
+    /// Runs SQL that returns at most one value. This invalidates an exported snapshot.
+    ///
+    /// # Errors
+    /// A server error, or `DeadlineExceeded`.
+    pub async fn query_value(&mut self, sql: &str) -> Result<Option<String>, Fault> {
+        let row = self.command(COMMAND_DEADLINE, sql).await?;
+        Ok(row.into_iter().next().flatten())
+    }
+
     /// Runs a command that returns at most one row.
     async fn command(
         &mut self,

@@ -335,6 +335,7 @@ async fn enable_failover(
     slot: &str,
 ) -> Result<(), Fault> {
     if control.info().major() < HAS_FAILOVER_SLOTS
+        || control.info().in_recovery
         || control.query(LACKS_FAILOVER, &[&slot]).await?.is_empty()
     {
         return Ok(());

@@ -1,6 +1,7 @@
 //! The server that a follower and its maker of points connect to.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_log::hold::is_standbys_own;
 use holdfast_postgres_server::database_lock::yield_database;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
@@ -36,14 +37,19 @@ pub(crate) struct FollowedServer {
 }
 
 impl FollowedServer {
-    /// Takes the server of a session, which must be the primary, in the chain's database.
+    /// Takes the server of a session, which must keep the log, in the chain's database.
     pub(super) async fn of(
         member: &PostgresMember,
         session: &Session,
         base: &DatabaseCatalog,
     ) -> Result<Self, Fault> {
-        if session.info().in_recovery {
-            let message = "the address leads to a standby, and the log is kept on the primary";
+        let slot = base
+            .hold
+            .as_ref()
+            .map_or("", |hold| hold.names.slot.as_str());
+        if session.info().in_recovery && !is_standbys_own(session, slot).await? {
+            let message =
+                "the address leads to a standby, which lacks the chain's replication slot";
             return Err(Fault::unavailable(message));
         }
         Ok(Self {

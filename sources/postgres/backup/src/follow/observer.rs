@@ -9,6 +9,7 @@ use holdfast_postgres_layer::description::{
 };
 use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_log::hold::HoldNames;
+use holdfast_postgres_log::standby::SnapshotTaker;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_schema::globals::Globals;
@@ -62,6 +63,7 @@ pub(super) struct Observation {
 
 /// Describes one database again and again, and rereads only the parts that may have changed.
 pub(super) struct Observer {
+    snapshots: SnapshotTaker,
     names: HoldNames,
     plugin: Plugin,
     scope: Scope,
@@ -97,6 +99,7 @@ impl Observer {
         ddl: DdlWatch,
     ) -> Self {
         Self {
+            snapshots: SnapshotTaker::default(),
             names,
             plugin: base.plugin(),
             scope,
@@ -169,9 +172,7 @@ impl Observer {
     ) -> Result<bool, Fault> {
         let lost_before = self.lost.len();
         let mut has_ddl = false;
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-        session.execute(begin).await?;
-        let snapshot = definition_marks::snapshot(session).await?;
+        let snapshot = self.snapshots.begin(session).await?;
         let ids: SnapshotIds = snapshot.parse()?;
         if snapshot != self.details.snapshot {
             if let Some(before) = self.update_schema(session).await? {

@@ -58,7 +58,8 @@ impl Follower {
         let snapshot = self.observer.snapshot();
         let is_same = |it: &StillRounds| it.end == self.position && it.snapshot == snapshot;
         let still = self.still.take().filter(is_same);
-        if !round.is_quiet || round.is_behind || self.must_unpublish {
+        // A standby cannot tell an idle primary from a stream that has stalled.
+        if !round.is_quiet || round.is_behind || self.must_unpublish || session.info().in_recovery {
             return Ok(());
         }
         let still = self.still.insert(still.unwrap_or_else(|| StillRounds {

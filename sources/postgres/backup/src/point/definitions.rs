@@ -13,7 +13,7 @@ use holdfast_postgres_schema::sequences::{self, SequenceFacts};
 use holdfast_postgres_schema::system_catalog::{self, RelationFacts};
 use holdfast_postgres_schema::{DumpExclusions, DumpOptions, MaterializedView, expressions};
 use holdfast_postgres_server::layout::{Handling, Layout, Oid};
-use holdfast_postgres_server::session::{LockBackoff, Session};
+use holdfast_postgres_server::session::{LockBackoff, Purpose, Session};
 use holdfast_postgres_server::value_shape::read_recorded_shapes;
 use holdfast_source::LoggedFollow;
 use holdfast_types::{Fault, TargetIndex, Timestamp};
@@ -26,6 +26,7 @@ use super::{FollowedServer, large_objects, sample};
 use crate::late_ddl::ColumnTypes;
 use crate::omissions::OmittedObjects;
 use crate::preflight::relation::{advise_identity, explain_whole};
+use crate::settle::standby_source;
 use crate::stamps;
 use crate::unreadable_objects::UnreadRelation;
 use crate::yielding_dump::dump_yielding;
@@ -299,11 +300,11 @@ impl DumpedSchema {
             && now.marks.changed_since(&self.marks).is_empty()
     }
 
-    /// Dumps and stores the schema under the snapshot that `control` has exported.
+    /// Dumps and stores the schema as the snapshot of `control` has it.
     pub(super) async fn dump(
         server: &FollowedServer,
         control: &Session,
-        exported: &str,
+        exported: Option<&str>,
         now: &PointDefinitions,
         meter: &mut Meter<'_>,
     ) -> Result<Self, Fault> {
@@ -316,9 +317,13 @@ impl DumpedSchema {
         meter.refund(meter.now().saturating_sub(asked));
         let began = meter.cost();
         meter.add_schema_work(now.count_objects());
-        let options = DumpOptions::of_database(info, Some(exported), now.exclusions.clone());
+        let options = DumpOptions::of_database(info, exported, now.exclusions.clone());
         let archive = dump_yielding(&tool, &dsn, &options, control, LockBackoff::none()).await?;
         drop(turn);
+        if exported.is_none() {
+            let present = server.connect(Purpose::Control).await?;
+            standby_source::check_dump(&archive, control, &present).await?;
+        }
         server.check_names(control).await?;
         meter.note(began, "the schema", "it is large, or changes often");
         Ok(Self {

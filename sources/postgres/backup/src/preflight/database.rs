@@ -85,7 +85,13 @@ async fn inside(
         }
     }
     let is_published = report.plugin.needs_publication();
-    if is_published && !database.may_create {
+    if is_published && session.info().in_recovery {
+        let what = "its log needs a publication, which a standby cannot create";
+        let finding = Finding::new(Severity::NoLog, about_database(&database.name), what);
+        report
+            .findings
+            .push(finding.with_remedy("register the primary, and this standby as its --replica"));
+    } else if is_published && !database.may_create {
         let name = quote(&database.name);
         let role = quote(&dsn.user);
         let what = "the role may not create a publication in it";

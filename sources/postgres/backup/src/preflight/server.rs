@@ -1,7 +1,8 @@
 //! Checks the server: version, WAL level, privileges and capacity.
 
 use holdfast_env::Env;
-use holdfast_postgres_log::hold::PREFIX;
+use holdfast_postgres_log::hold::{PREFIX, is_standbys_own};
+use holdfast_postgres_log::standby::{DECODES_ON_STANDBY, check_recovered};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::provider::{Provider, Takes};
@@ -38,6 +39,7 @@ FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
 pub(super) async fn check_server(
     session: &Session,
     databases: usize,
+    request: &Request,
 ) -> Result<Vec<Finding>, Fault> {
     let provider = Provider::find(session).await?;
     let row = session.query_one(FACTS, &[]).await?;
@@ -55,15 +57,7 @@ pub(super) async fn check_server(
         ));
     }
     if info.in_recovery {
-        findings.push(
-            Finding::new(
-                Severity::NoLog,
-                "server",
-                "it is a standby, and chains are kept only on a primary",
-            )
-            .with_remedy("register the primary for incrementals and history"),
-        );
-        findings.extend(check_feedback(session).await?);
+        findings.extend(check_standby(session, request).await?);
     }
     log_level(&row, provider, &mut findings);
     replication_right(&row, provider, &info.user, &mut findings);
@@ -77,6 +71,34 @@ pub(super) async fn check_server(
     }
     findings.extend(slot_hazards(session).await?);
     Ok(findings)
+}
+
+/// Checks whether a standby can keep a chain.
+async fn check_standby(session: &Session, request: &Request) -> Result<Vec<Finding>, Fault> {
+    const HAS_SLOT: &str = "SELECT pg_catalog.current_setting('primary_slot_name') <> ''";
+    let has_slot: bool = session.query_one(HAS_SLOT, &[]).await?.get(0);
+    let feedback = check_feedback(session).await?;
+    let obstacle = if session.info().major() < DECODES_ON_STANDBY {
+        "which can decode its log only from PostgreSQL 16 on"
+    } else if feedback.is_some() {
+        "whose replication slots need hot_standby_feedback = on"
+    } else if !has_slot {
+        "and without a primary_slot_name its chain would hold back vacuum of all tables"
+    } else if check_recovered(session).await.is_err() {
+        "and does not stream from its primary"
+    } else if !request.decodes_on_standby {
+        "and this backup starts no chain"
+    } else {
+        let message = "it is a standby: a chain ends with it, and its time advances only with the primary's commits";
+        return Ok(vec![Finding::new(Severity::Note, "server", message)]);
+    };
+    let finding = Finding::new(
+        Severity::NoLog,
+        "server",
+        format!("it is a standby, {obstacle}"),
+    )
+    .with_remedy("register the primary, and this standby as its --replica");
+    Ok([finding].into_iter().chain(feedback).collect())
 }
 
 /// Warns if the backup's snapshot would stop a standby's replay, which its readers see as old rows.
@@ -302,12 +324,17 @@ async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
         findings.push(Finding::new(Severity::Note, "Patroni", what).with_remedy(remedy));
     }
     if session.info().in_recovery {
-        findings.extend(slots.iter().map(|slot| {
+        for slot in &slots {
+            if is_standbys_own(session, slot).await? {
+                continue;
+            }
             let what = "it was left on this former primary, and retains WAL until it is dropped";
-            Finding::new(Severity::Warning, format!("replication slot {slot}"), what).with_remedy(
-                format!("SELECT pg_drop_replication_slot({});", literal(slot)),
-            )
-        }));
+            let remedy = format!("SELECT pg_drop_replication_slot({});", literal(slot));
+            findings.push(
+                Finding::new(Severity::Warning, format!("replication slot {slot}"), what)
+                    .with_remedy(remedy),
+            );
+        }
     } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
         let what = "it stops at Holdfast's replication slots";
         let remedy = "before an upgrade, end the chains with `holdfast hold remove`; afterwards, take a full backup";

@@ -14,6 +14,7 @@ use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
 use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
+use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, standby_source, whole_tables};
@@ -93,6 +94,7 @@ pub(super) async fn settle_once(
 struct Attempt<'a> {
     settling: &'a SettleContext<'a>,
     held: HeldSnapshot,
+    replica: ReplicaSnapshot<'a>,
     /// The schemas and types before the snapshot was requested. No transaction that is open in it had
     /// begun then.
     before: NameVersions,
@@ -123,7 +125,8 @@ impl<'a> Attempt<'a> {
             before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
         }
         let mut asked_at = clock(&settling.session).await?;
-        let held = take_snapshot(settling).await?;
+        let mut replica = ReplicaSnapshot::default();
+        let held = take_snapshot(settling, &mut replica).await?;
         if let Some(clock) = held.standby_clock() {
             let database = &settling.plan.name;
             let notes = &settling.backup.notes;
@@ -141,6 +144,7 @@ impl<'a> Attempt<'a> {
             omitted: settling.find_omitted().await?,
             settling,
             held,
+            replica,
             before,
             asked_at,
             taken_at,
@@ -307,7 +311,9 @@ impl<'a> Attempt<'a> {
         let small = std::mem::take(&mut self.small);
         let mut read = small.bytes;
         small.record_in(catalog);
-        read += whole_tables::copy_all(settling, view, &mut self.held, catalog, writer).await?;
+        let replica = std::mem::take(&mut self.replica);
+        read += whole_tables::copy_all(settling, view, &mut self.held, replica, catalog, writer)
+            .await?;
         settling
             .leave_out_unread(&self.held, &mut self.omitted, catalog, writer)
             .await?;
@@ -341,7 +347,10 @@ impl<'a> Attempt<'a> {
     }
 }
 
-async fn take_snapshot(settling: &SettleContext<'_>) -> Result<HeldSnapshot, Fault> {
+async fn take_snapshot<'a>(
+    settling: &'a SettleContext<'a>,
+    replica: &mut ReplicaSnapshot<'a>,
+) -> Result<HeldSnapshot, Fault> {
     let env = &settling.member.env;
     let dsn = &settling.dsn;
     let held = if settling.plan.log.is_some() || settling.plan.is_exact {
@@ -350,8 +359,7 @@ async fn take_snapshot(settling: &SettleContext<'_>) -> Result<HeldSnapshot, Fau
         steps.begin("taking the final snapshot", 0, 0);
         let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
         let show = |waiting: &HoldWait| reporter.report(waiting);
-        let deadline = settling.member.limits.hold_deadline;
-        match HeldSnapshot::exact_showing(env, dsn, deadline, &show).await {
+        match replica.take_final(settling, &show).await {
             Err(fault) if settling.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
                 notes.add(format!(
                     "snapshot mode is used, because output_plugin_libraries allows no plugin: {}",

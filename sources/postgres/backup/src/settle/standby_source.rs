@@ -43,7 +43,7 @@ pub(super) fn date_snapshot(clock: StandbyClock, database: &str, notes: &Notes) 
 ///
 /// # Errors
 /// `HistoryGone` if a definition has changed, or any server error.
-pub(super) async fn check_dump(archive: &[u8], then: &Session, now: &Session) -> Result<(), Fault> {
+pub(crate) async fn check_dump(archive: &[u8], then: &Session, now: &Session) -> Result<(), Fault> {
     let (old, new) = futures::try_join!(definition_marks::read(then), definition_marks::read(now))?;
     let mut marks = new.values().zip(old.values());
     let is_unchanged = old.keys().eq(new.keys()) && marks.all(|(new, old)| new.is_same(*old));

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
+use super::replica_snapshot::ReplicaSnapshot;
 use crate::late_ddl::{ColumnTypes, check_names};
 use crate::read::RowWriter;
 
@@ -65,14 +66,16 @@ struct CopyPool<'a> {
     idle: Mutex<Vec<CopyStream>>,
     /// It changes if a holder is replaced.
     snapshot: Mutex<SnapshotAccess>,
+    replica: ReplicaSnapshot<'a>,
 }
 
 /// Copies all relations that the catalog stores in full, and records their objects in it. Returns
 /// the bytes copied.
-pub(super) async fn copy_all(
-    settling: &SettleContext<'_>,
+pub(super) async fn copy_all<'a>(
+    settling: &'a SettleContext<'a>,
     view: &DatabaseSnapshot,
     held: &mut HeldSnapshot,
+    replica: ReplicaSnapshot<'a>,
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
@@ -94,6 +97,7 @@ pub(super) async fn copy_all(
         settling,
         idle: Mutex::new(idle),
         snapshot: Mutex::new(held.access()?),
+        replica,
     };
     let mut copying = stream::iter(pieces)
         .map(|relation_part| pool.copy(relation_part))
@@ -189,8 +193,18 @@ impl CopyPool<'_> {
         let snapshot = lock(&self.snapshot).clone();
         let session = snapshot.enter(Purpose::Data, connect).await?;
         let types = ColumnTypes::of(&session, [&relation_part.layout]).await?;
-        let read = self.read(&relation_part, session, copy_stream.layer_writer.as_mut());
-        let read = read.await;
+        let writer = copy_stream.layer_writer.as_mut();
+        let range = relation_part.range.unwrap_or(PageRange::ALL);
+        let on_replica = self.replica.read(&relation_part.layout, range, |session| {
+            self.read(&relation_part, session, writer)
+        });
+        let read = match Box::pin(on_replica).await.transpose() {
+            Some(read) => read.map(|copied| (session, copied)),
+            None => {
+                self.read(&relation_part, session, copy_stream.layer_writer.as_mut())
+                    .await
+            }
+        };
         // An altered type can also be the cause of an error.
         let checked = types.check(&settling.session).await;
         checked.map_err(|fault| fault.context(relation_part.layout.display_name()))?;

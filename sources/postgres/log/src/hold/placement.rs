@@ -14,10 +14,13 @@ use std::time::Duration;
 
 use super::blockers::{Blocker, remaining, writers};
 use super::{HoldNames, publication, slot};
-use crate::snapshot::import;
+use crate::snapshot::{import, log_end};
 
 /// The interval between two polls of the blocking transactions.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a standby's hold waits without any new WAL. A primary that writes lists its transactions every 15 s.
+const QUIET_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A hold that is ready, so the first range may be read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +41,8 @@ pub enum HoldWait {
     /// Transactions have a commit record but are not yet visible. They wait for a standby or for
     /// the disk.
     ForVisibility(Vec<Blocker>),
+    /// A standby's slot waits until the primary has listed its transactions in the WAL, and those have ended.
+    ForPrimary,
 }
 
 /// Places a hold on a database. Waits for all transactions that are currently writing, in any
@@ -117,6 +122,13 @@ pub(crate) async fn create(
     let waiter = slots.pid();
     let creation = slots.create_slot(name, plugin, temporary, deadline);
     tokio::pin!(creation);
+    if session.info().in_recovery {
+        show(&HoldWait::ForPrimary);
+        return tokio::select! {
+            created = creation => created,
+            Ok(()) = wait_until_quiet(session), if !temporary => Err(explain_quiet_primary()),
+        };
+    }
     let mut blockers = Vec::new();
     let result = loop {
         tokio::select! {
@@ -137,6 +149,22 @@ pub(crate) async fn create(
         ),
         _ => fault,
     })
+}
+
+/// Returns once a standby has replayed nothing for [`QUIET_DEADLINE`].
+async fn wait_until_quiet(session: &Session) -> Result<(), Fault> {
+    loop {
+        let replayed = log_end(session).await?;
+        tokio::time::sleep(QUIET_DEADLINE).await;
+        if log_end(session).await? == replayed {
+            return Ok(());
+        }
+    }
+}
+
+fn explain_quiet_primary() -> Fault {
+    let message = "a standby can create a replication slot only while its primary writes, or runs SELECT pg_log_standby_snapshot()";
+    Fault::new(ErrorCode::DeadlineExceeded, message)
 }
 
 /// Returns the transactions that block the slot's creation. If the backend's locks do not identify

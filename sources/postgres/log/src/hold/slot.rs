@@ -9,6 +9,7 @@ use tokio_postgres::types::ToSql;
 
 use super::HoldNames;
 use crate::snapshot::parse_lsn;
+use crate::standby::{DECODES_ON_STANDBY, check_recovered};
 
 /// The availability of the WAL that a slot needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -170,7 +171,7 @@ pub fn verify(
 /// Reads the slot's current state and checks it with [`verify`].
 ///
 /// # Errors
-/// `Unavailable` if the server is a standby, which cannot read even a synchronised slot. This is
+/// `Unavailable` if the server is a standby without such a slot of its own. This is
 /// transient, because a primary's address may lead to a standby while the primary restarts.
 pub async fn verify_present(
     session: &Session,
@@ -182,12 +183,23 @@ pub async fn verify_present(
 ) -> Result<(), Fault> {
     let state = state(session, slot).await?;
     let is_same = (now.system_id, now.timeline) == (then.system_id, then.timeline);
-    if is_same && session.info().in_recovery {
-        return Err(Fault::unavailable("the address currently points to a standby, but the required WAL is kept on the primary",
+    if is_same && session.info().in_recovery && !is_standbys_own(session, slot).await? {
+        return Err(Fault::unavailable(
+            "the address currently points to a standby, which lacks the chain's replication slot",
         )
         .hint("to back up the standby instead, take a full backup of it"));
     }
-    verify(state.as_ref(), database, from, then, now)
+    verify(state.as_ref(), database, from, then, now)?;
+    check_recovered(session).await
+}
+
+/// Returns whether a standby has a slot that can continue a chain there. A failover slot belongs to a primary,
+/// and only a primary can maintain a publication.
+pub async fn is_standbys_own(session: &Session, slot: &str) -> Result<bool, Fault> {
+    const OWN: &str = "SELECT FROM pg_catalog.pg_replication_slots s WHERE s.slot_name::text = $1
+        AND s.plugin = 'test_decoding' AND pg_catalog.to_jsonb(s) ->> 'failover' IS DISTINCT FROM 'true'";
+    Ok(session.info().major() >= DECODES_ON_STANDBY
+        && !session.query(OWN, &[&slot]).await?.is_empty())
 }
 
 /// Advances a slot, which lets the server discard the WAL before `upto`. Call this only when all

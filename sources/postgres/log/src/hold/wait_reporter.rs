@@ -39,6 +39,11 @@ impl WaitReporter {
     /// Reports the current blockers.
     pub fn report(&self, waiting: &HoldWait) {
         let (what, blockers) = match waiting {
+            HoldWait::ForPrimary => {
+                self.steps
+                    .begin("waiting for the primary's write transactions", 0, 0);
+                return;
+            }
             HoldWait::ForWriters(blockers) => ("write transactions", blockers),
             HoldWait::ForVisibility(blockers) => {
                 ("committed transactions that are not yet visible", blockers)

@@ -386,7 +386,7 @@ async fn a_commit_between_its_record_and_its_visibility_is_waited_for() {
                 HoldWait::ForWriters(list) if list.len() == 1 && list[0].pid == Some(pid) => {
                     return (false, list);
                 }
-                HoldWait::ForWriters(_) => {}
+                HoldWait::ForWriters(_) | HoldWait::ForPrimary => {}
             }
         }
         panic!("the hold was ready, and the commit is not visible");
