@@ -1,6 +1,8 @@
 //! Reads the stamps of relations.
 
-use holdfast_postgres_layer::catalog::{NameStamp, PublicationMark, RelationStamp, from_json};
+use holdfast_postgres_layer::catalog::{
+    NameStamp, PublicationMark, RelationStamp, RowHashes, SchemaContent, StampContent, from_json,
+};
 use holdfast_postgres_log::hold::is_narrowed;
 use holdfast_postgres_server::layout::{FileNode, Oid};
 use holdfast_postgres_server::session::Session;
@@ -137,6 +139,7 @@ pub(crate) async fn read(
     };
     let sql = STAMPS.replace("$NARROWED", is_narrowed(session));
     let rows = session.query(&sql, &[&publication, &slot]).await?;
+    let contents = read_contents(session).await?;
     let seen = |row: &tokio_postgres::Row| {
         let seen = StampedRelation {
             standing: RelationStamp {
@@ -147,6 +150,7 @@ pub(crate) async fn read(
                 key: row.get(7),
                 last_generated: row.get(14),
                 lag: None,
+                content: contents.get(&Oid(row.get(0))).copied(),
                 named: row.get::<_, Option<i64>>(8).map(|name_xid| NameStamp {
                     name_xid: xid_of(name_xid),
                     schema_xid: row.get::<_, Option<i64>>(9).map_or(0, xid_of),
@@ -167,6 +171,28 @@ pub(crate) async fn read(
         publication: publication_mark,
         relations: rows.iter().map(seen).collect::<Result<_, Fault>>()?,
     })
+}
+
+async fn read_contents(session: &Session) -> Result<BTreeMap<Oid, StampContent>, Fault> {
+    let rows = session
+        .query(include_str!("stamps/contents.sql"), &[])
+        .await?;
+    let contents = rows.iter().map(|row| {
+        let read_hashes = |meaning: &str, settings: &str| RowHashes {
+            meaning: row.get(meaning),
+            settings: row.get(settings),
+        };
+        let content = StampContent {
+            columns: read_hashes("columns_meaning", "columns_settings"),
+            row_type: read_hashes("type_meaning", "type_settings"),
+            schema: SchemaContent {
+                row: read_hashes("schema_meaning", "schema_settings"),
+                grant_xid: row.get::<_, Option<i64>>("grant_xid").map(xid_of),
+            },
+        };
+        (Oid(row.get("oid")), content)
+    });
+    Ok(contents.collect())
 }
 
 /// Reads a publication's mark, if it exists.

@@ -35,7 +35,7 @@ use crate::transactions::TransactionPart;
 pub(crate) use json::field;
 pub use json::{from_json, to_json};
 pub use partitions::Partitions;
-pub use stamp::{NameLag, NameStamp, RelationStamp};
+pub use stamp::{NameLag, NameStamp, RelationStamp, RowHashes, SchemaContent, StampContent};
 
 /// The newest version, in which a hold may have no publication, and a layer only the large objects that changed.
 pub const VERSION: u32 = 4;

@@ -1,9 +1,13 @@
 //! Stamps, which show whether the log has all of a table's changes between two moments.
 
+mod harmless_ddl;
+
 use holdfast_postgres_server::layout::{FileNode, Layout, Oid};
 use holdfast_types::fail_point;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+pub use harmless_ddl::{RowHashes, SchemaContent, StampContent};
 
 /// A relation's place in the log, columns and labels at a moment. If a part differs at the end of a
 /// window, its changes may be incomplete.
@@ -35,6 +39,9 @@ pub struct RelationStamp {
     /// Why the lines after this moment may still show an earlier name of its schema, label or type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<NameLag>,
+    /// It tells harmless DDL from other DDL. Older layers do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<StampContent>,
 }
 
 /// A reason for old names in new lines. Schemas and types are altered without a lock on their tables.
