@@ -27,8 +27,8 @@ use crate::version_1;
 /// refused (see [`Action::level`]).
 ///
 /// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
-/// the comparisons of chains with their servers. Level 4 adds the options `replace` and
-/// `exclude_table_data`, the promotion of a cutover, and a member's replica.
+/// the comparisons of chains with their servers. Level 4 adds the options `replace`, `exclude_table_data`
+/// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
 pub const COMMAND_LEVEL: u32 = 4;
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.

@@ -79,7 +79,9 @@ pub use notify::{
 pub use outage::Outage;
 pub use outcome::{Outcome, ReportOutcome};
 pub use progress::{JobProgress, MemberProgress, RunningTask, StarvedMember};
-pub use restore_test::{RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore};
+pub use restore_test::{
+    RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore, TestedSample,
+};
 pub use schedule::{LastRun, RunDecision, ScheduleRecord};
 pub use settings::{MAX_BACKOFF, Setting, Settings};
 pub use snapshot::SNAPSHOT_VERSION;

@@ -1,7 +1,7 @@
 //! Restore tests: recurring restores of a schedule's newest backup into scratch databases.
 
 use holdfast_types::{
-    ByteCount, Cadence, Fault, JobId, Millis, RowCount, ScheduleId, SourceName, Timestamp,
+    ByteCount, Cadence, Fault, JobId, Millis, RowCount, ScheduleId, SourceName, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,18 @@ pub struct TestedRestore {
     pub rows: RowCount,
     /// Their size.
     pub bytes: ByteCount,
+    /// What was loaded, if that was not the whole backup.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub sample: Option<TestedSample>,
+}
+
+/// The part of a backup that a restore test loaded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TestedSample {
+    /// The number of samples that had passed before.
+    pub turn: u64,
+    /// Its contents, for display.
+    pub description: String,
 }
 
 /// A change to a restore test. Add variants only at the end.
@@ -85,6 +97,17 @@ pub enum RestoreTestChange {
 }
 
 impl RestoreTestRecord {
+    /// Returns the turn of the next sample. A sample keeps its turn until it passes.
+    #[must_use]
+    pub fn next_turn(&self) -> u64 {
+        let restore = self
+            .last_pass
+            .as_ref()
+            .and_then(|pass| pass.restore.as_ref());
+        let sample = restore.and_then(|restore| restore.sample.as_ref());
+        sample.map_or(0, |sample| sample.turn.saturating_add(1))
+    }
+
     /// Sets the next run, always later than the last due time.
     pub(crate) fn run_at(&mut self, time: Timestamp) {
         let after_last = self.last_due.map(|due| due.plus(Millis(1)));

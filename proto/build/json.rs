@@ -107,7 +107,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("RestoredObject", &[]),
     ("Retention", &[]),
     ("RestoreTest", &[(ID_OR_NULL, "running"), (NULL, "into_source next_run overdue_since")]),
-    ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end")]),
+    ("RestoreTestResult", &[(ID_OR_NULL, "job"), (NULL, "collection chain backup_end"), (IF_SET, "sample")]),
     ("RoleGrant", &[(NULL, "source")]),
     ("RoleResponse", &[]),
     ("RunningTask", &[(NULL, "relation doing")]),

@@ -66,7 +66,7 @@ for count in 1 2 3 4; do
     1) "$holdfast" source add shop --member "db=$server/postgres" >/dev/null ;;
     3) continue ;;
   esac
-  backup=$(measure backup shop INTO "$work/backups$count" --database shop)
+  backup=$(measure backup shop INTO "$work/backups$count" --database shop --split-tables)
   restore=$(measure restore --from "$work/backups$count" --database shop --new-db-name copy)
   psql -Xq "$server/postgres" -c 'DROP DATABASE copy'
   echo "workers: $count, at $megabits Mbit/s each: backup $backup s, restore $restore s"

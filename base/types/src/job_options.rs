@@ -13,6 +13,7 @@ use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
 use crate::standby::{Promotion, Standby};
+use crate::test_sample::TestSample;
 use crate::undo::{LaterChain, Undo};
 use crate::units::Millis;
 
@@ -91,6 +92,13 @@ pub struct JobOptions {
     /// For a restore from the log, the tables of its target that were created or renamed after its newest layer.
     /// Only the leader sets them.
     pub later_tables: Vec<TableName>,
+    /// Whether a backup reads each large table with several streams, which empties the server's cache.
+    pub split_tables: bool,
+    /// For a schedule, the MiB of rows that its restore tests may load onto a member, or 0 for all rows. Its
+    /// jobs do not have this option.
+    pub prove_limit_mib: Option<u32>,
+    /// For a restore test, what it loads if the backup is too large. Only the leader sets it.
+    pub sample: Option<TestSample>,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -186,6 +194,9 @@ pub(crate) enum StoredOption {
     ExcludeTableData(Vec<String>),
     Replace,
     LaterTables(Vec<TableName>),
+    SplitTables,
+    ProveLimitMib(u32),
+    Sample(TestSample),
 }
 
 impl StoredOption {
@@ -223,7 +234,12 @@ impl StoredOption {
             | Self::NoChain
             | Self::Standby(_)
             | Self::Promotion(_) => 3,
-            Self::ExcludeTableData(_) | Self::Replace | Self::LaterTables(_) => 4,
+            Self::ExcludeTableData(_)
+            | Self::Replace
+            | Self::LaterTables(_)
+            | Self::SplitTables
+            | Self::ProveLimitMib(_)
+            | Self::Sample(_) => 4,
         }
     }
 }
@@ -276,6 +292,9 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.replace.then_some(StoredOption::Replace),
             (!options.later_tables.is_empty())
                 .then_some(StoredOption::LaterTables(options.later_tables)),
+            options.split_tables.then_some(StoredOption::SplitTables),
+            options.prove_limit_mib.map(StoredOption::ProveLimitMib),
+            options.sample.map(StoredOption::Sample),
         ];
         all.into_iter().flatten().collect()
     }
@@ -318,6 +337,9 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::LaterChains(chains) => options.later_chains = chains,
                 StoredOption::NeedsNewWorker => options.needs_new_worker = true,
                 StoredOption::FirstTables(list) => options.first_tables = list,
+                StoredOption::SplitTables => options.split_tables = true,
+                StoredOption::ProveLimitMib(limit) => options.prove_limit_mib = Some(limit),
+                StoredOption::Sample(sample) => options.sample = Some(sample),
             }
         }
         options
@@ -523,6 +545,12 @@ mod tests {
             },
             replace: true,
             later_tables: Vec::new(),
+            split_tables: true,
+            prove_limit_mib: Some(512),
+            sample: Some(TestSample {
+                limit: None,
+                turn: 3,
+            }),
             globals: Globals::Without,
             give_up_after: Some(Millis(7_200_000)),
             name_ending: Some("_old".into()),
@@ -577,7 +605,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, split_tables, prove_limit_mib = '512', alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, new_name_if_exists"
         );
     }
 

@@ -62,7 +62,9 @@ mod span;
 mod spec;
 pub mod standby;
 mod target_index;
+mod test_sample;
 mod time;
+mod time_estimate;
 pub mod transaction_list;
 pub mod undo;
 mod units;
@@ -135,7 +137,9 @@ pub use spec::{
     RestoreSpec, VerifySpec,
 };
 pub use target_index::TargetIndex;
+pub use test_sample::TestSample;
 pub use time::{ParseTimeError, Timestamp};
+pub use time_estimate::TimeEstimate;
 pub use units::{ByteCount, Millis, RowCount, count_of};
 pub use user::{UserName, UserRecord};
 pub use verifier::ScramVerifier;

@@ -193,6 +193,26 @@ impl JobOption {
             field: Field::Switch(|options| &mut options.no_chain),
         },
         Self {
+            name: "split_tables",
+            flag: "split-tables",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: read each large table with several streams, which is faster but empties the server's cache",
+            field: Field::Switch(|options| &mut options.split_tables),
+        },
+        Self {
+            name: "prove_limit_mib",
+            flag: "prove-limit-mib",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: a schedule's restore tests load a sample of at most this many MiB; 0 loads all rows",
+            field: Field::Number(|options| &mut options.prove_limit_mib),
+        },
+        Self {
             name: "alert_rows",
             flag: "alert-rows",
             short: None,
@@ -261,6 +281,7 @@ enum Field {
     Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
     Text(fn(&mut JobOptions) -> &mut String),
     Percent(fn(&mut JobOptions) -> &mut Option<u8>),
+    Number(fn(&mut JobOptions) -> &mut Option<u32>),
     Alert,
     Condition,
 }
@@ -291,7 +312,11 @@ impl JobOption {
             },
             Field::Patterns(_) => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
-            Field::Text(_) | Field::Percent(_) | Field::Alert | Field::Condition => ValueKind::Text,
+            Field::Text(_)
+            | Field::Percent(_)
+            | Field::Number(_)
+            | Field::Alert
+            | Field::Condition => ValueKind::Text,
         }
     }
 
@@ -318,6 +343,7 @@ impl JobOption {
             Field::Duration(field) => field(options).map(Millis::in_words),
             Field::Text(field) => Some(std::mem::take(field(options))).filter(|it| !it.is_empty()),
             Field::Percent(field) => field(options).map(|share| format!("{share}%")),
+            Field::Number(field) => field(options).map(|number| number.to_string()),
             Field::Alert => options.alert_rows.map(|rule| rule.to_string()),
             Field::Condition => {
                 Some(std::mem::take(&mut options.condition)).filter(|it| !it.is_empty())
@@ -366,6 +392,7 @@ impl JobOption {
             }
             Field::Text(field) => *field(options) = line(single()?)?,
             Field::Percent(field) => *field(options) = percent(single()?)?,
+            Field::Number(field) => *field(options) = parse_number(single()?)?,
             Field::Alert => {
                 options.alert_rows = Some(single()?)
                     .filter(|it| !it.is_empty())
@@ -468,6 +495,17 @@ fn percent(text: &str) -> Result<Option<u8>, Fault> {
         _ => {
             let message = format!("\"{}\" is not a percentage", text.escape_debug());
             Err(Fault::invalid(message).hint("write a whole number from 1% to 100%"))
+        }
+    }
+}
+
+fn parse_number(text: &str) -> Result<Option<u32>, Fault> {
+    match text.trim().parse() {
+        Ok(number) => Ok(Some(number)),
+        Err(_) if text.is_empty() => Ok(None),
+        Err(_) => {
+            let message = format!("\"{}\" is not a number", text.escape_debug());
+            Err(Fault::invalid(message).hint("write a whole number without a unit, such as 1024"))
         }
     }
 }

@@ -2,14 +2,16 @@
 
 use holdfast_types::{
     Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, Position, RequestKey, ScheduleId,
-    SourceName, Timestamp,
+    SourceName, TestSample, Timestamp,
 };
 
 use super::Apply;
 use super::schedules::check_cron;
 use crate::job::Job;
 use crate::outcome::Outcome;
-use crate::restore_test::{RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore};
+use crate::restore_test::{
+    RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore, TestedSample,
+};
 
 impl Apply<'_> {
     pub(super) fn change_restore_test(
@@ -199,6 +201,7 @@ impl Apply<'_> {
                 },
                 rows: job.counters.rows,
                 bytes: job.counters.bytes_written,
+                sample: find_sample(job),
             }),
             error: failure(job),
         };
@@ -221,6 +224,23 @@ fn compare_rows(job: &Job) -> Result<(), Fault> {
     }
     let message = format!("{loaded} rows were loaded, but the scratch databases have {counted}");
     Err(Fault::corrupted(message).hint("check the scratch source and the backup"))
+}
+
+/// Returns the sample that the members have reported, unless they all loaded everything.
+fn find_sample(job: &Job) -> Option<TestedSample> {
+    let turn = job.spec.job_options()?.sample?.turn;
+    let descriptions: Vec<&str> = job
+        .notes
+        .iter()
+        .filter_map(|note| note.text.strip_prefix(TestSample::NOTE))
+        .collect();
+    if descriptions.is_empty() {
+        return None;
+    }
+    Some(TestedSample {
+        turn,
+        description: descriptions.join("; on another member, "),
+    })
 }
 
 /// Returns why a terminal job is not a pass.

@@ -260,6 +260,14 @@ pub trait LayerReader: Send + Sync {
         Ok(ByteCount(0))
     }
 
+    /// Returns the size of the rows in each of the named objects.
+    async fn object_sizes(&self, layer: usize, names: &[String]) -> Result<Vec<ByteCount>, Fault> {
+        let _ = (layer, names);
+        Err(Fault::unsupported(
+            "the sizes of the backup's objects are unknown",
+        ))
+    }
+
     /// Streams the rows of a tuple object.
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>>;
 

@@ -18,6 +18,7 @@ fn samples(option: &JobOption) -> (&'static str, &'static str) {
         ValueKind::Patterns => ("log_*", ""),
         ValueKind::Duration => ("2h", ""),
         ValueKind::Text if ["point_budget", "alert_rows"].contains(&option.name) => ("20%", ""),
+        ValueKind::Text if option.name == "prove_limit_mib" => ("512", ""),
         ValueKind::Text => ("before the migration", ""),
     }
 }

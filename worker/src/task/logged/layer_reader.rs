@@ -321,6 +321,13 @@ impl LayerReader for JobLayerReader {
         Ok(objects.iter().map(|object| object.logical).sum())
     }
 
+    async fn object_sizes(&self, layer: usize, names: &[String]) -> Result<Vec<ByteCount>, Fault> {
+        self.gate.check()?;
+        let layer_member = self.layers.layer_member(layer, &self.member)?;
+        let objects = self.layers.find_objects(layer_member, names).await?;
+        Ok(objects.iter().map(|object| object.logical).collect())
+    }
+
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>> {
         stream::once(self.clone().tuple_blocks(layer, name.to_owned()))
             .try_flatten()
