@@ -10,6 +10,7 @@
 mod catalog;
 mod client;
 mod comparison;
+mod drain;
 mod earlier_state;
 mod follow;
 mod heap;

@@ -24,6 +24,8 @@ pub(crate) enum Mutant {
     OverlappingSpans,
     /// A hold does not wait for earlier commits to become visible.
     HoldDoesNotWait,
+    /// A full advances its slot without storing the log.
+    DrainsWithoutStoring,
     /// Changes are folded out of commit order.
     FoldByArrival,
     /// Values missing from the log are treated as empty.
@@ -84,6 +86,7 @@ impl Mutant {
         match self {
             Self::OverlappingSpans
             | Self::HoldDoesNotWait
+            | Self::DrainsWithoutStoring
             | Self::FoldByArrival
             | Self::NoFixUp
             | Self::FixUpReadsNow

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::catalog::{Catalog, DatabasePlan, decode, encode, relation};
+use super::drain::drain;
 use super::follow::ModelFollower;
 use super::merge::{RestoreLayers, load};
 use super::server::ModelServer;
@@ -31,6 +32,8 @@ use crate::mutant::Mutant;
 const PART_PAGES: u32 = 3;
 /// Parts per span.
 const SPAN_PARTS: u32 = 3;
+/// The average number of parts between two rounds of draining the log.
+const PARTS_PER_DRAIN: u64 = 3;
 /// The maximum time that a hold waits for transactions to become visible.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
@@ -112,8 +115,8 @@ impl ModelClient {
         self.mutant == Some(mutant)
     }
 
-    /// Checks that the hold still retains the log from `start`. A collected log is checked when it
-    /// is read.
+    /// Checks that the hold still retains the log from `start`. A collected or drained log is checked
+    /// when it is read.
     pub(super) fn verify(
         &self,
         backup: &LoggedBackup,
@@ -121,7 +124,11 @@ impl ModelClient {
     ) -> Result<(), Fault> {
         let hold = backup.hold;
         match self.server.slot(hold) {
-            Some(slot) if slot.confirmed <= start || backup.log.is_some() => Ok(()),
+            Some(slot)
+                if slot.confirmed <= start || backup.log.is_some() || backup.parent.is_empty() =>
+            {
+                Ok(())
+            }
             Some(slot) => {
                 // Only the coordinators advance a slot, and only to the end of a committed layer.
                 let seen = format!(
@@ -214,7 +221,7 @@ impl LoggedSource for ModelClient {
 
     async fn read(
         &self,
-        _: &LoggedBackup,
+        backup: &LoggedBackup,
         relation: &Relation,
         range: KeyRange,
         layer_writer: &mut dyn LayerWriter,
@@ -224,6 +231,11 @@ impl LoggedSource for ModelClient {
         let last = page(&range.end);
         loop {
             self.server.gate().await?;
+            if backup.parent.is_empty()
+                && self.env.entropy.next_u64().is_multiple_of(PARTS_PER_DRAIN)
+            {
+                drain(self, backup).await?;
+            }
             // The last part of an open-ended span is also open-ended.
             let is_last = match last {
                 Some(last) => start + PART_PAGES >= last,

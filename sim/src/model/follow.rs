@@ -133,12 +133,20 @@ impl LogFollower for ModelFollower {
 async fn read(
     log: &dyn LogReader,
     segments: Vec<SegmentId>,
-    mut window: Range<WalPosition>,
+    window: Range<WalPosition>,
 ) -> Result<Vec<LogRecord>, Fault> {
     let chunks = log.changes(relation_id(Oid(0)), segments);
     let bytes = chunks.try_collect::<Vec<Bytes>>().await?.concat();
+    parse_records(&bytes, window)
+}
+
+/// Parses stored commits, and keeps each one of a window once.
+pub(super) fn parse_records(
+    bytes: &[u8],
+    mut window: Range<WalPosition>,
+) -> Result<Vec<LogRecord>, Fault> {
     let mut records = Vec::new();
-    for record in serde_json::Deserializer::from_slice(&bytes).into_iter::<LogRecord>() {
+    for record in serde_json::Deserializer::from_slice(bytes).into_iter::<LogRecord>() {
         let record = record.map_err(|error| Fault::corrupted(error.to_string()))?;
         if window.contains(&record.commit) {
             window.start = record.commit.plus(1);

@@ -23,6 +23,7 @@ use super::catalog::{
 };
 use super::client::{ModelClient, columns, room, table_name};
 use super::comparison::ChainRows;
+use super::drain::read_window;
 use super::follow::take_over;
 use super::rows::{COLUMNS, ModelRows, key, number_of, row, tuple};
 use crate::bank::DATABASE;
@@ -99,6 +100,10 @@ async fn attempt(
     let mut events = match &backup.log {
         Some(log) => {
             let records = take_over(server, log.as_ref(), backup.hold, plan.start..f).await?;
+            server.decode(&records, plan.start, planned)?
+        }
+        None if !plan.continues => {
+            let records = read_window(server, backup, plan.start..f).await?;
             server.decode(&records, plan.start, planned)?
         }
         None => server.changes(backup.hold, plan.start, f, planned)?,

@@ -17,6 +17,7 @@ mod source;
 mod standby;
 mod standby_server;
 mod steps;
+mod work_files;
 
 pub use definition::{Definitions, ObjectDefinition};
 pub use export::{ExportPiece, Exporter};
@@ -38,3 +39,4 @@ pub use source::{
 pub use standby::{CutoverPromotion, CutoverTurn, StandbyState, StandbyStep};
 pub use standby_server::{StandbyName, StandbyServer};
 pub use steps::{StepProgress, Steps};
+pub use work_files::{Extent, ExtentWriter, WorkFiles, WorkFolder};

@@ -32,6 +32,7 @@ use crate::row::RowBatch;
 use crate::standby::StandbyStep;
 use crate::standby_server::StandbyServer;
 use crate::steps::Steps;
+use crate::work_files::WorkFiles;
 use holdfast_types::check::{HoldStatus, MemberCheck};
 
 /// A backup of one member.
@@ -61,6 +62,8 @@ pub struct LoggedBackup {
     /// The chain's collected log, if it has one. The hold may have released these changes, and a
     /// follower may be advancing it during the backup.
     pub log: Option<Arc<dyn LogReader>>,
+    /// The files that spans leave for the settling spans.
+    pub work_files: Arc<dyn WorkFiles>,
     /// Whether to keep every change since the parent's end, so that any commit can be restored.
     pub history: bool,
     /// The size at which a part is closed.

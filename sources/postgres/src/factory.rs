@@ -168,10 +168,11 @@ impl PostgresFactory {
     }
 
     /// Returns the default limits, overridden by the member's own.
-    /// Sets [`Limits::small_relation`], if `bytes` is given.
+    /// Sets [`Limits::small_relation`] and [`Limits::snapshot_bytes`], if `bytes` is given.
     #[must_use]
     pub fn with_small_relations(mut self, bytes: Option<u64>) -> Self {
         self.limits.small_relation = bytes.unwrap_or(self.limits.small_relation);
+        self.limits.snapshot_bytes = bytes.unwrap_or(self.limits.snapshot_bytes);
         self
     }
 

@@ -472,6 +472,7 @@ pub(crate) fn is_content(at: &Path, full: &str) -> bool {
     };
     match in_full.or_else(in_incremental) {
         Some([name]) => name.starts_with(layout::PART),
+        Some(["work", job, _, _]) => job.parse::<JobId>().is_ok(),
         Some(["data", name]) => name.parse::<DataName>().is_ok(),
         Some(["parts", name]) => name.parse::<PartName>().is_ok(),
         Some(["keys", name]) => in_full.is_some() && name.parse::<KeyInfoName>().is_ok(),

@@ -8,7 +8,7 @@
 //! ```
 
 use holdfast_format::Manifest;
-use holdfast_types::{Digest, Hlc, LayerPath, Tier, full_subdir};
+use holdfast_types::{Digest, Hlc, JobId, LayerPath, Tier, full_subdir};
 use object_store::path::Path;
 
 use crate::names::{ascending, descending, is_full_subdir, is_incremental_component};
@@ -79,6 +79,11 @@ pub(crate) fn data(path: &LayerPath) -> Path {
 /// Returns the directory of a layer's file list.
 pub(crate) fn parts(path: &LayerPath) -> Path {
     layer(path).join("parts")
+}
+
+/// Returns the directory of a job's work files.
+pub(crate) fn work(path: &LayerPath, job: JobId) -> Path {
+    layer(path).join("work").join(job.to_string())
 }
 
 /// Returns the directory of a chain's key info, inside the directory of its full.

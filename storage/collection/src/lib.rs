@@ -55,6 +55,7 @@ mod tail;
 mod tuple_object;
 mod uri;
 mod verify;
+mod work_files;
 
 pub use backup_id::BackupId;
 pub use census::{Census, DatabaseCensus, MemberCensus};
@@ -80,3 +81,4 @@ pub use sweep::SweepReport;
 pub use tuple_object::TupleObject;
 pub use uri::{CollectionUri, Location, Reference, Scheme, StoreLocality};
 pub use verify::{Damage, Depth, VerifyReport};
+pub use work_files::WorkDirectory;

@@ -311,7 +311,7 @@ impl CollectionStore {
         parsed.await
     }
 
-    async fn get_once(&self, at: &Path, length: Option<u64>) -> Result<Bytes, Fault> {
+    pub(crate) async fn get_once(&self, at: &Path, length: Option<u64>) -> Result<Bytes, Fault> {
         let get = self.objects().get_opts(at, GetOptions::default());
         let result = within(CALL_DEADLINE, "reading", at, get).await?;
         let size = result.meta.size;

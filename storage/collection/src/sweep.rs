@@ -53,7 +53,7 @@ impl CollectionStore {
             Some(layer) => self.list_live_objects(layer).await?,
             None => LiveObjects::default(),
         };
-        let mut report = SweepReport::default();
+        let mut report = self.remove_work_files(path, claim.job).await?;
         for number in 0..self.stores() {
             let store = self.numbered(number)?;
             store
@@ -114,7 +114,7 @@ impl CollectionStore {
         Ok(keep)
     }
 
-    async fn sweep_objects<T: fmt::Display>(
+    pub(crate) async fn sweep_objects<T: fmt::Display>(
         &self,
         directory: &Path,
         found: impl Iterator<Item = (T, u64)>,

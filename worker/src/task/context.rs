@@ -43,6 +43,8 @@ pub(crate) struct TaskContext {
     pub(crate) sequence: Arc<AtomicU64>,
     /// Tracks the task's remaining stages and futures.
     pub(crate) alive: TaskTracker,
+    /// Held shared during each write of [`Self::drive`], and exclusively to wait for all of them.
+    pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl TaskContext {
@@ -58,6 +60,7 @@ impl TaskContext {
             activity,
             sequence: Arc::default(),
             alive: TaskTracker::new(),
+            writing: Arc::default(),
         }
     }
 
@@ -119,14 +122,13 @@ impl TaskContext {
     pub(crate) async fn drive<T>(
         &self,
         doing: &str,
-        writing: &tokio::sync::RwLock<()>,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Halt> {
         self.begin(doing)?;
         let stopped = async {
             self.stop.cancelled().await;
             if !fail_point::is_active("stops-undrained") {
-                let _ = tokio::time::timeout(STOP_DRAIN, writing.write()).await;
+                let _ = tokio::time::timeout(STOP_DRAIN, self.writing.write()).await;
             }
         };
         tokio::select! {
@@ -261,7 +263,7 @@ impl TaskContext {
             .await
     }
 
-    async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
+    pub(crate) async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
         let place = &self.member(member)?.locality;
         let store = (self.shared).open_collection(spec.collection(), spec.access());

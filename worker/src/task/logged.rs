@@ -26,6 +26,7 @@ mod object_writer;
 pub(super) mod point_objects;
 pub(super) mod progress;
 pub(super) mod span_writer;
+mod work_files;
 
 pub(super) use collected_rows::{ChangedRowCache, CollectedRows};
 pub(crate) use definitions::definitions;

@@ -345,6 +345,12 @@ async fn store_manifest(
         Err(fault) => tracing::warn!(layer = %manifest.path, %fault, "cannot record the contents"),
         Ok(()) => {}
     }
+    // The sweep does this too, but a command without a cluster does not wait for it.
+    let removing = Box::pin(store.remove_work_files(&manifest.path, manifest.job));
+    let what = format!("removing the work files of {}", manifest.path);
+    if let Err(fault) = bounded_by(MANY_CALLS_TIMEOUT, what, removing).await {
+        tracing::warn!(layer = %manifest.path, %fault, "cannot remove the work files");
+    }
     Ok(Some(layer))
 }
 

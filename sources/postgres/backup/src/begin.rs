@@ -6,7 +6,7 @@ mod settling;
 use bytes::Bytes;
 use futures::future::join;
 use holdfast_postgres_layer::catalog::{
-    DatabaseCatalog, RelationEntry, split_relation_id, table_name,
+    DatabaseCatalog, RelationEntry, RelationStamp, split_relation_id, table_name,
 };
 use holdfast_postgres_log::hold;
 use holdfast_postgres_schema::system_catalog::{Database, databases, half_dropped};
@@ -21,10 +21,12 @@ use holdfast_source::{LoggedBackup, LoggedRelation};
 use holdfast_types::{ErrorCode, Fault, TableName, Target, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::early_reads::planner::EarlyReadPlanner;
 use crate::failover::{fork_after, note_former_primary};
 use crate::omissions::{OmittedObjects, blocking};
-use crate::plan::LogPlan;
-use crate::spans::{RelationSize, cut, keep_largest, parts_per_span, with_spans};
+use crate::plan::{LogPlan, ReadPurpose};
+use crate::settle::window::WindowStart;
+use crate::spans::{RelationSize, SpanCutter, keep_largest, with_spans};
 use crate::{
     PostgresMember, moved_databases, named_tables, notes, omissions, preflight, wal_budget,
 };
@@ -474,8 +476,18 @@ async fn continue_chain(
     let is_read_again = |entry: &&RelationEntry| !entry.layout.is_tracked();
     let read = parent.relations.iter().filter(is_read_again);
     let bytes = read.filter_map(|entry| Some(entry.sum?.bytes.0)).sum();
-    let plan = database_plan(backup, database, system, Some(log));
-    Ok(vec![settling(plan, bytes)?])
+    let plan = database_plan(backup, database, system, Some(log.clone()));
+    let planner = EarlyReadPlanner {
+        member,
+        backup,
+        session: &session,
+        plan: &plan,
+        log: &log,
+        window: &WindowStart::of_parent(parent.clone()),
+    };
+    let mut relations = Box::pin(planner.plan_spans()).await?;
+    relations.push(settling(plan, bytes)?);
+    Ok(relations)
 }
 
 /// Places a hold if necessary, and splits the relations from the preflight report into spans. No
@@ -532,13 +544,16 @@ async fn start(
     let cut_ones = with_spans(&seen, member.limits.small_relation);
     let spanned = seen.iter().filter(|it| cut_ones.contains(&it.layout.oid));
     let spanned: Vec<&RelationSize> = spanned.collect();
-    let pages = (
-        session.info().page_bytes,
-        parts_per_span(spanned.iter().map(|relation| relation.total_bytes).sum()),
-    );
+    let bytes = spanned.iter().map(|relation| relation.total_bytes).sum();
+    let cutter = SpanCutter::new(member, backup, &session, database.oid, start, bytes).await?;
     let mut cuts = Vec::with_capacity(spanned.len());
     for relation in spanned {
-        cuts.push((relation, cut(database, relation, &stamps, pages, start)?));
+        // If the relation's stamp at the slot's start is unknown, it is copied in full at the end.
+        let stamp = match stamps.relations.get(&relation.layout.oid) {
+            Some(stamped) if !stamped.is_recent => stamped.standing.clone(),
+            _ => RelationStamp::default(),
+        };
+        cuts.push((relation, cutter.cut(relation, stamp, ReadPurpose::Base)?));
     }
     let taken = relations.iter().map(LoggedRelation::planned_bytes).sum();
     keep_largest(&mut cuts, taken);

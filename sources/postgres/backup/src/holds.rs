@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 
 use crate::follow::idle::is_slot_followed;
+use crate::log_drain::is_drained;
 use crate::{PostgresMember, any_database};
 
 /// The number of databases that are processed concurrently.
@@ -38,11 +39,12 @@ impl UnplacedHolds {
 }
 
 /// Returns the position that the slot must not have passed, for a window that begins at `start`.
-/// With a collected log there is none, and reading the window detects any gap.
+/// With a collected or drained log there is none, and reading the window detects any gap.
 pub(crate) fn needed_from(backup: &LoggedBackup, start: WalPosition) -> WalPosition {
-    match backup.log {
-        Some(_) => WalPosition(u64::MAX),
-        None => start,
+    if backup.log.is_some() || is_drained(backup) {
+        WalPosition(u64::MAX)
+    } else {
+        start
     }
 }
 

@@ -1,7 +1,8 @@
 //! Backs up a server. [`PostgresMember`] is its client, and these modules are the steps:
 //!
 //! 1. `preflight` checks the server, and `begin` places the hold and plans.
-//! 2. `read` copies the page ranges of large tables, each part under its own snapshot.
+//! 2. `read` copies the page ranges of large tables, each part under its own snapshot. Meanwhile
+//!    `log_drain` stores the log of a full.
 //! 3. `settle` ends each database at an exact position, and writes its catalog.
 //! 4. `follow` collects the log between backups, and `point` adds what the log lacks.
 //!
@@ -20,6 +21,7 @@
 mod begin;
 mod check;
 mod compaction;
+mod early_reads;
 mod failover;
 mod follow;
 mod hold_status;
@@ -27,6 +29,7 @@ mod holds;
 mod idle_sessions;
 mod lacks;
 mod late_ddl;
+mod log_drain;
 mod logged_source;
 mod missing_names;
 mod moved_databases;
@@ -69,6 +72,7 @@ use follow::seats::Seats;
 pub use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holds::UnplacedHolds;
 use idle_sessions::IdleSessions;
+use log_drain::DrainTimes;
 use replica::ReadReplica;
 pub use replica::check_replica;
 pub use wal_budget::DEFAULT_BUDGET;
@@ -103,6 +107,9 @@ pub struct Limits {
     /// The maximum size of a small relation in bytes, including TOAST data. Small relations are
     /// copied in full at the end of a backup, and share objects. Zero disables this.
     pub small_relation: u64,
+    /// The bytes of larger tables that are copied, scanned or compared under the final snapshot. If there
+    /// are more, those tables are read before it, in page ranges.
+    pub snapshot_bytes: u64,
     /// The bytes of WAL that a hold may retain on the server before it is dropped. `None` means
     /// nine tenths of `max_slot_wal_keep_size`, or [`DEFAULT_BUDGET`] if the server sets no limit.
     pub wal_budget: Option<u64>,
@@ -117,6 +124,7 @@ impl Default for Limits {
             streams: STREAMS,
             bytes_per_second: None,
             small_relation: SMALL_RELATION,
+            snapshot_bytes: holdfast_postgres_log::pages::PART_BYTES,
             wal_budget: None,
         }
     }
@@ -133,6 +141,7 @@ pub struct PostgresMember {
     scratch_dirs: Arc<ScratchDirs>,
     throttle: Arc<MemberThrottle>,
     looks: Opaque<SlotChecks>,
+    drain_times: Opaque<DrainTimes>,
     idle: Arc<IdleSessions>,
     unplaced: Opaque<UnplacedHolds>,
     lookouts: Opaque<Lookouts>,
@@ -197,6 +206,7 @@ impl PostgresMember {
                 limits.bytes_per_second,
             )),
             looks: Opaque::default(),
+            drain_times: Opaque::default(),
             idle: Arc::default(),
             unplaced: Opaque::default(),
             connecting: Arc::default(),

@@ -5,10 +5,9 @@ use holdfast_postgres_layer::catalog::{
     PublicationMark, RelationStamp, from_json, split_relation_id,
 };
 use holdfast_postgres_log::hold::HoldNames;
-use holdfast_postgres_log::pages::PageRange;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_types::{Exclusions, Fault, Relation};
+use holdfast_types::{Exclusions, Fault, Position, Relation, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// The plan for a database, stored as the definition of its settling relation.
@@ -66,41 +65,66 @@ impl LogPlan {
 /// The plan for a relation, stored as its definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RelationPlan {
-    /// The layout when the hold was placed.
+    /// The layout just before the read's start.
     pub(crate) layout: Layout,
-    /// The stamp when the hold was placed.
+    /// The stamp at the same moment.
     pub(crate) standing: RelationStamp,
-    /// Pages per part.
+    /// Workers of releases up to 0.4.0 read parts of this many pages.
     pub(crate) part_pages: u32,
-    /// The first page of the last part, which is open-ended.
+    /// The first page of their last part.
     pub(crate) last_page: u32,
+    #[serde(default)]
+    pub(crate) purpose: ReadPurpose,
+    /// Whether the table is one span that is read by sequential scans, to spare the server's cache.
+    #[serde(default)]
+    pub(crate) keeps_cache: bool,
+}
+
+/// What becomes of a relation's page ranges. All but the first are [early reads](crate::early_reads).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReadPurpose {
+    /// They are the base copy of a full.
+    #[default]
+    Base,
+    /// They become a whole copy.
+    Copy,
+    /// They give all keys, and the rows that this transaction or a later one has written.
+    Scan { recent_from: u64 },
+    /// They give a digest of each row.
+    Comparison {
+        planned_at: Timestamp,
+        plugin: Plugin,
+    },
+}
+
+impl ReadPurpose {
+    pub(crate) fn is_comparison(self) -> bool {
+        matches!(self, Self::Comparison { .. })
+    }
 }
 
 impl RelationPlan {
-    /// Returns the parts from page `start` to page `end`, where a span ends.
-    pub(crate) fn parts(&self, start: u32, end: Option<u32>) -> Vec<PageRange> {
-        let mut parts = Vec::new();
-        let mut page = start;
-        loop {
-            let next = if page < self.last_page {
-                page.saturating_add(self.part_pages.max(1))
-            } else {
-                u32::MAX
-            };
-            let next = (next != u32::MAX).then_some(next);
-            let cut = match (next, end) {
-                (Some(next), Some(end)) => Some(next.min(end)),
-                (next, end) => next.or(end),
-            };
-            parts.push(PageRange {
-                start: page,
-                end: cut,
-            });
-            match cut {
-                Some(cut) if end.is_none_or(|end| cut < end) => page = cut,
-                Some(_) | None => return parts,
-            }
-        }
+    /// Whether the catalogs show that the log has continued the table since this plan.
+    pub(crate) fn still_fits(&self, layout: &Layout, stamp: &RelationStamp) -> bool {
+        self.layout == *layout && stamp.is_beyond_doubt_since(&self.standing)
+    }
+
+    /// Returns the number of columns that the server sends for each row.
+    pub(crate) fn count_columns(&self) -> u16 {
+        let columns = match self.purpose {
+            ReadPurpose::Scan { .. } => self.layout.key.len() + 1,
+            _ => self.layout.columns.len(),
+        };
+        u16::try_from(columns).unwrap_or(u16::MAX)
+    }
+}
+
+/// Returns the position from which the log corrects the page ranges of a planned relation.
+pub(crate) fn read_start(relation: &Relation) -> WalPosition {
+    match relation.created_at {
+        Position::Lsn(start) => WalPosition(start.lsn),
+        _ => WalPosition::ZERO,
     }
 }
 
@@ -127,42 +151,4 @@ fn another(relation: &Relation) -> Fault {
         "the definition of {} belongs to another relation",
         relation.name
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use holdfast_postgres_server::layout::{FileNode, Handling};
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn parts_tile_a_span(step in 1_u32..50, parts in 0_u32..20, from in 0_u32..20, length in 1_u32..20) {
-            let plan = RelationPlan {
-                layout: Layout {
-                    oid: Oid(1),
-                    schema: String::new(),
-                    name: String::new(),
-                    file_node: FileNode(1),
-                    columns: Vec::new(),
-                    key: Vec::new(),
-                    generated: Vec::new(),
-                    filter: None,
-                    handling: Handling::Keyed,
-                },
-                standing: RelationStamp::default(),
-                part_pages: step,
-                last_page: parts * step,
-            };
-            let from = from.min(parts);
-            let end = Some((from + length) * step).filter(|end| *end <= parts * step);
-            let ranges = plan.parts(from * step, end);
-            prop_assert_eq!(ranges.first().map(|range| range.start), Some(from * step));
-            prop_assert_eq!(ranges.last().map(|range| range.end), Some(end));
-            for pair in ranges.windows(2) {
-                prop_assert_eq!(pair[0].end, Some(pair[1].start));
-                prop_assert_eq!(pair[1].start - pair[0].start, step);
-            }
-        }
-    }
 }

@@ -1,28 +1,25 @@
 //! Reads a relation's page ranges, each part under its own snapshot.
 
+mod part_reader;
+mod part_sink;
+mod part_size;
+mod ring_scan;
+mod span_reader;
+
 use bytes::{Bytes, BytesMut};
-use holdfast_postgres_layer::catalog::split_relation_id;
-use holdfast_postgres_log::hold;
-use holdfast_postgres_log::pages::{LayoutChange, OpenOutcome, PartRead, open_range};
-use holdfast_postgres_schema::system_catalog;
-use holdfast_postgres_server::copy::CopyBlocks;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::is_permanent_read_error;
-use holdfast_postgres_server::throttle;
-use holdfast_postgres_server::throttle::MemberThrottle;
 use holdfast_source::{LayerWriter, LoggedBackup, TupleWriter};
-use holdfast_types::{ByteCount, Fault, KeyRange, Relation};
+use holdfast_types::{Fault, KeyRange, Relation};
 
-use crate::plan::{RelationPlan, relation_plan};
-use crate::range_sessions::RangeSessions;
-use crate::spans::page_bound;
-use crate::{PostgresMember, unreadable_objects, wal_budget};
+use crate::PostgresMember;
+use crate::log_drain::{DrainScope, LogDrain};
+
+pub(crate) use part_size::PART_TIME;
+pub(crate) use span_reader::SpanReader;
 
 /// The size of one block of rows, in bytes.
 const BLOCK: usize = 256 << 10;
-
-/// The maximum number of retries for a relation that keeps being renamed.
-const MAX_RENAME_RETRIES: usize = 5;
 
 /// See [`holdfast_source::LoggedSource::read`].
 pub(crate) async fn read(
@@ -32,145 +29,16 @@ pub(crate) async fn read(
     range: KeyRange,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<(), Fault> {
-    let _reader = member.throttle.reader().await?;
-    let mut plan = relation_plan(relation)?;
-    let database = relation.name.database.as_str();
-    let start = page(&range.start)?.unwrap_or(0);
-    let parts = plan.parts(start, page(&range.end)?);
-    let hold = member.hold_names(backup.hold, split_relation_id(relation.id).0)?;
-    let connecting = member.throttle.connecting().await;
-    let session = match member.data(database).await {
-        Ok(session) => session,
-        Err(fault) => {
-            unreadable_objects::give_up_database(member, backup, &hold, fault).await?;
-            return layer_writer.advance(None, ByteCount(0)).await;
-        }
+    let mut reader = SpanReader::new(member, backup, relation, &range)?;
+    let drain = LogDrain {
+        member,
+        backup,
+        database: &relation.name.database,
+        scope: DrainScope::Member,
     };
-    throttle::check_spare_connections(&session).await?;
-    drop(connecting);
-    // An unpublished relation is copied in full when the backup settles. It may have been
-    // unpublished because another range was unreadable.
-    if let Some(membership) = plan.standing.membership
-        && !hold::is_member(&session, membership).await?
-    {
-        member.idle.give_back(session);
-        return layer_writer.advance(None, ByteCount(0)).await;
-    }
-    let mut sessions = RangeSessions::new(member, &session, relation.created_at, &backup.notes)?;
-    let mut renames = 0;
-    let mut parts = parts.into_iter().peekable();
-    while let Some(part) = parts.peek().copied() {
-        wal_budget::check_now_and_then(member, &session, backup.hold, &hold, &backup.notes).await?;
-        let stream = member.throttle.stream().await?;
-        let opening = sessions.open(|session| open_range(session, &plan.layout, part));
-        let mut opened = match Box::pin(opening).await {
-            Ok(OpenOutcome::Reading(opened)) => opened,
-            Ok(OpenOutcome::Changed(_, LayoutChange::Gone | LayoutChange::ColumnNames)) => {
-                renames += 1;
-                if !follow(member, database, &mut plan, renames).await? {
-                    break;
-                }
-                continue;
-            }
-            // The base copy is invalid. Settling copies the relation in full, unless a truncation
-            // explains the change and empties it.
-            Ok(OpenOutcome::Changed(..)) => break,
-            Err(fault) => {
-                let of = (database, &hold);
-                let at = (&plan.layout, part.start);
-                unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
-                break;
-            }
-        };
-        let mut rows = RowWriter::begin(layer_writer, &plan.layout).await?;
-        let copying = copy(&mut opened, &sessions, &member.throttle, &mut rows);
-        let copied = match sessions.watch(copying).await {
-            // The rows are only valid once the WAL for everything they reflect is flushed.
-            Ok(()) => Box::pin(sessions.finish(opened)).await,
-            Err(fault) => Err(fault),
-        };
-        drop(stream);
-        if let Err(fault) = copied {
-            let fault = rows.cut_short(fault).await;
-            let of = (database, &hold);
-            let at = (&plan.layout, part.start);
-            unreadable_objects::give_up_ranges(member, backup, of, at, fault).await?;
-            break;
-        }
-        let read = rows.end().await?;
-        parts.next();
-        let upto = parts.peek().map(|next| page_bound(next.start));
-        let is_over = upto.is_none();
-        layer_writer.advance(upto, ByteCount(read)).await?;
-        if is_over {
-            sessions.release();
-            member.idle.give_back(session);
-            return Ok(());
-        }
-    }
-    layer_writer.advance(None, ByteCount(0)).await
-}
-
-/// Updates the plan with the relation's current names. Returns `false` if the relation was dropped.
-async fn follow(
-    member: &PostgresMember,
-    database: &str,
-    plan: &mut RelationPlan,
-    renames: usize,
-) -> Result<bool, Fault> {
-    let session = member.control(database).await?;
-    session
-        .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-        .await?;
-    let Some(now) = system_catalog::read_one(&session, plan.layout.oid).await? else {
-        return Ok(false);
-    };
-    if renames > MAX_RENAME_RETRIES {
-        return Err(Fault::unavailable(format!(
-            "{} keeps being renamed",
-            plan.layout.display_name()
-        )));
-    }
-    plan.layout.schema = now.layout.schema;
-    plan.layout.name = now.layout.name;
-    // Columns are read by name.
-    for column in &mut plan.layout.columns {
-        let mut same = now.layout.columns.iter();
-        if let Some(same) = same.find(|same| same.attnum == column.attnum) {
-            column.name.clone_from(&same.name);
-        }
-    }
-    Ok(true)
-}
-
-/// Decodes a span bound as a page number. Returns `None` for an open bound.
-fn page(bound: &Bytes) -> Result<Option<u32>, Fault> {
-    match (bound.is_empty(), bound.first_chunk()) {
-        (true, _) => Ok(None),
-        (false, Some(bytes)) if bound.len() == bytes.len() => Ok(Some(u32::from_be_bytes(*bytes))),
-        _ => Err(Fault::invalid("the bound of a span is not a page number")),
-    }
-}
-
-/// Copies all rows of a part to `rows`.
-async fn copy(
-    part: &mut PartRead,
-    sessions: &RangeSessions<'_>,
-    throttle: &MemberThrottle,
-    rows: &mut RowWriter<'_>,
-) -> Result<(), Fault> {
-    let mut blocks = CopyBlocks::default();
-    while let Some(chunk) = part.next().await {
-        let chunk = chunk.map_err(|fault| sessions.report_failure(fault))?;
-        throttle.pass(chunk.len() as u64).await;
-        if let Some(block) = blocks.feed(chunk)? {
-            rows.push(block).await?;
-        }
-    }
-    match blocks.finish()? {
-        Some(block) => rows.push(block).await,
-        None => Ok(()),
-    }
+    let bytes = drain.run_beside(reader.read(Some(layer_writer))).await?;
+    // The drain has ended, as it must before the final snapshot can be taken.
+    layer_writer.advance(None, bytes).await
 }
 
 /// Writes a tuple object in blocks.

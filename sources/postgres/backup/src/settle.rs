@@ -10,6 +10,8 @@ mod checks;
 mod collected_log;
 mod comparison;
 mod doubts;
+mod drained_log;
+mod early_tables;
 mod evidence;
 mod final_snapshot;
 pub mod fixup;
@@ -27,10 +29,10 @@ mod schema;
 mod slot_log;
 mod small_tables;
 pub(crate) mod standby_source;
-mod turns;
+pub(crate) mod turns;
 mod unreadable;
 mod whole_tables;
-mod window;
+pub(crate) mod window;
 
 use holdfast_postgres_layer::catalog::{
     Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
@@ -54,6 +56,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::failover::follow_promotion;
+use crate::log_drain::is_drained;
 use crate::omissions::OmittedObjects;
 use crate::plan::{DatabasePlan, LogPlan, database_plan};
 use crate::unreadable_objects::UnreadRelation;
@@ -65,6 +68,7 @@ use changes::{ChangeCollector, WindowChanges};
 use collected_log::Reach;
 use comparison::{Difference, ParentChain};
 use doubts::NameVersions;
+use early_tables::{list_early_reads, make_missing_reads};
 use final_snapshot::DatabaseSnapshot;
 use tokio::sync::OnceCell;
 
@@ -116,7 +120,7 @@ pub(crate) async fn settle(
     member: &PostgresMember,
     backup: &LoggedBackup,
     relation: &Relation,
-    planned: &[Relation],
+    mut planned: &[Relation],
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let mut plan = database_plan(relation)?;
@@ -129,12 +133,20 @@ pub(crate) async fn settle(
     let backup = &own;
     let _permit = member.throttle.settling().await?;
     let settled = loop {
-        let window = WindowStart::of(backup, &plan, planned)?;
-        let settled = Box::pin(settle_database(member, backup, &plan, window, layer_writer)).await;
+        let settled = Box::pin(settle_database(
+            member,
+            backup,
+            &plan,
+            planned,
+            layer_writer,
+        ))
+        .await;
         let is_gone = matches!(&settled, Err(fault) if fault.code == ErrorCode::HistoryGone);
         if !is_gone || !Box::pin(follow_promotion(member, backup, &mut plan)).await? {
             break settled;
         }
+        // The spans may have seen commits that the new primary lacks.
+        planned = &[];
     };
     let settled = match settled {
         Err(fault) if unreadable_objects::is_of_database(backup, &fault) => {
@@ -149,9 +161,10 @@ async fn settle_database(
     member: &PostgresMember,
     backup: &LoggedBackup,
     plan: &DatabasePlan,
-    window: WindowStart,
+    planned: &[Relation],
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
+    let window = WindowStart::of(backup, plan, planned)?;
     let session = if plan.is_exact {
         member.pooled(&plan.name, Purpose::Control).await?
     } else {
@@ -192,11 +205,14 @@ async fn settle_database(
         sessions: WorkSessions::Named(&settling.session.info().application_name),
         is_cheap: false,
     };
+    let mut early_reads = list_early_reads(&settling, planned).await?;
     let mut tries = 0;
     let mut missed = None;
     loop {
         tries += 1;
-        let attempt = Box::pin(settle_once(&settling, layer_writer));
+        let missing = Box::pin(make_missing_reads(&settling, &early_reads)).await?;
+        early_reads.extend(missing);
+        let attempt = Box::pin(settle_once(&settling, &early_reads, layer_writer));
         let fault = match lookout.watch(work, attempt).await {
             Ok(None) => {
                 // Each such attempt leaves fewer relations to compare.
@@ -329,15 +345,39 @@ impl SettleContext<'_> {
             self.backup.steps.clone(),
         )
         .await?;
-        let now = log_end(&self.session).await?;
-        self.collect_changes(log, &mut gathered, now, Reach::Available, layer_writer)
-            .await?;
+        self.catch_up(
+            log,
+            &self.window.list_layouts(),
+            &mut gathered,
+            layer_writer,
+        )
+        .await?;
         Ok(gathered)
+    }
+
+    /// Collects the changes that are there by now.
+    async fn catch_up(
+        &self,
+        log: &LogPlan,
+        layouts: &[Arc<Layout>],
+        gathered: &mut ChangeCollector,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<(), Fault> {
+        if is_drained(self.backup) {
+            // Folding the log of a long backup takes a while itself.
+            let now = log_end(&self.session).await?;
+            let folding = self.collect_drained(log, layouts, gathered, now, layer_writer);
+            self.drain().run_beside(Box::pin(folding)).await?;
+        }
+        let now = log_end(&self.session).await?;
+        self.collect_changes(log, layouts, gathered, now, Reach::Available, layer_writer)
+            .await
     }
 
     async fn collect_changes(
         &self,
         log: &LogPlan,
+        layouts: &[Arc<Layout>],
         gathered: &mut ChangeCollector,
         upto: WalPosition,
         reach: Reach,
@@ -345,24 +385,23 @@ impl SettleContext<'_> {
     ) -> Result<(), Fault> {
         self.check_wal_budget().await?;
         // The log is only needed for planned relations and for commit times.
-        if self.window.planned.is_empty() && !(self.backup.history && log.continues) {
+        if layouts.is_empty() && !(self.backup.history && log.continues) {
             return Ok(());
         }
-        let layouts: Vec<_> = self
-            .window
-            .planned
-            .values()
-            .map(|planned| Arc::clone(&planned.layout))
-            .collect();
         let collecting = async {
+            if is_drained(self.backup) {
+                return self
+                    .collect_from_drained_slot(log, layouts, gathered, upto, layer_writer)
+                    .await;
+            }
             let Some(collected) = self.backup.log.as_deref() else {
                 return self
-                    .collect_from_slot(log, &layouts, gathered, upto, layer_writer)
+                    .collect_from_slot(log, layouts, gathered, upto, layer_writer)
                     .await;
             };
             let logs = (log, collected);
             let end = (upto, reach);
-            self.collect_from_log(logs, &layouts, gathered, end, layer_writer)
+            self.collect_from_log(logs, layouts, gathered, end, layer_writer)
                 .await
         };
         match Box::pin(collecting).await {

@@ -1,27 +1,35 @@
-//! Splits relations into spans, and spans into parts.
+//! Splits relations into spans.
 
 use bytes::Bytes;
-use holdfast_postgres_layer::catalog::{relation_id, table_name, to_json};
-use holdfast_postgres_log::pages;
-use holdfast_postgres_schema::system_catalog::{Database, RelationFacts};
+use holdfast_postgres_layer::catalog::{RelationStamp, relation_id, table_name, to_json};
+use holdfast_postgres_log::pages::{self, PageRange};
+use holdfast_postgres_schema::system_catalog::RelationFacts;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
-use holdfast_source::{LoggedRelation, PLANNED_BYTES};
+use holdfast_postgres_server::session::{ServerInfo, Session};
+use holdfast_source::{LoggedBackup, LoggedRelation, PLANNED_BYTES};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation};
 use std::collections::BTreeSet;
 
-use crate::plan::RelationPlan;
+use crate::PostgresMember;
+use crate::plan::{ReadPurpose, RelationPlan};
 use crate::preflight::RelationReport;
-use crate::stamps::DatabaseStamps;
 
-/// The maximum number of parts per span, which is about 1 GiB of heap.
-const MAX_PARTS_PER_SPAN: usize = 16;
+/// The largest span in bytes, apart from a table that is read by sequential scans.
+const MAX_SPAN_BYTES: u64 = 1 << 30;
 
-/// The minimum number of parts per span. Each span costs a lease and a session.
-const MIN_PARTS_PER_SPAN: usize = 2;
+/// The smallest span in bytes. Each span costs a lease and a session.
+const MIN_SPAN_BYTES: u64 = 16 << 20;
 
 /// The target number of spans for a small database, so that no stream idles for long while the last
 /// ones are read.
-const MIN_SPANS_PER_DATABASE: usize = 16;
+const MIN_SPANS_PER_DATABASE: u64 = 32;
+
+/// Selects the number of pages above which a sequential scan gets a ring of buffers.
+const RING_THRESHOLD: &str =
+    "SELECT setting::pg_catalog.int8 / 4 FROM pg_catalog.pg_settings WHERE name = 'shared_buffers'";
+
+/// TOAST values get no ring, so a table that has more times its heap in them gains nothing by one.
+const MAX_TOAST_PER_HEAP: u64 = 4;
 
 /// The maximum total heap size of the published relations that are copied in full at the end, in
 /// bytes. It keeps the final snapshot short.
@@ -93,65 +101,116 @@ pub(crate) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, take
     cuts.retain(|(size, _)| kept.contains(&size.layout.oid));
 }
 
-/// Returns the number of parts per span, for relations with this total size.
-pub(crate) fn parts_per_span(bytes: u64) -> usize {
-    let parts = usize::try_from(bytes / pages::PART_BYTES).unwrap_or(usize::MAX);
-    (parts / MIN_SPANS_PER_DATABASE).clamp(MIN_PARTS_PER_SPAN, MAX_PARTS_PER_SPAN)
+/// Returns the size of a span, for relations with this total size.
+fn choose_span_bytes(bytes: u64) -> u64 {
+    (bytes / MIN_SPANS_PER_DATABASE).clamp(MIN_SPAN_BYTES, MAX_SPAN_BYTES)
 }
 
-/// Splits a keyed relation into spans of `per_span` parts.
-pub(crate) fn cut(
-    database: &Database,
-    facts: &RelationSize,
-    stamps: &DatabaseStamps,
-    (page_bytes, per_span): (u64, usize),
+/// Splits the tables of one database into spans.
+pub(crate) struct SpanCutter<'a> {
+    server: &'a ServerInfo,
+    database: Oid,
     start: WalPosition,
-) -> Result<LoggedRelation, Fault> {
-    let layout = facts.layout.clone();
-    let seen = stamps.relations.get(&layout.oid);
-    // If the relation's stamp at the slot's start is unknown, it is copied in full at the end.
-    let standing = seen
-        .filter(|seen| !seen.is_recent)
-        .map(|seen| seen.standing.clone())
-        .unwrap_or_default();
-    let parts = if standing.is_in_log() {
-        pages::plan(facts.heap_bytes, facts.total_bytes, page_bytes)
-    } else {
-        Vec::new()
-    };
-    let bounds: Vec<u32> = parts.iter().map(|part| part.start).collect();
-    let weight = facts.total_bytes / bounds.len().max(1) as u64;
-    let mut spans = Vec::new();
-    for (number, chunk) in bounds.chunks(per_span).enumerate() {
-        let bound = |index: usize| bounds.get(index).map(|page| page_bound(*page));
-        let range = KeyRange {
-            start: match number {
-                0 => Bytes::new(),
-                _ => bound(number * per_span).unwrap_or_default(),
-            },
-            end: bound((number + 1) * per_span).unwrap_or_default(),
-        };
-        spans.push((range, ByteCount(weight * chunk.len() as u64)));
+    span_bytes: u64,
+    /// The heap size above which a table is read so that the server keeps its cache, if any is.
+    ring_bytes: Option<u64>,
+}
+
+impl<'a> SpanCutter<'a> {
+    /// Prepares to split `bytes` of tables, whose ranges the log corrects from `start` on.
+    pub(crate) async fn new(
+        member: &PostgresMember,
+        backup: &LoggedBackup,
+        session: &'a Session,
+        database: Oid,
+        start: WalPosition,
+        bytes: u64,
+    ) -> Result<Self, Fault> {
+        let server = session.info();
+        let is_primary_read = !member.has_replica() && !server.in_recovery;
+        let mut ring_bytes = None;
+        if is_primary_read && !backup.job_options.split_tables {
+            let pages: i64 = session.query_one(RING_THRESHOLD, &[]).await?.get(0);
+            ring_bytes = Some(pages.cast_unsigned() * server.page_bytes);
+        }
+        Ok(Self {
+            server,
+            database,
+            start,
+            span_bytes: choose_span_bytes(bytes),
+            ring_bytes,
+        })
     }
-    let plan = RelationPlan {
-        standing,
-        part_pages: match bounds.as_slice() {
-            [first, second, ..] => second - first,
-            _ => 0,
-        },
-        last_page: bounds.last().copied().unwrap_or_default(),
-        layout,
+
+    /// Splits a table. It gets no span if the log lacks its changes.
+    pub(crate) fn cut(
+        &self,
+        table: &RelationSize,
+        standing: RelationStamp,
+        purpose: ReadPurpose,
+    ) -> Result<LoggedRelation, Fault> {
+        let heap = table.heap_bytes;
+        let keeps_cache = self.ring_bytes.is_some_and(|least| heap > least)
+            && table.total_bytes.saturating_sub(heap) <= heap * MAX_TOAST_PER_HEAP;
+        let mut spans = Vec::new();
+        if standing.is_in_log() {
+            let count = if keeps_cache {
+                1
+            } else {
+                table.total_bytes.div_ceil(self.span_bytes)
+            };
+            spans = split_evenly(heap / self.server.page_bytes, count);
+        }
+        let weight = ByteCount(table.total_bytes / spans.len().max(1) as u64);
+        let parts = pages::plan(heap, table.total_bytes, self.server.page_bytes);
+        let plan = RelationPlan {
+            layout: table.layout.clone(),
+            standing,
+            part_pages: parts.get(1).map_or(0, |second| second.start),
+            last_page: parts.last().map_or(0, |last| last.start),
+            purpose,
+            keeps_cache,
+        };
+        Ok(LoggedRelation {
+            relation: Relation {
+                id: relation_id(self.database, plan.layout.oid),
+                name: table_name(&self.server.database, &plan.layout),
+                created_at: Position::Lsn(holdfast_types::Lsn::at(self.start.0)),
+                dropped_at: None,
+                definition: to_json(&plan)?.to_vec(),
+            },
+            spans: spans.into_iter().map(|span| (span, weight)).collect(),
+            settles: false,
+        })
+    }
+}
+
+/// Splits pages into up to `count` spans, from the open start to the open end.
+fn split_evenly(pages: u64, count: u64) -> Vec<KeyRange> {
+    let count = count.min(pages).max(1);
+    let bound = |number: u64| {
+        if number == 0 || number == count {
+            return Bytes::new();
+        }
+        page_bound(u32::try_from(pages * number / count).unwrap_or(u32::MAX))
     };
-    Ok(LoggedRelation {
-        relation: Relation {
-            id: relation_id(database.oid, plan.layout.oid),
-            name: table_name(&database.name, &plan.layout),
-            created_at: Position::Lsn(holdfast_types::Lsn::at(start.0)),
-            dropped_at: None,
-            definition: to_json(&plan)?.to_vec(),
-        },
-        spans,
-        settles: false,
+    let spans = (0..count).map(|number| KeyRange {
+        start: bound(number),
+        end: bound(number + 1),
+    });
+    spans.collect()
+}
+
+/// Decodes the bounds of a span.
+pub(crate) fn parse_span(span: &KeyRange) -> Result<PageRange, Fault> {
+    let parse = |bound: &[u8]| match bound.try_into() {
+        Ok(page) => Ok(Some(u32::from_be_bytes(page))),
+        Err(_) if bound.is_empty() => Ok(None),
+        Err(_) => Err(Fault::invalid("the bound of a span is not a page number")),
+    };
+    Ok(PageRange {
+        start: parse(&span.start)?.unwrap_or(0),
+        end: parse(&span.end)?,
     })
 }
 
@@ -232,8 +291,22 @@ mod tests {
 
     #[test]
     fn small_databases_have_spans_for_every_stream_and_large_ones_few() {
-        for (gib, parts) in [(0, 2), (1, 2), (4, 4), (16, 16), (1 << 20, 16)] {
-            assert_eq!(parts_per_span(gib << 30), parts, "{gib} GiB");
+        for (gib, mib) in [(0, 16), (1, 32), (32, 1024), (1 << 20, 1024)] {
+            assert_eq!(choose_span_bytes(gib << 30), mib << 20, "{gib} GiB");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn spans_tile_their_table(pages in 0_u64..200, count in 0_u64..300) {
+            let mut next = Some(0);
+            for span in split_evenly(pages, count) {
+                let range = parse_span(&span).expect("pages");
+                assert_eq!(Some(range.start), next);
+                assert!(range.end.is_none_or(|end| end > range.start));
+                next = range.end;
+            }
+            assert_eq!(next, None);
         }
     }
 }

@@ -28,7 +28,7 @@ pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
     wait_until_flushed, wait_until_free,
 };
-pub use stored_messages::{CollectedMessages, MessageFilter, begun_by, erase_time, frame};
+pub use stored_messages::{CollectedMessages, MessageFilter, begun_by, erase_time, frame, unframe};
 pub use text_decoder::{TextDecoder, has_origins};
 pub use time_cut::TimeCut;
 pub use translator::Translator;

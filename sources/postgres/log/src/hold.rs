@@ -81,7 +81,7 @@ impl HoldNames {
     }
 
     /// Returns the prefix that the slots of a hold have in all databases.
-    fn slot_prefix(tag: &str) -> String {
+    pub fn slot_prefix(tag: &str) -> String {
         format!("{PREFIX}{tag}_")
     }
 }

@@ -16,6 +16,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::StreamExt;
+use holdfast_postgres_server::copy::CopyBlocks;
 use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::{FileNode, Layout, WalPosition};
 use holdfast_postgres_server::search_path::{AS_PLANNED, HAS_EXPRESSIONS, set_path, widen_path};
@@ -96,6 +97,15 @@ pub enum OpenOutcome {
     Changed(Box<Session>, LayoutChange),
 }
 
+impl OpenOutcome {
+    async fn copy(mut self, layout: &Layout, range: Option<PageRange>) -> Result<Self, Fault> {
+        if let Self::Reading(part) = &mut self {
+            part.copy(layout, range).await?;
+        }
+        Ok(self)
+    }
+}
+
 /// The way in which a relation differs from its plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -110,25 +120,90 @@ pub enum LayoutChange {
     ColumnNames,
 }
 
-/// The rows of a range in `COPY … BINARY` format. Call [`PartRead::next`] until it returns `None`,
-/// then [`PartRead::finish`].
+/// A transaction that has locked a relation as planned, with the statement that it runs. Read each
+/// statement to its end, and then call [`PartRead::finish`].
 #[derive(Debug)]
 pub struct PartRead {
     // Declared before the session, so that it is dropped first.
-    stream: CopyOut,
+    stream: Option<CopyOut>,
+    /// `None` once the statement's last rows were returned.
+    blocks: Option<CopyBlocks>,
     session: Session,
+    /// Whether the planner may inline functions from the relation's indexes.
+    has_expressions: bool,
     /// If the read has its own transaction, the end of the WAL just after its snapshot was taken.
     /// Everything visible precedes it.
     log_end: Option<WalPosition>,
 }
 
 impl PartRead {
-    /// Returns the next chunk.
+    /// Returns the session, for queries between two statements.
+    pub fn session(&self) -> &Session {
+        &self.session
+    }
+
+    /// Starts to read a range, or the whole relation.
+    pub async fn copy(&mut self, layout: &Layout, range: Option<PageRange>) -> Result<(), Fault> {
+        let sql = statement(layout, range, self.session.spelling(), self.has_expressions);
+        self.start(layout, &sql).await
+    }
+
+    /// Starts to read some expressions of the rows that meet a condition. A `LIMIT` may follow that.
+    pub async fn select(
+        &mut self,
+        layout: &Layout,
+        columns: &str,
+        condition: &str,
+    ) -> Result<(), Fault> {
+        let table = self
+            .session
+            .spelling()
+            .qualified(&layout.schema, &layout.name);
+        let first = if self.has_expressions {
+            AS_PLANNED
+        } else {
+            "true"
+        };
+        let sql = format!(
+            "COPY (SELECT {columns} FROM ONLY {table} WHERE {first} AND {condition}) TO STDOUT (FORMAT binary)"
+        );
+        self.start(layout, &sql).await
+    }
+
+    async fn start(&mut self, layout: &Layout, sql: &str) -> Result<(), Fault> {
+        let context = |fault: Fault| fault.context(layout.display_name());
+        self.stream = None;
+        if sql.contains(AS_PLANNED) {
+            widen_path(&self.session, layout.oid)
+                .await
+                .map_err(context)?;
+        }
+        self.stream = Some(self.session.copy_out_blocks(sql).await.map_err(context)?);
+        self.blocks = Some(CopyBlocks::default());
+        Ok(())
+    }
+
+    /// Returns the next chunk in `COPY … BINARY` format.
     ///
     /// # Errors
     /// A server error. It ends the read and invalidates all its rows.
     pub async fn next(&mut self) -> Option<Result<Bytes, Fault>> {
-        self.stream.next().await
+        self.stream.as_mut()?.next().await
+    }
+
+    /// Like [`Self::next`], but returns whole rows without the header and the trailer.
+    pub async fn next_rows(&mut self) -> Result<Option<Bytes>, Fault> {
+        while let Some(mut blocks) = self.blocks.take() {
+            let Some(chunk) = self.next().await else {
+                return blocks.finish();
+            };
+            let rows = blocks.feed(chunk?)?;
+            self.blocks = Some(blocks);
+            if rows.is_some() {
+                return Ok(rows);
+            }
+        }
+        Ok(None)
     }
 
     /// Ends the read after the last chunk, and returns the session for reuse.
@@ -140,19 +215,13 @@ impl PartRead {
     ///
     /// # Errors
     /// The server returns an error.
-    pub async fn finish(self: Box<Self>) -> Result<Session, Fault> {
-        let Self {
-            mut stream,
-            session,
-            log_end,
-        } = *self;
+    pub async fn finish(mut self: Box<Self>) -> Result<Session, Fault> {
         // The caller has reached the end or does not need the rest. A finished stream keeps
         // returning `None`.
-        if let Some(chunk) = stream.next().await {
-            chunk?;
-        }
-        drop(stream);
-        if let Some(log_end) = log_end {
+        self.next().await.transpose()?;
+        self.stream = None;
+        let session = self.session;
+        if let Some(log_end) = self.log_end {
             session.execute("COMMIT").await?;
             wait_until_flushed(&session, log_end).await?;
         }
@@ -170,9 +239,20 @@ pub async fn open_range(
     layout: &Layout,
     range: PageRange,
 ) -> Result<OpenOutcome, Fault> {
+    begin_part(session, layout)
+        .await?
+        .copy(layout, Some(range))
+        .await
+}
+
+/// Like [`open_range`], but leaves the statements to the caller.
+///
+/// # Errors
+/// As [`open_range`].
+pub async fn begin_part(session: Session, layout: &Layout) -> Result<OpenOutcome, Fault> {
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
     session.execute(begin).await?;
-    open(session, layout, Some(range), true).await
+    open(session, layout, true).await
 }
 
 /// Opens a whole relation in the session's current transaction, which must already have its
@@ -181,7 +261,7 @@ pub async fn open_range(
 /// # Errors
 /// As [`open_range`].
 pub async fn open_whole(session: Session, layout: &Layout) -> Result<OpenOutcome, Fault> {
-    open(session, layout, None, false).await
+    open(session, layout, false).await?.copy(layout, None).await
 }
 
 /// Opens a range in the session's current transaction. Snapshot mode uses this to split a relation.
@@ -193,13 +273,15 @@ pub async fn open_range_within(
     layout: &Layout,
     range: PageRange,
 ) -> Result<OpenOutcome, Fault> {
-    open(session, layout, Some(range), false).await
+    open(session, layout, false)
+        .await?
+        .copy(layout, Some(range))
+        .await
 }
 
 async fn open(
     session: Session,
     layout: &Layout,
-    range: Option<PageRange>,
     owns_transaction: bool,
 ) -> Result<OpenOutcome, Fault> {
     let context = |fault: Fault| fault.context(layout.display_name());
@@ -235,14 +317,11 @@ async fn open(
     } else {
         None
     };
-    let sql = statement(layout, range, session.spelling(), has_expressions);
-    if sql.contains(AS_PLANNED) {
-        widen_path(&session, layout.oid).await.map_err(context)?;
-    }
-    let stream = session.copy_out_blocks(&sql).await.map_err(context)?;
     Ok(OpenOutcome::Reading(Box::new(PartRead {
-        stream,
+        stream: None,
+        blocks: None,
         session,
+        has_expressions,
         log_end,
     })))
 }

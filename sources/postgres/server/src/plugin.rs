@@ -1,7 +1,7 @@
 //! The output plugins through which a slot's changes are read.
 
 use holdfast_types::{ErrorCode, Fault};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::session::{is_undefined_function, sql_state};
 
@@ -11,7 +11,7 @@ pub const TEST_DECODING_OPTIONS: [(&str, &str); 2] =
     [("include-timestamp", "on"), ("skip-empty-xacts", "off")];
 
 /// An output plugin of logical decoding. A chain keeps the one that it starts with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Plugin {
     /// Prints the changes of all tables as text, under their names. It needs nothing in the database.

@@ -6,6 +6,7 @@ mod chains;
 mod check;
 mod crashes;
 mod damage;
+mod large_tables;
 mod locks;
 mod notes;
 mod obstacles;

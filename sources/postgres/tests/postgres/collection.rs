@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use holdfast_source::{
-    LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock, TupleWriter,
+    LayerReader, LayerWriter, NumberedRows, Row, RowBatch, TupleBlock, TupleWriter, WorkFiles,
 };
 use holdfast_types::{ByteCount, Fault, KeyRange, RelationId};
 use parking_lot::{Mutex, MutexGuard};
@@ -12,6 +12,39 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::numbered;
+
+/// Work files, by their folders and names.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryWorkFiles(Mutex<BTreeMap<String, BTreeMap<String, Bytes>>>);
+
+impl MemoryWorkFiles {
+    pub(crate) fn contains(&self, text: &[u8]) -> bool {
+        let folders = self.0.lock();
+        let mut files = folders.values().flat_map(BTreeMap::values);
+        files.any(|file| file.windows(text.len()).any(|window| window == text))
+    }
+}
+
+#[async_trait]
+impl WorkFiles for MemoryWorkFiles {
+    async fn put(&self, folder: &str, name: &str, bytes: Bytes) -> Result<(), Fault> {
+        let mut folders = self.0.lock();
+        folders
+            .entry(folder.to_owned())
+            .or_default()
+            .insert(name.to_owned(), bytes);
+        Ok(())
+    }
+
+    async fn list(&self, folder: &str) -> Result<Vec<String>, Fault> {
+        let files = self.0.lock().get(folder).cloned().unwrap_or_default();
+        Ok(files.into_keys().collect())
+    }
+
+    async fn get(&self, folder: &str, name: &str) -> Result<Bytes, Fault> {
+        Ok(self.0.lock()[folder][name].clone())
+    }
+}
 
 /// A layer of one member.
 #[derive(Debug, Default, Clone)]

@@ -57,7 +57,7 @@ fn member_with(server: &Server, tag: &str, limits: Limits) -> PostgresMember {
     PostgresMember::new(Env::system(), dsn, tag, scratch(), limits).expect("a member")
 }
 
-fn restorer(server: &Server) -> Restorer {
+pub(crate) fn restorer(server: &Server) -> Restorer {
     let dsn = server.dsn("postgres").parse().expect("a connection string");
     Restorer::new(
         Env::system(),
@@ -78,7 +78,7 @@ fn restorer_as(server: &Server, role: &str, database: &str) -> Restorer {
 }
 
 /// Returns a request to restore a database under another name.
-fn renamed(
+pub(crate) fn renamed(
     job: u64,
     from: &str,
     to: &str,
@@ -101,7 +101,7 @@ fn renamed(
 
 /// Returns the contents of every table, sequence, materialised view and large object, using
 /// PostgreSQL's text output.
-fn contents(server: &Server, database: &str) -> String {
+pub(crate) fn contents(server: &Server, database: &str) -> String {
     let mut text = rows_of(server, database);
     text += &server.psql(
         database,

@@ -59,9 +59,8 @@ pub(crate) async fn run(
         part_size: ByteCount(part_limit(spec.part_size)),
         steps: context.activity.steps(),
     };
-    let writing = layer_writer.writing();
     let merging = source.compact(&compaction, database, &layer_reader, &mut layer_writer);
-    let found = context.drive(&doing, &writing, merging).await;
+    let found = context.drive(&doing, merging).await;
     let outcome = layer_writer.end_settling(context, &doing, found).await;
     layer_writer.conclude(outcome)
 }

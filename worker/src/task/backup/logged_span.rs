@@ -24,8 +24,7 @@ pub(crate) async fn run(
     let notes = &backup.notes;
     let mut layer_writer =
         SpanWriter::new(context, store, spec, span, range.clone(), &doing, notes);
-    let writing = layer_writer.writing();
     let reading = source.read(&backup, relation, range, &mut layer_writer);
-    let outcome = context.drive(&doing, &writing, reading).await;
+    let outcome = context.drive(&doing, reading).await;
     layer_writer.conclude(outcome)
 }

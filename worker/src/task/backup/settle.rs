@@ -24,10 +24,9 @@ pub(crate) async fn run(
     let notes = &backup.notes;
     let mut layer_writer =
         SpanWriter::new(context, store, spec, span, KeyRange::all(), &doing, notes);
-    let writing = layer_writer.writing();
     // A settling span reports nothing before its end, so notes can be sent meanwhile.
     let settling = source.settle(&backup, relation, &span.planned, &mut layer_writer);
-    let settling = context.drive(&doing, &writing, settling);
+    let settling = context.drive(&doing, settling);
     let found = noting(context, notes, &doing, settling).await;
     let outcome = layer_writer.end_settling(context, &doing, found).await;
     layer_writer.conclude(outcome)

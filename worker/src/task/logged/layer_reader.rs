@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use super::log_reader::{ListedRun, MemberLog};
 use super::merge::ObjectMerge;
+use super::work_files::TaskWorkFiles;
 use crate::agent::Gate;
 use crate::bounds::MANIFEST_DEADLINE;
 use crate::core::Core;
@@ -430,6 +431,11 @@ pub(crate) async fn backup_of(
         parent,
         parent_layer,
         log,
+        work_files: Arc::new(TaskWorkFiles {
+            context: context.clone(),
+            path: spec.path.clone(),
+            member,
+        }),
         history: spec.history,
         part_size: ByteCount(part_limit(spec.part_size)),
         job_options: spec.job_options.clone(),

@@ -10,7 +10,6 @@ use holdfast_types::{ErrorCode, Fault, LayerPath, ObjectKind, ObjectRef, RowCoun
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use tokio::sync::RwLock;
 
 use super::draft::ObjectDraft;
 use super::misused;
@@ -32,8 +31,6 @@ pub(crate) struct SpanObjects {
     open: AtomicUsize,
     /// The progress to report with the next checkpoint.
     pending: Mutex<SpanProgress>,
-    /// Held shared during each write to the collection, and exclusively to wait for all writes.
-    writing: Arc<RwLock<()>>,
 }
 
 impl SpanObjects {
@@ -52,7 +49,6 @@ impl SpanObjects {
             sequence: AtomicU32::new(0),
             open: AtomicUsize::new(0),
             pending: Mutex::default(),
-            writing: Arc::default(),
         }
     }
 
@@ -71,10 +67,6 @@ impl SpanObjects {
     /// Returns whether any object is begun but not ended.
     pub(crate) fn are_open(&self) -> bool {
         self.open.load(Ordering::SeqCst) > 0
-    }
-
-    pub(crate) fn writing(&self) -> Arc<RwLock<()>> {
-        Arc::clone(&self.writing)
     }
 
     /// Modifies the progress for the next checkpoint.
@@ -105,7 +97,7 @@ impl SpanObjects {
         name: DataName,
         putting: impl Future<Output = Result<ObjectRef, Fault>> + Send,
     ) -> Result<String, Fault> {
-        let _held = self.writing.read().await;
+        let _held = self.context.writing.read().await;
         let doing = format!("uploading {name}");
         let put = self.context.write(&doing, STORE_DEADLINE, putting).await;
         let object = put.map_err(|halt| self.failure.halted(halt))?;

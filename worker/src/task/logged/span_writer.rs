@@ -12,7 +12,6 @@ use holdfast_types::{
     ObjectRef, Relation, RowCount, SettledDatabase,
 };
 use std::sync::Arc;
-use tokio::sync::RwLock;
 
 use super::draft::ObjectDraft;
 use super::misused;
@@ -60,11 +59,6 @@ impl SpanWriter {
         }
     }
 
-    /// Returns the lock that is held during writes to the collection.
-    pub(crate) fn writing(&self) -> Arc<RwLock<()>> {
-        self.objects.writing()
-    }
-
     /// Commits the last checkpoint of a settling span, if the source has settled the database.
     pub(crate) async fn end_settling(
         &mut self,
@@ -72,8 +66,7 @@ impl SpanWriter {
         doing: &str,
         found: Result<SettledDatabase, Halt>,
     ) -> Result<(), Halt> {
-        let writing = self.writing();
-        context.drive(doing, &writing, self.settle(found?)).await
+        context.drive(doing, self.settle(found?)).await
     }
 
     /// Commits the final checkpoint of a settling span.

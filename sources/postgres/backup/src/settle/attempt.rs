@@ -13,6 +13,9 @@ use std::sync::Arc;
 use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
 use super::doubts::NameVersions;
+use super::early_tables::{
+    EarlyReads, EarlyTables, LateLog, list_usable_comparisons, write_early_copies,
+};
 use super::final_snapshot::DatabaseSnapshot;
 use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
@@ -26,17 +29,21 @@ use std::collections::BTreeMap;
 /// under a newer snapshot. An error may ask for one too.
 pub(super) async fn settle_once(
     settling: &SettleContext<'_>,
+    early_reads: &EarlyReads,
     writer: &mut dyn LayerWriter,
 ) -> Result<Option<SettledDatabase>, Fault> {
     let copied = settling.must_copy.lock().len();
-    let mut collector = match &settling.plan.log {
-        Some(log) => Some(settling.collect_changes_so_far(log, writer).await?),
-        None => None,
-    };
+    let mut collector = None;
+    let mut late_logs = Vec::new();
+    if let Some(log) = &settling.plan.log {
+        collector = Some(Box::pin(settling.collect_changes_so_far(log, writer)).await?);
+        late_logs = Box::pin(LateLog::begin_all(settling, log, early_reads, writer)).await?;
+    }
     let mut attempt = Attempt::begin(settling, writer).await?;
     let (mut view, dump) = Box::pin(attempt.read_snapshot(collector.as_mut(), writer)).await?;
     let schema = attempt.write_schema(dump.archive, writer).await?;
     let changes = Box::pin(attempt.resolve_changes(collector, &mut view, writer)).await?;
+    let early_tables = Box::pin(attempt.finish_late_logs(late_logs, &view, writer)).await?;
     attempt.report_omissions(&view).await?;
     if let Some(changes) = &changes {
         attempt
@@ -46,7 +53,7 @@ pub(super) async fn settle_once(
     let mut catalog = attempt.build_catalog(&mut view, schema, changes.as_ref());
     catalog.schema_digest = dump.digest;
     let mut read = attempt
-        .copy_whole_tables(&mut view, &mut catalog, writer)
+        .copy_whole_tables(&mut view, &early_tables, &mut catalog, writer)
         .await?;
     read += attempt
         .write_last_objects(&view, &mut catalog, writer)
@@ -54,22 +61,44 @@ pub(super) async fn settle_once(
     let mut net_rows = BTreeMap::new();
     if let Some(mut changes) = changes {
         // These come last, because a table that is copied may be truncated at any time.
-        Box::pin(settling.scan_doubted(&mut attempt.held, &view, &mut changes, &mut catalog))
-            .await?;
+        Box::pin(settling.scan_doubted(
+            &mut attempt.held,
+            &view,
+            &early_tables,
+            &mut changes,
+            &mut catalog,
+        ))
+        .await?;
         if settling.must_copy.lock().len() > copied {
             return Ok(None);
         }
-        let gathering =
-            settling.gather_evidence(&mut attempt.held, &mut view, &mut catalog, &changes.touched);
+        let mut compared = list_usable_comparisons(early_reads, &view, &changes, &catalog);
+        let gathering = settling.gather_evidence(
+            &mut attempt.held,
+            &mut view,
+            &mut catalog,
+            &changes.touched,
+            &compared,
+        );
         let mut evidence = Box::pin(gathering).await?;
         drop(attempt);
         Box::pin(settling.apply_scans(&view, &mut changes, &mut catalog)).await?;
         evidence.retain(|oid, _| !settling.must_copy.lock().contains(oid));
         Box::pin(settling.compare(&view, evidence, &changes.folded, &mut catalog)).await?;
+        compared.retain(|oid, _| !settling.must_copy.lock().contains(oid));
+        Box::pin(settling.compare_early(&view, &compared, &changes, &mut catalog)).await?;
         Box::pin(settling.compare_with_next_full()).await?;
         if settling.must_copy.lock().len() > copied {
             return Ok(None);
         }
+        Box::pin(write_early_copies(
+            settling,
+            &view,
+            &early_tables,
+            &mut catalog,
+            writer,
+        ))
+        .await?;
         settling.record_differences(&mut catalog);
         // A table that was scanned has changes that the log did not count.
         let logged = catalog.relations.iter().filter(|entry| entry.is_followed());
@@ -176,8 +205,10 @@ impl<'a> Attempt<'a> {
                 let (Some(log), Some(collector)) = (&settling.plan.log, collector) else {
                     return Ok(());
                 };
+                let layouts = settling.window.list_layouts();
                 let collecting = settling.collect_changes(
                     log,
+                    &layouts,
                     collector,
                     held.lsn(),
                     Reach::Complete,
@@ -234,6 +265,26 @@ impl<'a> Attempt<'a> {
         }
         self.keep_snapshot().await?;
         Ok(resolved)
+    }
+
+    /// Returns the early copies and scans that are exact at this snapshot.
+    async fn finish_late_logs(
+        &self,
+        late_logs: Vec<LateLog>,
+        view: &DatabaseSnapshot,
+        writer: &mut dyn LayerWriter,
+    ) -> Result<EarlyTables, Fault> {
+        let mut tables = EarlyTables::new();
+        if let Some(log) = &self.settling.plan.log {
+            for late_log in late_logs {
+                tables.extend(
+                    late_log
+                        .finish(self.settling, log, &self.held, view, writer)
+                        .await?,
+                );
+            }
+        }
+        Ok(tables)
     }
 
     async fn report_omissions(&self, view: &DatabaseSnapshot) -> Result<(), Fault> {
@@ -304,6 +355,7 @@ impl<'a> Attempt<'a> {
     async fn copy_whole_tables(
         &mut self,
         view: &mut DatabaseSnapshot,
+        early_tables: &EarlyTables,
         catalog: &mut DatabaseCatalog,
         writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
@@ -312,8 +364,16 @@ impl<'a> Attempt<'a> {
         let mut read = small.bytes;
         small.record_in(catalog);
         let replica = std::mem::take(&mut self.replica);
-        read += whole_tables::copy_all(settling, view, &mut self.held, replica, catalog, writer)
-            .await?;
+        read += whole_tables::copy_all(
+            settling,
+            view,
+            early_tables,
+            &mut self.held,
+            replica,
+            catalog,
+            writer,
+        )
+        .await?;
         settling
             .leave_out_unread(&self.held, &mut self.omitted, catalog, writer)
             .await?;

@@ -134,7 +134,7 @@ impl SettleContext<'_> {
 
     /// Ends the chain if an error means that the collected log is missing or damaged. The server no
     /// longer has those changes, so neither a retry nor a layer without the database can help.
-    fn unusable_log(&self, fault: Fault) -> Fault {
+    pub(super) fn unusable_log(&self, fault: Fault) -> Fault {
         if !matches!(fault.code, ErrorCode::NotFound | ErrorCode::Corrupted) {
             return fault;
         }

@@ -8,21 +8,24 @@ use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, RelationEntry};
 use holdfast_postgres_layer::fingerprint::TableSum;
 use holdfast_postgres_layer::lineage::{LayerCatalog, read_part};
 use holdfast_postgres_log::fold::{KeepVersions, NetChanges, RelationRange, Sorter};
+use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_state::{DatabaseState, StoredChanges, TableReader};
 use holdfast_source::LayerReader;
-use holdfast_types::{ErrorCode, Fault, Mismatch};
+use holdfast_types::{ErrorCode, Fault, LayerEnd, Mismatch, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::SettleContext;
 use super::changes::WindowChanges;
 use super::doubts::Trust;
+use super::early_tables::{EarlyReads, compare_early_read, merge_early_scan};
 use super::evidence::Evidence;
 use super::final_snapshot::DatabaseSnapshot;
 use super::multiset_scan::merge_multiset;
-use super::scan::TableScan;
-use super::scan_merge::{LogAgreement, ScannedChanges, SortedEntries, merge, read_chain_keys};
+use super::scan::{ServerRows, TableScan};
+use super::scan_merge::{KeyChoice, LogAgreement, ScanMerge, ScannedChanges};
+use crate::early_reads::scan_rows::narrow_to_key;
 
 /// The number of tables that are read from the collection at once.
 pub(super) const AT_ONCE: usize = 4;
@@ -50,6 +53,15 @@ pub(super) enum DifferenceScope {
     CarriedPoints,
     /// None that can be read: the chain's own objects are damaged.
     Damage,
+}
+
+/// What the comparison of one table has shown.
+pub(super) enum ComparisonOutcome {
+    /// The chain has the server's rows, with this sum.
+    Equal(RowSum),
+    /// It has the server's rows, apart from those that changed from this moment on.
+    EqualBefore(LayerEnd),
+    Different(String),
 }
 
 /// Some tables at the end of the layer that is being written.
@@ -218,25 +230,43 @@ impl SettleContext<'_> {
         scan: &Arc<TableScan>,
         (logged, range): (&NetChanges, RelationRange),
     ) -> Result<Option<ScannedChanges>, Fault> {
-        let forms = view.forms_of(&scan.table.now);
-        let table = self.open_table(draft, scan.table.now.oid).await?;
-        let end = draft.state.newest()?.catalog.end;
-        if scan.table.now.is_multiset() {
-            return Box::pin(merge_multiset(scan, &table, draft.layer_reader, end)).await;
-        }
-        let chain = read_chain_keys(scan, &table, &forms, draft.layer_reader).await?;
-        let scan = Arc::clone(scan);
-        let logged = logged.clone();
-        let merging = move || {
-            merge(
-                &scan,
-                &chain,
-                SortedEntries::open(&logged, range)?,
-                &forms,
-                end,
-            )
+        let layout = &scan.table.now;
+        let merge = ScanMerge {
+            scan,
+            chain: self.open_table(draft, layout.oid).await?,
+            layer_reader: draft.layer_reader,
+            forms: view.forms_of(layout),
+            logged,
+            logged_range: range,
+            end: draft.state.newest()?.catalog.end,
         };
-        self.member.env.blocking(merging).await.map(Some)
+        match &scan.rows {
+            ServerRows::Sorted(rows) if layout.is_multiset() => {
+                Box::pin(merge_multiset(
+                    scan,
+                    rows.clone(),
+                    &merge.chain,
+                    draft.layer_reader,
+                    merge.end,
+                ))
+                .await
+            }
+            ServerRows::Sorted(rows) => {
+                let chain = merge.sort_chain(KeyChoice::All).await?;
+                merge.find_changes(rows.clone(), chain).await.map(Some)
+            }
+            ServerRows::Early(table) => {
+                let identity =
+                    RowIdentity::new(&narrow_to_key(layout), self.plugin(), Some(&view.shapes));
+                let rows = self
+                    .window
+                    .parent_table(layout.oid)
+                    .and_then(|known| known.row_estimate);
+                Box::pin(merge_early_scan(&merge, table, identity, rows))
+                    .await
+                    .map(Some)
+            }
+        }
     }
 
     fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, agreement: LogAgreement) {
@@ -329,34 +359,83 @@ impl SettleContext<'_> {
         }
         let others = evidence.keys().filter(|oid| !equal.contains_key(oid));
         let others = BTreeSet::from_iter(others.copied());
+        let mut outcomes: BTreeMap<_, _> = equal
+            .into_iter()
+            .map(|(oid, sum)| (oid, Ok(ComparisonOutcome::Equal(sum))))
+            .collect();
         for (entry, found) in self.sum_chain(view, changes, catalog, &others).await {
+            let oid = entry.layout.oid;
+            let outcome = found.map(|checked| match checked {
+                Ok(sum) => describe_difference(&sum, &evidence[&oid]).map_or(
+                    ComparisonOutcome::Equal(sum.stored),
+                    ComparisonOutcome::Different,
+                ),
+                Err(mismatch) => ComparisonOutcome::Different(mismatch.message),
+            });
+            outcomes.insert(oid, outcome);
+        }
+        self.record_outcomes(outcomes, catalog)
+    }
+
+    /// Like [`Self::compare`], for the tables that spans have read.
+    pub(super) async fn compare_early(
+        &self,
+        view: &DatabaseSnapshot,
+        reads: &EarlyReads,
+        changes: &WindowChanges,
+        catalog: &mut DatabaseCatalog,
+    ) -> Result<(), Fault> {
+        if reads.is_empty() {
+            return Ok(());
+        }
+        self.backup
+            .steps
+            .begin("comparing the chain with the server", 0, 0);
+        let logged = changes.logged.clone();
+        let ranges = self.member.env.blocking(move || logged.relations()).await?;
+        let tables = reads.keys().copied().collect();
+        let draft = self.open_draft(catalog, &changes.folded, &tables).await;
+        let mut outcomes = BTreeMap::new();
+        for (oid, read) in reads {
+            let comparing = async {
+                let draft = draft.as_ref().map_err(Fault::clone)?;
+                let chain = self.open_table(draft, *oid).await?;
+                let logged = (
+                    &changes.logged,
+                    ranges.get(oid).copied().unwrap_or_default(),
+                );
+                compare_early_read(self, view, read, logged, &chain, draft.layer_reader).await
+            };
+            outcomes.insert(*oid, Box::pin(comparing).await);
+        }
+        self.record_outcomes(outcomes, catalog)
+    }
+
+    fn record_outcomes(
+        &self,
+        mut outcomes: BTreeMap<Oid, Result<ComparisonOutcome, Fault>>,
+        catalog: &mut DatabaseCatalog,
+    ) -> Result<(), Fault> {
+        let end = catalog.layer_end();
+        for entry in &mut catalog.relations {
             let layout = &entry.layout;
-            let server = &evidence[&layout.oid];
-            let reason = match found {
-                Ok(Ok(sum)) => {
-                    let Some(reason) = describe_difference(&sum, server) else {
-                        equal.insert(layout.oid, sum.stored);
-                        continue;
-                    };
-                    reason
+            match outcomes.remove(&layout.oid) {
+                None => {}
+                Some(Ok(ComparisonOutcome::Equal(sum))) => {
+                    entry.equal = Some(end);
+                    entry.rows = Some(sum.rows.0);
+                    entry.sum = Some(sum);
                 }
-                Ok(Err(mismatch)) => mismatch.message,
-                Err(fault) => {
+                Some(Ok(ComparisonOutcome::EqualBefore(start))) => entry.equal = Some(start),
+                Some(Ok(ComparisonOutcome::Different(reason))) => {
+                    self.add_difference(layout, reason, DifferenceScope::Period);
+                    self.must_copy.lock().insert(layout.oid);
+                }
+                Some(Err(fault)) => {
                     if self.note_unread(layout, fault)? {
                         self.must_copy.lock().insert(layout.oid);
                     }
-                    continue;
                 }
-            };
-            self.add_difference(layout, reason, DifferenceScope::Period);
-            self.must_copy.lock().insert(layout.oid);
-        }
-        let end = catalog.layer_end();
-        for entry in &mut catalog.relations {
-            if let Some(sum) = equal.remove(&entry.layout.oid) {
-                entry.equal = Some(end);
-                entry.rows = Some(sum.rows.0);
-                entry.sum = Some(sum);
             }
         }
         Ok(())
@@ -444,11 +523,13 @@ pub(super) fn describe_difference(chain: &TableSum, server: &TableSum) -> Option
     if chain.canonical() == server.canonical() {
         return None;
     }
-    if chain.stored.rows == server.stored.rows {
-        return Some("the chain has other values than the server".to_owned());
+    Some(describe_rows(chain.stored.rows.0, server.stored.rows.0))
+}
+
+/// Describes a table that differs, by its numbers of rows.
+pub(super) fn describe_rows(in_chain: u64, on_server: u64) -> String {
+    if in_chain == on_server {
+        return "the chain has other values than the server".to_owned();
     }
-    Some(format!(
-        "the chain has {} rows, and the server has {}",
-        chain.stored.rows.0, server.stored.rows.0
-    ))
+    format!("the chain has {in_chain} rows, and the server has {on_server}")
 }

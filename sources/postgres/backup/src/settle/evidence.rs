@@ -8,7 +8,7 @@ use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers, TableSum};
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_layer::read_groups::{ReadGroup, groups, with_expressions};
-use holdfast_postgres_log::pages::{PageRange, copy_statement};
+use holdfast_postgres_log::pages::{PART_BYTES, PageRange, copy_statement};
 use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
 use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::copy::rows_of;
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::SettleContext;
+use super::early_tables::EarlyReads;
 use super::final_snapshot::DatabaseSnapshot;
 use super::range_reads::{RangeSink, ReadPatience};
 use super::turns::{ComparableTable, choose_turn};
@@ -30,13 +31,15 @@ use crate::stamps;
 pub(super) type Evidence = BTreeMap<Oid, TableSum>;
 
 impl SettleContext<'_> {
-    /// Reads the tables whose turn it is, and those in `touched`. Records the rest of the allowance.
+    /// Reads the tables whose turn it is, and those in `touched`, unless spans have read them.
+    /// Records the rest of the allowance.
     pub(super) async fn gather_evidence(
         &self,
         held: &mut HeldSnapshot,
         view: &mut DatabaseSnapshot,
         catalog: &mut DatabaseCatalog,
         touched: &BTreeSet<Oid>,
+        compared_early: &EarlyReads,
     ) -> Result<Evidence, Fault> {
         let Some(parent) = &self.window.parent else {
             return Ok(Evidence::new());
@@ -64,9 +67,19 @@ impl SettleContext<'_> {
             catalog.ended_at.since(parent.end.time),
         );
         view.sizes.extend(sizes);
-        let chosen = BTreeSet::from_iter(turn.tables);
-        let tables = view.relations.iter().filter(|it| chosen.contains(&it.oid));
-        let tables = Vec::from_iter(tables.cloned());
+        let chosen: BTreeSet<Oid> = turn.tables.into_iter().collect();
+        let is_open = |oid: &Oid| chosen.contains(oid) && !compared_early.contains_key(oid);
+        let open: Vec<_> = view
+            .relations
+            .iter()
+            .filter(|layout| is_open(&layout.oid))
+            .cloned()
+            .collect();
+        let tables = if is_requested {
+            open.clone()
+        } else {
+            self.keep_short_reads(view, &open)
+        };
         let evidence = match Box::pin(self.sum_tables(held, view, &tables)).await {
             Ok(evidence) => evidence,
             Err(fault) => {
@@ -76,7 +89,8 @@ impl SettleContext<'_> {
         };
         let skipped = continued
             .iter()
-            .filter(|it| !evidence.contains_key(&it.layout.oid));
+            .filter(|entry| !compared_early.contains_key(&entry.layout.oid))
+            .filter(|entry| !evidence.contains_key(&entry.layout.oid));
         let skipped = Vec::from_iter(skipped.map(|it| it.layout.display_name()));
         if is_requested && !skipped.is_empty() {
             let what = format!(
@@ -86,10 +100,32 @@ impl SettleContext<'_> {
             );
             self.backup.notes.warn(what);
         }
-        let unread = tables.iter().filter(|it| !evidence.contains_key(&it.oid));
+        let unread = open.iter().filter(|it| !evidence.contains_key(&it.oid));
         let refund: u64 = unread.map(|it| view.total_bytes(it)).sum();
         catalog.allowance = turn.allowance + refund;
         Ok(evidence)
+    }
+
+    /// Returns as many tables as the final snapshot can wait for. The others keep their turn, so the next
+    /// layer plans spans for them.
+    fn keep_short_reads(
+        &self,
+        view: &DatabaseSnapshot,
+        tables: &[Arc<Layout>],
+    ) -> Vec<Arc<Layout>> {
+        let mut room = PART_BYTES;
+        let mut kept = Vec::new();
+        for layout in tables {
+            let bytes = view.total_bytes(layout);
+            if bytes > self.member.limits.small_relation {
+                let Some(left) = room.checked_sub(bytes) else {
+                    continue;
+                };
+                room = left;
+            }
+            kept.push(Arc::clone(layout));
+        }
+        kept
     }
 
     /// Ignores the error of an optional read, unless the backup cannot go on anyway.

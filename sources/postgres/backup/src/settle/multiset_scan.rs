@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_log::fold::NetChanges;
 use holdfast_postgres_log::multiset::{MultisetRows, find_difference};
 use holdfast_postgres_log::pages::{PageRange, select_list};
 use holdfast_postgres_server::copy::rows_of;
@@ -87,6 +88,7 @@ impl RangeSink for MultisetSink {
 /// Compares a scan with the chain's rows. Returns `None` if those lack a row that is not recent.
 pub(super) async fn merge_multiset(
     scan: &TableScan,
+    server: NetChanges,
     table: &Arc<TableReader>,
     layer_reader: &dyn LayerReader,
     end: WalPosition,
@@ -110,7 +112,6 @@ pub(super) async fn merge_multiset(
         };
         chain = scan.scratch.blocking(adding).await?;
     }
-    let server = scan.rows.clone();
     let comparing = move |scratch| {
         let chain = chain.finish()?;
         let mut counts = MergeCounts::default();

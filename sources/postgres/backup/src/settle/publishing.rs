@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::SettleContext;
+use crate::log_drain::is_drained;
 use crate::plan::LogPlan;
 use crate::stamps;
 
@@ -84,8 +85,8 @@ impl SettleContext<'_> {
     /// Whether there is nothing to publish, because the publication is unchanged and no relation
     /// was created or altered.
     async fn is_published(&self, log: &LogPlan) -> Result<bool, Fault> {
-        // A follower advances the slot, which then no longer shows the age of the catalog rows.
-        if self.window.has_unpublished || self.backup.log.is_some() {
+        // A follower or a drain advances the slot, which then no longer shows the age of the catalog rows.
+        if self.window.has_unpublished || self.backup.log.is_some() || is_drained(self.backup) {
             return Ok(false);
         }
         let present = hold::published(&self.session, &log.names.publication).await?;

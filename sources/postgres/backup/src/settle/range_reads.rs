@@ -29,6 +29,9 @@ WHERE NOT l.granted AND l.locktype = 'virtualxid' AND d.datname = pg_catalog.cur
 
 /// Takes what a statement gives of a table.
 pub(super) trait RangeSink: Send + 'static {
+    /// Whether the server sends all that it reads. Otherwise the throttle counts the pages.
+    const HAS_WHOLE_ROWS: bool = true;
+
     /// Returns the `COPY` statement for one range.
     fn statement(&self, range: PageRange, spelling: Spelling) -> String;
 
@@ -57,7 +60,9 @@ impl SettleContext<'_> {
         let env = &self.member.env;
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
         let session = self.member.data(&self.plan.name).await?;
-        for range in pages::plan(heap, total, view.page_bytes) {
+        let ranges = pages::plan(heap, total, view.page_bytes);
+        let heap_per_range = heap / ranges.len() as u64;
+        for range in ranges {
             if need == ReadPatience::Optional {
                 self.check_nobody_waits().await?;
             }
@@ -87,7 +92,12 @@ impl SettleContext<'_> {
             }
             session.execute("COMMIT").await?;
             // The limit on the rate must not prolong the lock.
-            self.pass_throttle(bytes, need).await?;
+            let counted = if S::HAS_WHOLE_ROWS {
+                bytes
+            } else {
+                bytes.max(heap_per_range)
+            };
+            self.pass_throttle(counted, need).await?;
             self.backup.steps.moved(bytes);
             self.check_wal_budget().await?;
             held.keep(env, &self.dsn).await?;

@@ -3,13 +3,13 @@
 //! A row that is older than the parent's snapshot is in the chain already. So a scan reads the keys of
 //! all rows, and the values of only the recent ones. The chain's keys then show which rows are gone.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, NetChanges, Op, Version};
 use holdfast_postgres_log::multiset::MultisetRows;
-use holdfast_postgres_log::pages::{PageRange, composite_row, moved, select_list};
+use holdfast_postgres_log::pages::PageRange;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
@@ -18,7 +18,6 @@ use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_postgres_server::session::is_permanent_read_error;
-use holdfast_postgres_server::tuple::{Field, Tuple, fields_of};
 use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use std::sync::Arc;
@@ -26,19 +25,28 @@ use std::sync::Arc;
 use super::SettleContext;
 use super::changes::WindowChanges;
 use super::doubts::{DoubtedTable, Trust};
+use super::early_tables::{EarlyTable, EarlyTables};
 use super::final_snapshot::DatabaseSnapshot;
 use super::multiset_scan::MultisetSink;
 use super::range_reads::{RangeSink, ReadPatience};
+use crate::early_reads::scan_rows::{narrow_to_key, parse_recent_row, scan_list};
 use crate::late_ddl::ColumnTypes;
+use crate::plan::ReadPurpose;
 
 /// What the server has of a table. Dropping it removes its files.
 pub(super) struct TableScan {
     pub(super) table: DoubtedTable,
     /// The values that the chain's rows get in new columns.
     pub(super) added: Vec<AddedValue>,
-    /// An entry for each row. A recent row is a `Put`, and any other a `Delete`.
-    pub(super) rows: NetChanges,
+    pub(super) rows: ServerRows,
     pub(super) scratch: ScratchDir,
+}
+
+/// The server's side of a scan.
+pub(super) enum ServerRows {
+    /// An entry for each row. A recent row is a `Put`, and any other a `Delete`.
+    Sorted(NetChanges),
+    Early(EarlyTable),
 }
 
 impl SettleContext<'_> {
@@ -47,6 +55,7 @@ impl SettleContext<'_> {
         &self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
+        early_tables: &EarlyTables,
         changes: &mut WindowChanges,
         catalog: &mut DatabaseCatalog,
     ) -> Result<(), Fault> {
@@ -57,7 +66,7 @@ impl SettleContext<'_> {
             let Some(entry) = catalog.relations.iter_mut().find(|it| it.layout.oid == oid) else {
                 continue;
             };
-            match Box::pin(self.scan(held, view, table)).await {
+            match Box::pin(self.scan(held, view, table, early_tables.get(&oid))).await {
                 Ok(scan) => {
                     if let Some(added) = changes.carried.get_mut(&oid) {
                         added.clone_from(&scan.added);
@@ -81,6 +90,7 @@ impl SettleContext<'_> {
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         table: &DoubtedTable,
+        early: Option<&EarlyTable>,
     ) -> Result<TableScan, Fault> {
         let parent = self
             .window
@@ -101,40 +111,41 @@ impl SettleContext<'_> {
         self.member.idle.give_back(session);
 
         let scratch = self.member.scratch_dirs.take().await?;
-        let is_recent = is_recent_condition(parent.xmin);
+        let recent_from = parent.xmin;
+        let early = early.filter(|table| table.purpose() == ReadPurpose::Scan { recent_from });
         let need = match table.trust {
             Trust::Whole => ReadPatience::Optional,
             _ => ReadPatience::Required,
         };
-        let rows = if layout.is_multiset() {
+        let rows = if let Some(early) = early {
+            ServerRows::Early(early.clone())
+        } else if layout.is_multiset() {
             let oid = layout.oid;
             let identity = RowIdentity::new(layout, self.plugin(), Some(&view.shapes));
             let creating = move |it| MultisetRows::new(&it, "server", oid, identity);
             let sink = MultisetSink {
                 layout: Arc::clone(layout),
-                is_recent,
+                is_recent: is_recent_condition(recent_from),
                 rows: scratch.blocking(creating).await?,
             };
             let sink = self.read_ranges(held, view, layout, need, sink).await?;
-            scratch.blocking(move |_| sink.rows.finish()).await?
+            ServerRows::Sorted(scratch.blocking(move |_| sink.rows.finish()).await?)
         } else {
-            let keys = Layout {
-                columns: layout.key_columns().cloned().collect(),
-                key: (0..layout.key.len()).collect(),
-                ..Layout::clone(layout)
-            };
             let sink = ScanSink {
-                identity: RowIdentity::new(&keys, self.plugin(), Some(&view.shapes)),
-                keys,
+                identity: RowIdentity::new(
+                    &narrow_to_key(layout),
+                    self.plugin(),
+                    Some(&view.shapes),
+                ),
                 layout: Layout::clone(layout),
-                is_recent,
+                recent_from,
                 end: held.lsn(),
                 fold: scratch
                     .blocking(|it| new_fold(&it, KeepVersions::Last, "server"))
                     .await?,
             };
             let sink = self.read_ranges(held, view, layout, need, sink).await?;
-            scratch.blocking(move |_| sink.fold.finish()).await?
+            ServerRows::Sorted(scratch.blocking(move |_| sink.fold.finish()).await?)
         };
         // Later DDL on a type shows in what an older snapshot reads.
         types.check(&self.session).await?;
@@ -150,39 +161,29 @@ impl SettleContext<'_> {
 /// Sorts rows of the key's columns, followed by the whole row if that is recent.
 struct ScanSink {
     layout: Layout,
-    keys: Layout,
     identity: RowIdentity,
-    is_recent: String,
+    recent_from: u64,
     end: WalPosition,
     fold: Fold,
 }
 
 impl RangeSink for ScanSink {
+    const HAS_WHOLE_ROWS: bool = false;
+
     fn statement(&self, range: PageRange, spelling: Spelling) -> String {
         format!(
-            "COPY (SELECT {}, CASE WHEN {} THEN ROW({}) END FROM ONLY {} WHERE {}) TO STDOUT (FORMAT binary)",
-            select_list(&self.keys, spelling),
-            self.is_recent,
-            select_list(&self.layout, spelling),
+            "COPY (SELECT {} FROM ONLY {} WHERE {}) TO STDOUT (FORMAT binary)",
+            scan_list(&self.layout, self.recent_from, spelling),
             spelling.qualified(&self.layout.schema, &self.layout.name),
             range.condition()
         )
     }
 
     fn take(&mut self, rows: &Bytes) -> Result<(), Fault> {
-        let keys = self.keys.columns.len();
-        for row in rows_of(rows, keys + 1) {
+        for row in rows_of(rows, self.layout.key.len() + 1) {
             let row = row?;
-            let op = match fields_of(row).nth(keys) {
-                Some(Field::Value(values)) => {
-                    let mut bytes = BytesMut::with_capacity(values.len());
-                    composite_row(values, &self.layout, &mut bytes)
-                        .ok_or_else(|| moved(&self.layout))?;
-                    let row = Tuple::parse(bytes.freeze(), self.layout.columns.len())?;
-                    Op::Put { row, origin: None }
-                }
-                _ => Op::Delete,
-            };
+            let recent = parse_recent_row(&self.layout, row)?;
+            let op = recent.map_or(Op::Delete, |row| Op::Put { row, origin: None });
             let version = Version {
                 relation: self.layout.oid,
                 key: self.identity.key_of(row)?,

@@ -4,9 +4,10 @@ use futures::TryStreamExt;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::changes::{ChangePosition, RowTally};
 use holdfast_postgres_log::fold::{
-    FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
+    ChangedKeys, FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
 };
 use holdfast_postgres_log::key::Key;
+use holdfast_postgres_log::row_identity::KeyBuffers;
 use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::tuple::{Field, Tuple};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use super::doubts::Trust;
 use super::scan::TableScan;
+use crate::early_reads::row_digests::{HashSum, hash_bytes};
 
 /// The changes that a scan has found.
 pub(super) struct ScannedChanges {
@@ -69,52 +71,132 @@ impl MergeCounts {
     }
 }
 
-/// Sorts the keys of the chain's rows, each with a digest of its row.
-pub(super) async fn read_chain_keys(
-    scan: &TableScan,
-    table: &Arc<TableReader>,
-    forms: &RowForms,
-    layer_reader: &dyn LayerReader,
-) -> Result<NetChanges, Fault> {
-    let identity = table.identity.clone();
-    let layout = Arc::clone(&scan.table.now);
-    let forms = forms.clone();
-    let index = move |block: RowBlock| {
-        let mut buffer = Vec::new();
-        let entries = rows_of(&block.bytes, layout.columns.len()).map(|row| {
-            let row = row?;
-            let version = Version {
-                relation: layout.oid,
-                key: identity.key_of(row)?,
-                position: ChangePosition::default(),
-            };
-            let row = digest(forms.make_comparable(row, &mut buffer)?)?;
-            Ok(FoldEntry {
-                version,
-                op: Op::Put { row, origin: None },
-            })
-        });
-        entries.collect::<Result<Vec<_>, Fault>>()
-    };
-    let mut fold = scan
-        .scratch
-        .blocking(|it| new_fold(&it, KeepVersions::Last, "chain"))
-        .await?;
-    let mut items = table.read(RowForms::counting(), layer_reader, index);
-    while let Some(item) = items.try_next().await? {
-        let entries = match item {
-            TableItem::Rows(entries, _) => entries,
-            TableItem::End(checked) => checked.map(|_| Vec::new())?,
+/// The keys of the chain that are sorted.
+pub(super) enum KeyChoice {
+    All,
+    /// Those in any of these sets.
+    Within(Vec<Arc<ChangedKeys>>),
+}
+
+/// The chain's side of a merge.
+pub(super) struct ChainKeys {
+    /// Each key has a digest of its row.
+    sorted: NetChanges,
+    pub(super) unsorted: HashSum,
+}
+
+/// What the server's rows are merged with.
+pub(super) struct ScanMerge<'a> {
+    pub(super) scan: &'a Arc<TableScan>,
+    /// The table without the changes of this layer.
+    pub(super) chain: Arc<TableReader>,
+    pub(super) layer_reader: &'a dyn LayerReader,
+    pub(super) forms: RowForms,
+    pub(super) logged: &'a NetChanges,
+    pub(super) logged_range: RelationRange,
+    pub(super) end: WalPosition,
+}
+
+impl ScanMerge<'_> {
+    pub(super) async fn sort_chain(&self, choice: KeyChoice) -> Result<ChainKeys, Fault> {
+        let scratch = &self.scan.scratch;
+        let directory = match choice {
+            KeyChoice::All => "chain",
+            KeyChoice::Within(_) => "chain_changed",
         };
-        let adding = move |_| {
-            entries
-                .into_iter()
-                .try_for_each(|it| fold.put(it))
-                .map(|()| fold)
-        };
-        fold = scan.scratch.blocking(adding).await?;
+        let mut fold = scratch
+            .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, directory))
+            .await?;
+        let mut unsorted = HashSum::default();
+        let table = Arc::clone(&self.chain);
+        let forms = self.forms.clone();
+        let pick = move |block: RowBlock| pick_chain_keys(&table, &forms, &choice, &block);
+        let mut items = self
+            .chain
+            .read(RowForms::counting(), self.layer_reader, pick);
+        while let Some(item) = items.try_next().await? {
+            match item {
+                TableItem::Rows((entries, others), _) => {
+                    unsorted.merge(others);
+                    let adding = scratch.blocking(move |_| {
+                        for entry in entries {
+                            fold.put(entry)?;
+                        }
+                        Ok(fold)
+                    });
+                    fold = adding.await?;
+                }
+                TableItem::End(checked) => {
+                    checked?;
+                }
+            }
+        }
+        let sorted = scratch.blocking(move |_| fold.finish()).await?;
+        Ok(ChainKeys { sorted, unsorted })
     }
-    scan.scratch.blocking(move |_| fold.finish()).await
+
+    /// The server must have the same unsorted keys as the chain.
+    pub(super) async fn find_changes(
+        &self,
+        server: NetChanges,
+        chain: ChainKeys,
+    ) -> Result<ScannedChanges, Fault> {
+        let scan = Arc::clone(self.scan);
+        let logged = self.logged.clone();
+        let range = self.logged_range;
+        let forms = self.forms.clone();
+        let end = self.end;
+        let merging = move |_| {
+            merge(
+                &scan,
+                &server,
+                &chain,
+                SortedEntries::open(&logged, range)?,
+                &forms,
+                end,
+            )
+        };
+        self.scan.scratch.blocking(merging).await
+    }
+}
+
+/// Returns an entry for each chosen key of a block, and the sum of the other keys. Blocking.
+fn pick_chain_keys(
+    table: &TableReader,
+    forms: &RowForms,
+    choice: &KeyChoice,
+    block: &RowBlock,
+) -> Result<(Vec<FoldEntry>, HashSum), Fault> {
+    let relation = table.layout.oid;
+    let mut sets = match choice {
+        KeyChoice::All => Vec::new(),
+        KeyChoice::Within(sets) => sets.iter().map(|keys| keys.cursor()).collect(),
+    };
+    let mut entries = Vec::new();
+    let mut others = HashSum::default();
+    let mut key_buffers = KeyBuffers::default();
+    let mut comparable = Vec::new();
+    for row in rows_of(&block.bytes, table.layout.columns.len()) {
+        let row = row?;
+        let key = table.identity.find_key(row, &mut key_buffers)?;
+        let mut is_chosen = matches!(choice, KeyChoice::All);
+        for keys in &mut sets {
+            is_chosen = is_chosen || keys.contains(relation, key)?;
+        }
+        if !is_chosen {
+            others.add(hash_bytes(key));
+            continue;
+        }
+        let version = Version {
+            relation,
+            key: Key::from_own(key.to_vec().into()),
+            position: ChangePosition::default(),
+        };
+        let row = digest(forms.make_comparable(row, &mut comparable)?)?;
+        let op = Op::Put { row, origin: None };
+        entries.push(FoldEntry { version, op });
+    }
+    Ok((entries, others))
 }
 
 fn digest(row: &[u8]) -> Result<Tuple, Fault> {
@@ -142,7 +224,8 @@ impl SortedEntries {
         Ok(entries)
     }
 
-    fn advance(&mut self) -> Result<Option<FoldEntry>, Fault> {
+    /// Takes the next entry. Blocking.
+    pub(super) fn advance(&mut self) -> Result<Option<FoldEntry>, Fault> {
         let next = if self.left > 0 {
             self.rows.next_entry()?
         } else {
@@ -167,17 +250,23 @@ impl SortedEntries {
 
 /// Merges a scan with the chain's keys and the log's changes. Each key in the log gets a change too,
 /// even if it came and went. Blocking.
-pub(super) fn merge(
+fn merge(
     scan: &TableScan,
-    chain: &NetChanges,
+    server: &NetChanges,
+    chain: &ChainKeys,
     mut log: SortedEntries,
     forms: &RowForms,
     end: WalPosition,
 ) -> Result<ScannedChanges, Fault> {
-    let mut server = SortedEntries::open(&scan.rows, scan.rows.range())?;
-    let mut chain = SortedEntries::open(chain, chain.range())?;
+    let unsorted = chain.unsorted.rows.cast_signed();
+    let mut server = SortedEntries::open(server, server.range())?;
+    let mut chain = SortedEntries::open(&chain.sorted, chain.sorted.range())?;
     let mut changes = new_fold(&scan.scratch, KeepVersions::Last, "changes")?;
-    let mut counts = MergeCounts::default();
+    let mut counts = MergeCounts {
+        on_server: unsorted,
+        in_chain: unsorted,
+        ..MergeCounts::default()
+    };
     let mut buffer = Vec::new();
     while let Some(key) = [server.key(), chain.key(), log.key()]
         .into_iter()

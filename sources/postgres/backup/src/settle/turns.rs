@@ -18,23 +18,23 @@ const MAX_RATE: u64 = 4 << 10;
 
 /// A table that can be compared.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ComparableTable {
-    pub(super) oid: Oid,
-    pub(super) bytes: u64,
-    pub(super) equal: Option<LayerEnd>,
+pub(crate) struct ComparableTable {
+    pub(crate) oid: Oid,
+    pub(crate) bytes: u64,
+    pub(crate) equal: Option<LayerEnd>,
     /// Whether it is compared outside its turn, and outside the allowance.
-    pub(super) is_urgent: bool,
+    pub(crate) is_urgent: bool,
 }
 
 /// The tables to compare, and the allowance that is left.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Turn {
-    pub(super) tables: Vec<Oid>,
-    pub(super) allowance: u64,
+pub(crate) struct Turn {
+    pub(crate) tables: Vec<Oid>,
+    pub(crate) allowance: u64,
 }
 
 /// Chooses among `candidates`, `elapsed` after a layer that left the allowance `saved`.
-pub(super) fn choose_turn(
+pub(crate) fn choose_turn(
     mut candidates: Vec<ComparableTable>,
     saved: u64,
     elapsed: Millis,

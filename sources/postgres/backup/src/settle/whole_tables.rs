@@ -18,9 +18,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::SettleContext;
+use super::early_tables::EarlyTables;
 use super::final_snapshot::DatabaseSnapshot;
 use super::replica_snapshot::ReplicaSnapshot;
 use crate::late_ddl::{ColumnTypes, check_names};
+use crate::plan::ReadPurpose;
 use crate::read::RowWriter;
 
 /// The number of additional concurrent parts. Only idle streams are used, so another job never
@@ -69,17 +71,24 @@ struct CopyPool<'a> {
     replica: ReplicaSnapshot<'a>,
 }
 
-/// Copies all relations that the catalog stores in full, and records their objects in it. Returns
-/// the bytes copied.
+/// Copies all relations that the catalog stores in full and that have no early copy, and records their
+/// objects in it. Returns the bytes copied.
 pub(super) async fn copy_all<'a>(
     settling: &'a SettleContext<'a>,
     view: &DatabaseSnapshot,
+    early_tables: &EarlyTables,
     held: &mut HeldSnapshot,
     replica: ReplicaSnapshot<'a>,
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
-    let pieces = pieces(catalog, view, &settling.bad_pages.lock());
+    let has_early_copy = |oid| {
+        early_tables
+            .get(&oid)
+            .is_some_and(|table| table.purpose() == ReadPurpose::Copy)
+    };
+    let mut pieces = pieces(catalog, view, &settling.bad_pages.lock());
+    pieces.retain(|piece| !has_early_copy(piece.layout.oid));
     let count = pieces.len();
     let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
     (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
@@ -115,6 +124,9 @@ pub(super) async fn copy_all<'a>(
         let (Content::Whole { objects }, None) = (&mut entry.content, entry.sum) else {
             continue;
         };
+        if has_early_copy(entry.layout.oid) {
+            continue;
+        }
         let mut sum = RowSum::default();
         for (_, part) in copied.range_mut((number, 0)..(number + 1, 0)) {
             objects.append(&mut part.objects);
@@ -291,7 +303,7 @@ impl CopyPool<'_> {
     }
 }
 
-fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<RowSum, Fault> {
+pub(super) fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<RowSum, Fault> {
     let mut sum = RowSum::default();
     let mut buffers = SumBuffers::default();
     for row in rows_of(rows, columns) {

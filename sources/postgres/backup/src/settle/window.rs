@@ -17,27 +17,27 @@ use super::schema::ParentSchema;
 use crate::plan::{DatabasePlan, relation_plan};
 
 /// A relation at the start of the window.
-pub(super) struct PlannedRelation {
-    pub(super) layout: Arc<Layout>,
-    pub(super) standing: RelationStamp,
+pub(crate) struct PlannedRelation {
+    pub(crate) layout: Arc<Layout>,
+    pub(crate) standing: RelationStamp,
 }
 
 /// The state of the relations at the start of the window.
 #[derive(Default)]
-pub(super) struct WindowStart {
+pub(crate) struct WindowStart {
     /// The relations whose changes make the layer exact.
-    pub(super) planned: BTreeMap<Oid, PlannedRelation>,
+    pub(crate) planned: BTreeMap<Oid, PlannedRelation>,
     /// The tables that are copied, whatever their changes.
     pub(super) unplanned: Vec<PlannedRelation>,
     /// All relations in the parent layer or the plan.
     pub(super) known: BTreeSet<Oid>,
     /// The known relations that are covered by OID. Partitions that are only included through their
     /// parent are not, because they leave when they are detached.
-    pub(super) by_number: BTreeSet<Oid>,
+    pub(crate) by_number: BTreeSet<Oid>,
     /// Whether a known relation was publishable but not published.
     pub(super) has_unpublished: bool,
     /// The approximate page at which the parent layer failed to read each relation.
-    pub(super) bad_pages: BTreeMap<Oid, u32>,
+    pub(crate) bad_pages: BTreeMap<Oid, u32>,
     /// The parent layer's schema, if it has a digest.
     pub(super) parent_schema: Option<ParentSchema>,
     /// The parent layer's large objects, and the snapshot under which it read them.
@@ -45,24 +45,24 @@ pub(super) struct WindowStart {
     /// The schemas and types of all known relations.
     pub(super) name_versions: NameVersions,
     /// What the parent layer knows for comparisons.
-    pub(super) parent: Option<ParentState>,
+    pub(crate) parent: Option<ParentState>,
 }
 
 /// The end of the parent layer.
-pub(super) struct ParentState {
-    pub(super) end: LayerEnd,
+pub(crate) struct ParentState {
+    pub(crate) end: LayerEnd,
     /// Both are `None` in layers from older releases.
-    pub(super) snapshot: Option<SnapshotIds>,
+    pub(crate) snapshot: Option<SnapshotIds>,
     pub(super) definitions: Option<DefinitionState>,
     /// See [`DatabaseCatalog::allowance`].
-    pub(super) allowance: u64,
-    pub(super) tables: BTreeMap<Oid, ParentTable>,
+    pub(crate) allowance: u64,
+    pub(crate) tables: BTreeMap<Oid, ParentTable>,
 }
 
 /// What the parent layer knows of a table's rows.
 #[derive(Clone, Copy)]
-pub(super) struct ParentTable {
-    pub(super) equal: Option<LayerEnd>,
+pub(crate) struct ParentTable {
+    pub(crate) equal: Option<LayerEnd>,
     pub(super) sum: Option<RowSum>,
     pub(super) row_estimate: Option<u64>,
 }
@@ -96,32 +96,17 @@ impl WindowStart {
         plan: &DatabasePlan,
         planned: &[Relation],
     ) -> Result<Self, Fault> {
-        let mut window = Self::default();
         if plan.log.as_ref().is_some_and(|log| log.continues) {
             let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
-            let mut parent = parent.ok_or_else(|| {
+            let parent = parent.ok_or_else(|| {
                 Fault::invalid(format!(
                     "the parent's catalog of database {} is missing",
                     plan.name
                 ))
             })?;
-            let snapshot = window
-                .parent
-                .insert(ParentState::of(&parent))
-                .snapshot
-                .clone();
-            window.parent_objects =
-                snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
-            window.parent_schema = ParentSchema::take(&mut parent);
-            for entry in parent.relations {
-                if !entry.is_only_a_partition {
-                    window.by_number.insert(entry.layout.oid);
-                }
-                window.add(entry.layout, entry.standing);
-            }
-            window.bad_pages.extend(parent.left_out.bad_pages);
-            return Ok(window);
+            return Ok(Self::of_parent(parent));
         }
+        let mut window = Self::default();
         let target = TargetIndex::of(&backup.target);
         window.known.extend(&plan.covered);
         window.by_number.extend(&plan.covered);
@@ -139,10 +124,37 @@ impl WindowStart {
         Ok(window)
     }
 
+    pub(crate) fn of_parent(mut parent: DatabaseCatalog) -> Self {
+        let mut window = Self::default();
+        let snapshot = window
+            .parent
+            .insert(ParentState::of(&parent))
+            .snapshot
+            .clone();
+        window.parent_objects = snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
+        window.parent_schema = ParentSchema::take(&mut parent);
+        for entry in parent.relations {
+            if !entry.is_only_a_partition {
+                window.by_number.insert(entry.layout.oid);
+            }
+            window.add(entry.layout, entry.standing);
+        }
+        window.bad_pages.extend(parent.left_out.bad_pages);
+        window
+    }
+
     /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
     pub(super) fn tracks(&self, layout: &Layout) -> bool {
         (self.planned.get(&layout.oid))
             .is_some_and(|planned| planned.layout.handling == layout.handling)
+    }
+
+    /// Returns the layouts with which the window's changes are read.
+    pub(super) fn list_layouts(&self) -> Vec<Arc<Layout>> {
+        let planned = self.planned.values();
+        planned
+            .map(|relation| Arc::clone(&relation.layout))
+            .collect()
     }
 
     pub(super) fn parent_table(&self, table: Oid) -> Option<ParentTable> {

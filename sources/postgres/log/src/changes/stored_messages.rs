@@ -45,7 +45,7 @@ pub fn frame(message: &[u8], out: &mut BytesMut) {
 }
 
 /// Takes the first message from stored ones, if all of it is there.
-pub(super) fn unframe(stored: &mut BytesMut) -> Option<Bytes> {
+pub fn unframe(stored: &mut BytesMut) -> Option<Bytes> {
     let length = u32::from_be_bytes(*stored.first_chunk::<LENGTH>()?) as usize;
     (stored.len() - LENGTH >= length).then(|| {
         stored.advance(LENGTH);

@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::collection::{Chain, SharedLayer};
+use crate::collection::{Chain, MemoryWorkFiles, SharedLayer};
 
 /// The sorted rows of each table, keyed by name.
 pub(crate) type State = BTreeMap<String, Vec<Bytes>>;
@@ -44,6 +44,7 @@ pub(crate) struct Job {
     pub(crate) options: JobOptions,
     /// The notes from its backups.
     pub(crate) notes: Notes,
+    pub(crate) work_files: Arc<MemoryWorkFiles>,
     random: StdRng,
     _directory: tempfile::TempDir,
 }
@@ -90,6 +91,7 @@ impl Job {
             settled: Vec::new(),
             options: JobOptions::default(),
             notes: Notes::default(),
+            work_files: Arc::default(),
             random: StdRng::seed_from_u64(hold),
             _directory: directory,
         }
@@ -116,6 +118,7 @@ impl Job {
             parent_layer: (self.chain.0.last())
                 .map(|_| Arc::new(Chain(self.chain.0.clone())) as Arc<dyn LayerReader>),
             log: None,
+            work_files: self.work_files.clone(),
             history,
             part_size: ByteCount(256 << 10),
             job_options: self.options.clone(),

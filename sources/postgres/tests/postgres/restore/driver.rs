@@ -63,6 +63,7 @@ impl Chain {
             hold: HoldId(hold),
             keeps_hold: true,
             log: None,
+            work_files: Arc::new(crate::collection::MemoryWorkFiles::default()),
             target,
             partial: false,
             parent: self.0.last().map_or_else(Vec::new, SharedLayer::catalogs),

@@ -1,0 +1,68 @@
+//! Stores the rows of one part: in the layer, or in work files for the last step.
+
+use bytes::{Bytes, BytesMut};
+use holdfast_env::Env;
+use holdfast_postgres_log::changes::frame;
+use holdfast_source::ExtentWriter;
+use holdfast_types::Fault;
+use std::sync::Arc;
+
+use super::RowWriter;
+use crate::early_reads::row_digests::RowDigester;
+
+/// The destination of one part.
+pub(super) enum PartSink<'a> {
+    Layer(RowWriter<'a>),
+    WorkFiles(ExtentSink),
+}
+
+/// Writes blocks of rows or of digests, each after its length.
+pub(super) struct ExtentSink {
+    pub(super) env: Env,
+    pub(super) extent: ExtentWriter,
+    /// A comparison keeps only digests.
+    pub(super) digester: Option<Arc<RowDigester>>,
+    pub(super) bytes: u64,
+}
+
+impl ExtentSink {
+    async fn push(&mut self, rows: Bytes) -> Result<(), Fault> {
+        self.bytes += rows.len() as u64;
+        let block = match self.digester.clone() {
+            Some(digester) => self.env.blocking(move || digester.digest(&rows)).await?,
+            None => rows,
+        };
+        let mut framed = BytesMut::new();
+        frame(&block, &mut framed);
+        self.extent.write(&framed).await
+    }
+}
+
+impl PartSink<'_> {
+    /// Adds whole rows.
+    pub(super) async fn push(&mut self, rows: Bytes) -> Result<(), Fault> {
+        match self {
+            Self::Layer(writer) => writer.push(rows).await,
+            Self::WorkFiles(sink) => sink.push(rows).await,
+        }
+    }
+
+    /// Ends a part that cannot be read completely. See [`RowWriter::cut_short`].
+    pub(super) async fn cut_short(self, fault: Fault) -> Fault {
+        match self {
+            Self::Layer(writer) => writer.cut_short(fault).await,
+            Self::WorkFiles(_) => fault,
+        }
+    }
+
+    /// Ends the part before the page `end`. Returns the bytes of its rows.
+    pub(super) async fn finish(self, end: u64) -> Result<u64, Fault> {
+        match self {
+            Self::Layer(writer) => writer.end().await,
+            Self::WorkFiles(sink) => {
+                sink.extent.finish(end).await?;
+                Ok(sink.bytes)
+            }
+        }
+    }
+}
