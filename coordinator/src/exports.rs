@@ -88,6 +88,7 @@ pub(crate) async fn read(
         spec: (request.chunk == 0).then(resolve).transpose()?,
         part,
         chunk: request.chunk,
+        keys: request.keys,
     };
     let member = &spec.members.first().ok_or_else(is_closed)?.member;
     let request = WorkerRequest::Export(Box::new(order));

@@ -4,6 +4,7 @@ mod accidents;
 mod crashes;
 mod definitions;
 mod deploys;
+mod key_index;
 mod listing;
 mod one_shot;
 mod random;

@@ -1,5 +1,6 @@
 //! An export that is read through the control API.
 
+use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_client::{ControlApi, v1};
@@ -31,7 +32,12 @@ impl RemoteExport<'_> {
         let _ = self.api.read_export(request).await;
     }
 
-    async fn read_chunk(&self, part: ExportPart, chunk: u64) -> Result<v1::ExportChunk, Fault> {
+    async fn read_chunk(
+        &self,
+        part: ExportPart,
+        chunk: u64,
+        keys: Vec<Bytes>,
+    ) -> Result<v1::ExportChunk, Fault> {
         let (table, compression) = match part {
             ExportPart::Rows(table) => (table, 0),
             ExportPart::Archive(_, level) => (0, level),
@@ -43,6 +49,7 @@ impl RemoteExport<'_> {
             table,
             compression,
             chunk,
+            keys,
         };
         let answer = self.api.read_export(request).await?;
         for note in &answer.notes {
@@ -61,11 +68,19 @@ impl RemoteExport<'_> {
 
 impl Exporter for RemoteExport<'_> {
     fn read(&self, part: ExportPart) -> BoxStream<'_, Result<ExportPiece, Fault>> {
-        let chunks = stream::try_unfold(Some(0), move |next| async move {
-            let Some(number) = next else {
+        self.read_by_keys(part, Vec::new())
+    }
+
+    fn read_by_keys(
+        &self,
+        part: ExportPart,
+        keys: Vec<Bytes>,
+    ) -> BoxStream<'_, Result<ExportPiece, Fault>> {
+        let chunks = stream::try_unfold(Some((0, keys)), move |next| async move {
+            let Some((number, keys)) = next else {
                 return Ok::<_, Fault>(None);
             };
-            let chunk = self.read_chunk(part, number).await?;
+            let chunk = self.read_chunk(part, number, keys).await?;
             let fraction = chunk.fraction;
             let pieces = chunk.pieces.into_iter().map(move |piece| {
                 Ok(ExportPiece {
@@ -76,7 +91,7 @@ impl Exporter for RemoteExport<'_> {
             });
             Ok(Some((
                 stream::iter(pieces),
-                (!chunk.is_last).then_some(number + 1),
+                (!chunk.is_last).then_some((number + 1, Vec::new())),
             )))
         });
         chunks.try_flatten().boxed()

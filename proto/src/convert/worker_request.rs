@@ -1,5 +1,6 @@
 //! Work on a collection that is no job, and that any worker of a locality can do.
 
+use bytes::Bytes;
 use holdfast_types::changes::{ChangeFilter, RowQuery};
 use holdfast_types::undo::{LaterChain, Undo};
 use holdfast_types::{
@@ -93,6 +94,9 @@ pub struct ExportOrder {
     pub part: Option<ExportPart>,
     /// The number of the chunk within the part.
     pub chunk: u64,
+    /// The keys of the rows that are needed. An earlier release ignores them, and gives all rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<Bytes>,
 }
 
 /// A question about a chain's changes. The report is the JSON of its answer, or `null` while the

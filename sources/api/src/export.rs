@@ -19,4 +19,15 @@ pub struct ExportPiece {
 pub trait Exporter: Send + Sync {
     /// Computes a part. What it lacks goes to the restore's notes as a problem.
     fn read(&self, part: ExportPart) -> BoxStream<'_, Result<ExportPiece, Fault>>;
+
+    /// Like [`Self::read`], but may leave out a table's rows that have none of `keys`. The source
+    /// defines their encoding. Without keys, it leaves out nothing.
+    fn read_by_keys(
+        &self,
+        part: ExportPart,
+        keys: Vec<Bytes>,
+    ) -> BoxStream<'_, Result<ExportPiece, Fault>> {
+        let _ = keys;
+        self.read(part)
+    }
 }

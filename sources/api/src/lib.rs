@@ -9,6 +9,7 @@ mod definition;
 mod export;
 mod follow;
 mod history;
+mod keys;
 mod logged;
 mod notes;
 mod point;
@@ -25,6 +26,7 @@ pub use follow::{LogFollower, LogReader, LogRound, LogSink, LoggedFollow};
 pub use history::ChangeHistory;
 pub use holdfast_types::SettledDatabase;
 pub use holdfast_types::check::{CheckFinding, CheckLevel, DatabaseSize, HoldStatus, MemberCheck};
+pub use keys::{KeyLookup, TupleKey};
 pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
     LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,

@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
+use crate::keys::{KeyLookup, TupleKey};
 use crate::notes::Notes;
 use crate::row::RowBatch;
 use crate::standby::StandbyStep;
@@ -117,6 +118,12 @@ pub trait TupleWriter: Send {
     /// Begins an object of rows with `columns` columns, in PostgreSQL's `COPY … BINARY` format. The
     /// previous object must have ended.
     async fn begin_tuples(&mut self, columns: u16) -> Result<(), Fault>;
+
+    /// Like [`Self::begin_tuples`], for rows that [`LayerReader::find_tuples`] should find.
+    async fn begin_keyed_tuples(&mut self, columns: u16, key: TupleKey) -> Result<(), Fault> {
+        let _ = key;
+        self.begin_tuples(columns).await
+    }
 
     /// Adds whole rows, without header and trailer.
     async fn tuples(&mut self, rows: Bytes) -> Result<(), Fault>;
@@ -273,6 +280,18 @@ pub trait LayerReader: Send + Sync {
 
     /// Streams the rows of a tuple object.
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>>;
+
+    /// Streams those blocks of a table's tuple objects that may have one of the keys, in any order.
+    /// Returns `None` if none of the objects has an index.
+    async fn find_tuples(
+        &self,
+        layer: usize,
+        names: &[String],
+        lookup: KeyLookup,
+    ) -> Result<Option<BoxStream<'static, Result<TupleBlock, Fault>>>, Fault> {
+        let _ = (layer, names, lookup);
+        Ok(None)
+    }
 
     /// Streams the row versions of the named objects within a key range, merged by key with the
     /// newest version first. The versions of one key may span several batches.

@@ -53,6 +53,24 @@ impl DataName {
             ..Self::new(task, epoch, sequence)
         }
     }
+
+    /// Returns the name of the key index that ends with this tuple file. It has a span file's suffix,
+    /// so that every release removes it with its chain. No span file has a tuple file's numbers.
+    pub(crate) fn key_index(self) -> Self {
+        Self {
+            kind: ObjectKind::Rows,
+            ..self
+        }
+    }
+
+    /// Returns the tuple file with the same numbers. If a layer has that file, any other object of this
+    /// name is its [key index](Self::key_index).
+    pub(crate) fn indexed_file(self) -> Self {
+        Self {
+            kind: ObjectKind::Tuples,
+            ..self
+        }
+    }
 }
 
 impl fmt::Display for DataName {

@@ -163,7 +163,9 @@ impl CollectionStore {
             return;
         };
         store.all.add(bytes);
-        let known = expected.get(&name);
+        let known = expected
+            .get(&name)
+            .or_else(|| expected.get(&name.indexed_file()));
         if let Some(member) = known.and_then(|(_, at)| manifest.members.get(*at)) {
             let (_, amount) = store
                 .members

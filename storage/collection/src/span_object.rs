@@ -12,6 +12,8 @@ use std::sync::Arc;
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
 
+/// The number of bytes that usually include the footer.
+const TAIL_GUESS: u64 = 64 << 10;
 /// The stored bytes that one request fetches, unless a single block is larger.
 const READ_SIZE: u64 = 1 << 20;
 /// The number of requests that run ahead of the reader.
@@ -60,7 +62,7 @@ impl CollectionStore {
     }
 
     async fn read_index(&self, at: &Path, stored: u64) -> Result<(SpanIndex, Frame), Fault> {
-        let end = self.get_tail(at, stored).await?;
+        let end = self.get_tail(at, stored, TAIL_GUESS).await?;
         let tail = SpanTail::parse(&end.bytes, end.length)?;
         let (header, footer) = self.get_ends(at, &end, tail.footer.clone()).await?;
         let index = SpanIndex::parse(&header, &footer, &tail)?;

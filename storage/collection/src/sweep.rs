@@ -37,7 +37,8 @@ struct LiveObjects {
 
 impl CollectionStore {
     /// Removes a job's objects from a layer's directory, except those that the layer's manifest
-    /// names. Without a manifest, also removes the job's claim, so that nothing of the layer
+    /// names, and their key indexes.
+    /// Without a manifest, also removes the job's claim, so that nothing of the layer
     /// remains. Objects of other jobs and foreign objects are kept.
     ///
     /// Call this only when the job is terminal and nothing writes for it any more. It is
@@ -84,7 +85,8 @@ impl CollectionStore {
     ) -> Result<(), Fault> {
         let data = self.list_objects::<DataName>(&layout::data(path)).await?;
         let data = data.into_iter().filter(|(name, _)| name.job == job);
-        let is_named = |name: &DataName| keep.data.contains(name);
+        let is_named =
+            |name: &DataName| keep.data.contains(name) || keep.data.contains(&name.indexed_file());
         self.sweep_objects(&layout::data(path), data, is_named, report)
             .await?;
         let parts = self.list_objects::<PartName>(&layout::parts(path)).await?;

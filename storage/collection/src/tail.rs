@@ -9,9 +9,6 @@ use std::ops::Range;
 
 use crate::store::{CollectionStore, damaged};
 
-/// The number of bytes fetched with the trailer, in the hope that they include the footer.
-const TAIL_GUESS: u64 = 64 << 10;
-
 /// An object that is open for partial reads.
 #[derive(Debug)]
 pub(crate) struct ObjectFrame {
@@ -83,11 +80,17 @@ impl CollectionStore {
         }
     }
 
-    /// Reads the end of a file, including its trailer.
-    pub(crate) async fn get_tail(&self, at: &Path, stored: u64) -> Result<FileTail, Fault> {
+    /// Reads the end of a file, including its trailer. `guess` is the number of bytes to fetch, in
+    /// the hope that they include the footer.
+    pub(crate) async fn get_tail(
+        &self,
+        at: &Path,
+        stored: u64,
+        guess: u64,
+    ) -> Result<FileTail, Fault> {
         let opened = self.open_object(at, stored).await?;
         let length = opened.frame.length();
-        let start = length.saturating_sub(TAIL_GUESS);
+        let start = length.saturating_sub(guess);
         Ok(FileTail {
             bytes: self.get_part(at, &opened, start..length).await?,
             length,

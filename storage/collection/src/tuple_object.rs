@@ -6,10 +6,16 @@ use futures::{StreamExt, TryStreamExt};
 use holdfast_format::{Frame, TupleBlock, TupleDecoder, TupleIndex, TupleRows, TupleTail};
 use holdfast_types::{Fault, LayerPath, ObjectRef};
 use object_store::path::Path;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::layout;
 use crate::store::{CollectionStore, damaged};
+
+/// The number of bytes that usually include the footer.
+const TAIL_GUESS: u64 = 8 << 10;
+/// The bytes of rows that one request fetches, unless a single block has more.
+const RUN_BYTES: u64 = 8 << 20;
 
 /// An open tuple file in a collection. Every block is checked against the index, the index against
 /// its digest, and its totals against the manifest.
@@ -50,7 +56,7 @@ impl CollectionStore {
     }
 
     async fn read_tuple_index(&self, at: &Path, stored: u64) -> Result<(TupleIndex, Frame), Fault> {
-        let end = self.get_tail(at, stored).await?;
+        let end = self.get_tail(at, stored, TAIL_GUESS).await?;
         let tail = TupleTail::parse(&end.bytes, end.length)?;
         let (header, footer) = self.get_ends(at, &end, tail.footer.clone()).await?;
         let index = TupleIndex::parse(&header, &footer, &tail)?;
@@ -59,25 +65,46 @@ impl CollectionStore {
 }
 
 impl TupleObject {
-    /// Streams the rows one block at a time. Only that block is in memory, in its stored, column
-    /// and row forms. The stream ends after its first error.
+    /// Streams the rows, one run of neighbouring blocks at a time. Only that run is in memory. The
+    /// stream ends after its first error.
     #[must_use]
     pub fn read(&self) -> BoxStream<'static, Result<TupleRows, Fault>> {
-        let state = (self.clone(), 0usize, TupleDecoder::default());
-        stream::try_unfold(state, |(object, next, decoder)| async move {
-            let Some(block) = object.index.blocks().get(next).cloned() else {
+        self.read_runs(group_blocks(self.index.blocks()))
+    }
+
+    /// Like [`Self::read`], for the blocks with these numbers.
+    ///
+    /// # Errors
+    /// `Corrupted` if the file has no such block.
+    pub fn read_blocks(
+        &self,
+        numbers: &[usize],
+    ) -> Result<BoxStream<'static, Result<TupleRows, Fault>>, Fault> {
+        let blocks = numbers
+            .iter()
+            .map(|number| self.index.blocks().get(*number).cloned());
+        let blocks: Option<Vec<TupleBlock>> = blocks.collect();
+        let blocks =
+            blocks.ok_or_else(|| damaged(&self.at, "it lacks a block of its key index"))?;
+        Ok(self.read_runs(group_blocks(&blocks)))
+    }
+
+    fn read_runs(&self, runs: Vec<BlockRun>) -> BoxStream<'static, Result<TupleRows, Fault>> {
+        let state = (self.clone(), runs.into_iter(), TupleDecoder::default());
+        stream::try_unfold(state, |(object, mut runs, decoder)| async move {
+            let Some(run) = runs.next() else {
                 return Ok(None);
             };
-            let (rows, decoder) = object.read_block(block, decoder).await?;
-            Ok(Some((rows, (object, next.saturating_add(1), decoder))))
+            let (rows, decoder) = object.read_run(run, decoder).await?;
+            Ok(Some((rows, (object, runs, decoder))))
         })
         .into_stream()
         .boxed()
     }
 
-    async fn read_block(
+    async fn read_run(
         &self,
-        block: TupleBlock,
+        run: BlockRun,
         decoder: TupleDecoder,
     ) -> Result<(TupleRows, TupleDecoder), Fault> {
         // A failed attempt drops the decoder's buffers, and the next one allocates new ones.
@@ -86,21 +113,63 @@ impl TupleObject {
             .retrying(|| async {
                 let held = buffers.lock().take();
                 let mut decoder = held.unwrap_or_default();
-                let stored = self.get(&block).await?;
+                let stored = self
+                    .store
+                    .get_clear(&self.at, &self.frame, run.bytes.clone())
+                    .await?;
                 let index = Arc::clone(&self.index);
-                let block = block.clone();
-                let decode = move || {
-                    let rows = index.decode(&block, &stored, &mut decoder)?;
-                    Ok((rows, decoder))
-                };
+                let run = run.clone();
+                let decode = move || Ok((run.decode(&index, stored, &mut decoder)?, decoder));
                 self.store.env().blocking(decode).await
             })
             .await
             .map_err(|fault: Fault| fault.context(&self.at))
     }
+}
 
-    async fn get(&self, block: &TupleBlock) -> Result<Bytes, Fault> {
-        let range = block.bytes.clone();
-        self.store.get_clear(&self.at, &self.frame, range).await
+/// Neighbouring blocks that one request fetches.
+#[derive(Clone)]
+struct BlockRun {
+    blocks: Vec<TupleBlock>,
+    /// Their bytes in the file.
+    bytes: Range<u64>,
+    /// The length of their rows.
+    logical: u64,
+}
+
+impl BlockRun {
+    fn decode(
+        &self,
+        index: &TupleIndex,
+        mut stored: Bytes,
+        decoder: &mut TupleDecoder,
+    ) -> Result<TupleRows, Fault> {
+        let blocks = self.blocks.iter().map(|block| {
+            let length = (block.bytes.end - block.bytes.start) as usize;
+            index.decode(block, &stored.split_to(length.min(stored.len())), decoder)
+        });
+        blocks.collect::<Result<_, _>>().map(TupleRows::join)
     }
+}
+
+fn group_blocks(blocks: &[TupleBlock]) -> Vec<BlockRun> {
+    let mut runs: Vec<BlockRun> = Vec::new();
+    for block in blocks {
+        match runs.last_mut() {
+            Some(run)
+                if run.bytes.end == block.bytes.start
+                    && run.logical + block.logical.0 <= RUN_BYTES =>
+            {
+                run.blocks.push(block.clone());
+                run.bytes.end = block.bytes.end;
+                run.logical += block.logical.0;
+            }
+            _ => runs.push(BlockRun {
+                blocks: vec![block.clone()],
+                bytes: block.bytes.clone(),
+                logical: block.logical.0,
+            }),
+        }
+    }
+    runs
 }

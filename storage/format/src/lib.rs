@@ -27,6 +27,7 @@ mod chain;
 mod entry;
 mod envelope;
 mod indexed_file;
+mod key_index;
 mod key_info;
 mod manifest;
 mod merge;
@@ -46,6 +47,9 @@ pub use chain::{
 };
 pub use entry::{Change, Entry};
 pub use envelope::{DataKey, Envelope, Frame, FramedObject};
+pub use key_index::{
+    BlockKeys, IndexedFile, KeyIndex, KeyIndexSections, KeyIndexWriter, KeyProbes,
+};
 pub use key_info::{Kdf, KeyInfo, KeyInfoName, KeyWrap, WrapKind};
 pub use manifest::{LayerRelation, LayerTotals, Manifest, ManifestMember, PartRef};
 pub use merge::{MergeStep, Merger};

@@ -80,7 +80,11 @@ impl RunningExports {
         let export = self.find_or_open(shared, order).await?;
         let mut slot = export.reading.lock().await;
         if order.chunk == 0 {
-            *slot = Some(Reading::start(Arc::clone(&export.exporter), part));
+            *slot = Some(Reading::start(
+                Arc::clone(&export.exporter),
+                part,
+                order.keys.clone(),
+            ));
         }
         let reading = slot
             .as_mut()
@@ -162,11 +166,11 @@ async fn close_when_idle(all: Weak<Mutex<ByName>>, id: Digest, used: Arc<Notify>
 
 impl Reading {
     /// Starts computing a part. That stops when the result is dropped.
-    fn start(exporter: Arc<dyn Exporter>, part: ExportPart) -> Self {
+    fn start(exporter: Arc<dyn Exporter>, part: ExportPart, keys: Vec<Bytes>) -> Self {
         let (sender, pieces) = mpsc::channel(PIECES);
         tokio::task::spawn_local(async move {
             let sink = async |piece| sender.send(Ok(Some(piece))).await.map_err(|_| lost());
-            let mut stream = exporter.read(part);
+            let mut stream = exporter.read_by_keys(part, keys);
             let computing = async {
                 while let Some(piece) = stream.try_next().await? {
                     sink(piece).await?;

@@ -23,6 +23,7 @@ pub(crate) mod log_reader;
 mod merge;
 pub(super) mod notes;
 mod object_writer;
+mod pending_indexes;
 pub(super) mod point_objects;
 pub(super) mod progress;
 pub(super) mod span_writer;

@@ -183,8 +183,9 @@ impl LayerMerge<'_> {
                     .await?;
                 continue;
             }
-            let columns = columns_of(&entry.layout)?;
-            let copied = self.copy(last, objects, columns, layer_writer).await?;
+            let copied = self
+                .copy(last, objects, &entry.layout, layer_writer)
+                .await?;
             (*objects, bytes) = (copied.0, bytes + copied.1);
         }
         catalog.shared = shared.finish(layer_writer).await?;
@@ -281,19 +282,20 @@ impl LayerMerge<'_> {
         &self,
         layer: usize,
         names: &[String],
-        columns: u16,
+        layout: &Layout,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(Vec<String>, u64), Fault> {
         let mut copied = Vec::with_capacity(names.len());
         let mut bytes = 0;
         for name in names {
-            layer_writer.begin_tuples(columns).await?;
+            let mut writer = RowWriter::begin(layer_writer, layout).await?;
             let mut blocks = self.layer_reader.tuples(layer, name);
             while let Some(block) = blocks.try_next().await? {
                 bytes += block.bytes.len() as u64;
-                layer_writer.tuples(block.bytes).await?;
+                writer.push(block.bytes).await?;
             }
-            copied.extend(layer_writer.end_tuples().await?);
+            let (copy, _) = writer.end_named().await?;
+            copied.extend(copy);
         }
         Ok((copied, bytes))
     }
@@ -328,9 +330,4 @@ impl LayerMerge<'_> {
         (parts.chunks, bytes) = writer.finish().await?;
         Ok(bytes)
     }
-}
-
-fn columns_of(layout: &Layout) -> Result<u16, Fault> {
-    u16::try_from(layout.columns.len())
-        .map_err(|_| Fault::corrupted(format!("{} has too many columns", layout.display_name())))
 }

@@ -9,7 +9,7 @@ mod span_reader;
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::is_permanent_read_error;
-use holdfast_source::{LayerWriter, LoggedBackup, TupleWriter};
+use holdfast_source::{LayerWriter, LoggedBackup, TupleKey, TupleWriter};
 use holdfast_types::{Fault, KeyRange, Relation};
 
 use crate::PostgresMember;
@@ -57,7 +57,15 @@ impl<'a> RowWriter<'a> {
         let columns = u16::try_from(layout.columns.len()).map_err(|_| {
             Fault::corrupted(format!("{} has too many columns", layout.display_name()))
         })?;
-        layer_writer.begin_tuples(columns).await?;
+        if layout.is_tracked() {
+            let key = TupleKey {
+                table: layout.oid.0,
+                columns: layout.key.clone(),
+            };
+            layer_writer.begin_keyed_tuples(columns, key).await?;
+        } else {
+            layer_writer.begin_tuples(columns).await?;
+        }
         Ok(Self {
             layer_writer,
             block: BytesMut::new(),

@@ -270,6 +270,7 @@ impl<'a> ArchiveWriter<'a> {
             self.exporter,
             self.database,
             table.layout.oid,
+            None,
             move |block| {
                 method
                     .compress(data.convert(block)?.bytes)

@@ -24,6 +24,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_env::Env;
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_layer::large_object_chunks::Chunks;
+use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_restore::read_chunks;
 use holdfast_postgres_restore::select::{SelectedDatabase, Selection};
@@ -57,7 +58,11 @@ impl std::fmt::Debug for PostgresExporter {
 
 impl Exporter for PostgresExporter {
     fn read(&self, part: ExportPart) -> Pieces<'_> {
-        stream::once(Box::pin(self.open(part)))
+        self.read_by_keys(part, Vec::new())
+    }
+
+    fn read_by_keys(&self, part: ExportPart, keys: Vec<Bytes>) -> Pieces<'_> {
+        stream::once(Box::pin(self.open(part, keys)))
             .try_flatten()
             .boxed()
     }
@@ -88,7 +93,7 @@ impl PostgresExporter {
         }
     }
 
-    async fn open(&self, part: ExportPart) -> Result<Pieces<'_>, Fault> {
+    async fn open(&self, part: ExportPart, keys: Vec<Bytes>) -> Result<Pieces<'_>, Fault> {
         let (database, contents) = self
             .selected
             .get_or_try_init(|| Box::pin(self.select()))
@@ -101,7 +106,10 @@ impl PostgresExporter {
             ExportPart::Roles => whole(self.write_roles(database, contents).await?),
             ExportPart::Definitions => whole(to_json(contents)?),
             ExportPart::Rows(table) => {
-                let rows = rows::read(self, database, Oid(table), |block| {
+                // Bytes that are no key match no row.
+                let keys =
+                    (!keys.is_empty()).then(|| keys.into_iter().map(Key::from_own).collect());
+                let rows = rows::read(self, database, Oid(table), keys, |block| {
                     Ok(frames::of_rows(&block))
                 });
                 rows.map_ok(|(frame, fraction)| unnamed(frame, fraction))

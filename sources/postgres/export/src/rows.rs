@@ -5,17 +5,19 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_restore::select::SelectedDatabase;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_state::{RowBlock, TableItem, TableReader};
+use holdfast_postgres_state::{KeySet, RowBlock, RowLookup, StateTable, TableItem};
 use holdfast_types::Fault;
 
 use crate::PostgresExporter;
 
 /// Streams what `pack` makes of each block of a table's rows, with the fraction that is done. `pack`
 /// may block. If the rows differ from what the backup knows of them, the export has a problem.
+/// With `keys`, the rows with other keys may be left out.
 pub(crate) fn read<'a, T: Send + 'static>(
     exporter: &'a PostgresExporter,
     database: &'a SelectedDatabase,
     table: Oid,
+    keys: Option<KeySet>,
     pack: impl Fn(RowBlock) -> Result<T, Fault> + Send + Sync + 'static,
 ) -> BoxStream<'a, Result<(T, f64), Fault>> {
     let opening = async move {
@@ -24,8 +26,13 @@ pub(crate) fn read<'a, T: Send + 'static>(
         let relation = state
             .relation(table)
             .ok_or_else(|| Fault::not_found(format!("the export has no table {table}")))?;
-        let reader =
-            TableReader::open(state, relation, None, &exporter.scratch_dirs, layer_reader).await?;
+        let lookup = RowLookup {
+            scratch_dirs: &exporter.scratch_dirs,
+            layer_reader,
+        };
+        let reader = lookup
+            .open_keys(StateTable { state, relation }, keys)
+            .await?;
         Ok::<_, Fault>(reader.read(RowForms::counting(), layer_reader, pack))
     };
     let notes = &exporter.restore.notes;

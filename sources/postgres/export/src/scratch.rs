@@ -4,6 +4,7 @@
 //! no subscriptions, user mappings, event triggers or pg_cron.
 
 mod differences;
+mod key_needs;
 mod loading;
 mod needs;
 mod query;
@@ -30,6 +31,7 @@ use holdfast_source::{Exporter, Notes};
 use holdfast_types::{Fault, ScratchMark};
 use std::collections::BTreeSet;
 
+use self::key_needs::KeyNeeds;
 use crate::contents::{Contents, ExportedTable};
 
 const INDEX_LIMITS: IndexLimits = IndexLimits {
@@ -95,6 +97,10 @@ pub struct ScratchDatabase<'a> {
     options: PlanOptions,
     /// The tables that lack their rows.
     empty: BTreeSet<Name>,
+    /// The tables that get only the rows with some keys, for the present statement.
+    key_needs: KeyNeeds,
+    /// The number of times that such tables were emptied. A mark lets each load happen only once.
+    round: u32,
     /// Whether it has all that a restore would give it.
     is_complete: bool,
 }
@@ -183,6 +189,8 @@ impl<'a> ScratchDatabase<'a> {
             archive,
             options,
             empty: list_empty(contents),
+            key_needs: KeyNeeds::new(),
+            round: 0,
             is_complete: false,
         })
     }
@@ -271,6 +279,7 @@ impl<'a> ScratchDatabase<'a> {
         if self.is_complete {
             return Ok(());
         }
+        self.empty_partial_tables().await?;
         self.load_all_tables().await?;
         self.load_large_objects().await?;
         self.set_sequences().await?;

@@ -230,6 +230,7 @@ impl TableDifference {
                 && later.layout.is_tracked()
                 && earlier.layout.same_form(&later.layout)
                 && !projection.key.is_empty()
+                && !earlier.is_limited()
         };
         builder.has_new_base = on_same_base.is_none_or(|it| it.base_objects() == 0);
         let scratch = builder.scratch.clone();

@@ -17,6 +17,7 @@ use holdfast_postgres_schema::{PG_CLASS, application_path};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::{Field, Tuple};
+use holdfast_postgres_state::StateTable;
 use holdfast_source::successor;
 use holdfast_types::changes::{
     ChangeKind, ColumnChange, ListedTransaction, RowCounts, RowDifference, RowHistory, RowQuery,
@@ -428,7 +429,12 @@ impl DatabaseHistory<'_> {
         let Some(relation) = relation.filter(|own| own.layout.same_form(layout)) else {
             return Box::pin(self.find_changed_row(layout, key, commit)).await;
         };
-        let table = self.open_table(&states.state, relation).await?;
+        let table = StateTable {
+            state: &states.state,
+            relation,
+        };
+        let keys = [key.clone()].into_iter().collect();
+        let table = self.row_lookup().open_keys(table, Some(keys)).await?;
         let finder = RowFinder {
             key: key.clone(),
             identity: table.identity.clone(),

@@ -8,7 +8,9 @@ use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_state::moment::{Moment, TableStates, TableTest, read_point_catalog};
 use holdfast_postgres_state::quiet_period::QuietPeriod;
 use holdfast_postgres_state::segment::SegmentState;
-use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableReader};
+use holdfast_postgres_state::{
+    DatabaseState, KeySet, RowLookup, SelectedRelation, StateTable, TableReader,
+};
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Hlc, Lsn, SegmentId, Timestamp};
 use std::sync::Arc;
@@ -309,6 +311,15 @@ impl DatabaseHistory<'_> {
         &self,
         table: &WholeTable,
     ) -> Result<Result<Arc<TableReader>, String>, Fault> {
+        self.open_keys(table, None).await
+    }
+
+    /// Like [`Self::open_whole`], for a reader that needs only the rows with `keys`.
+    pub(crate) async fn open_keys(
+        &self,
+        table: &WholeTable,
+        keys: Option<KeySet>,
+    ) -> Result<Result<Arc<TableReader>, String>, Fault> {
         let oid = table.entry.layout.oid;
         let mut states = self.select_whole(&table.state, &|it| it.oid == oid).await?;
         let Some(relation) = states.state.relation(oid) else {
@@ -317,7 +328,18 @@ impl DatabaseHistory<'_> {
                 why.unwrap_or_else(|| "the backup lacks its rows".to_owned())
             ));
         };
-        self.open_table(&states.state, relation).await.map(Ok)
+        let table = StateTable {
+            state: &states.state,
+            relation,
+        };
+        self.row_lookup().open_keys(table, keys).await.map(Ok)
+    }
+
+    pub(crate) fn row_lookup(&self) -> RowLookup<'_> {
+        RowLookup {
+            scratch_dirs: self.chain.scratch_dirs,
+            layer_reader: self.chain.layer_reader,
+        }
     }
 
     pub(crate) async fn open_table(

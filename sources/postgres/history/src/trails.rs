@@ -13,10 +13,10 @@ use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset::content_of;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_postgres_state::moment::ChainReader;
-use holdfast_postgres_state::new_fold;
+use holdfast_postgres_state::{KeySet, new_fold};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,6 +77,14 @@ fn make_entry(trail: Key, position: ChangePosition, op: Op) -> FoldEntry {
         position,
     };
     FoldEntry { version, op }
+}
+
+/// Whether a row has the same key under both layouts.
+fn has_same_key(one: &Layout, other: &Layout) -> bool {
+    let identify = |column: &Column| (column.attnum, column.type_oid);
+    one.key_columns()
+        .map(identify)
+        .eq(other.key_columns().map(identify))
 }
 
 impl TrailBuilder {
@@ -170,15 +178,19 @@ impl TrailBuilder {
         }
         let wanted = self.wanted;
         let mut versions = self.versions;
-        let wanted = self
-            .scratch
-            .blocking(move |_| wanted.finish()?.touched())
-            .await?;
+        let sorting = self.scratch.blocking(move |_| {
+            let wanted = wanted.finish()?;
+            Ok::<_, Fault>((wanted.touched()?, KeySet::of_changes(wanted.rows())?))
+        });
+        let (wanted, mut keys) = sorting.await?;
         let catalog = history.catalog(base.state.place);
         if let Some(whole) = base.whole_table()
             && (self.needs_all_rows || !wanted.is_empty())
         {
-            let table = match history.open_whole(&whole).await? {
+            if self.needs_all_rows || !has_same_key(&whole.entry.layout, &self.layout) {
+                keys = None;
+            }
+            let table = match history.open_keys(&whole, keys).await? {
                 Ok(table) => table,
                 Err(why) => return Ok(Err(why)),
             };

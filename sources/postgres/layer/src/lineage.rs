@@ -223,6 +223,11 @@ impl StoredLayout {
         Self::at(layers, base.place().unwrap_or(layers.len()), now)
     }
 
+    /// Returns the places of the key's columns in a stored row.
+    pub fn key_columns(&self) -> &[usize] {
+        &self.layout.key
+    }
+
     /// Decodes a changed row.
     pub fn read_change(&self, row: &Row) -> Result<FoldEntry, Fault> {
         let entry = read_final_row(row, &self.layout)?;

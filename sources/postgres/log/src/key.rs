@@ -9,6 +9,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_postgres_server::tuple::{Field, Tuple, fields_of, take};
 use holdfast_types::Fault;
+use std::borrow::Borrow;
 use std::fmt;
 
 /// The key of a row. Each key column is encoded in key order as its length (u32 BE) and its bytes.
@@ -19,6 +20,12 @@ impl fmt::Debug for Key {
     /// Omits the bytes, because keys are row data and must never reach a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({} bytes)", self.0.len())
+    }
+}
+
+impl Borrow<[u8]> for Key {
+    fn borrow(&self) -> &[u8] {
+        &self.0
     }
 }
 

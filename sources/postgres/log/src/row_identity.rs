@@ -2,7 +2,7 @@
 
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_postgres_server::value_shape::{ValueForm, ValueShape, convert_row};
+use holdfast_postgres_server::value_shape::{ScalarKind, ValueForm, ValueShape, convert_row};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
@@ -66,6 +66,21 @@ impl RowIdentity {
             key_into(row, &self.key, &mut buffers.key)?;
         }
         Ok(&buffers.key)
+    }
+
+    /// Returns the numbers of the key's parts that the log cuts at a zero byte, or `None` if it may
+    /// change a part in any other way.
+    pub fn list_text_parts(&self) -> Option<Vec<usize>> {
+        let shapes = self.shapes.as_deref().unwrap_or_default();
+        let mut parts = Vec::new();
+        for (part, column) in self.key.iter().enumerate() {
+            match shapes.get(*column) {
+                None | Some(ValueShape::Plain) => {}
+                Some(ValueShape::Scalar(ScalarKind::Text)) => parts.push(part),
+                Some(_) => return None,
+            }
+        }
+        Some(parts)
     }
 
     /// Returns the key of a validated tuple.

@@ -8,6 +8,7 @@ mod block_remainder;
 mod checks;
 pub mod increment;
 pub mod instant;
+mod key_set;
 pub mod logged_state;
 pub mod moment;
 pub mod point;
@@ -34,9 +35,10 @@ use self::logged_state::{LogEnd, LoggedState};
 use self::point::RestoredPoint;
 
 pub use checks::TableCheck;
+pub use key_set::KeySet;
 pub use relation_changes::ChangedParts;
 pub use stored_changes::{StoredChanges, new_fold};
-pub use table_reader::{TableItem, TableReader};
+pub use table_reader::{RowLookup, StateTable, TableItem, TableReader};
 
 /// A block of complete, validated rows in `COPY … BINARY` format.
 #[derive(Debug, Clone, Default)]
@@ -56,6 +58,8 @@ pub struct SelectedRelation {
     pub changes: Vec<usize>,
     /// The truncation that discards all older data.
     pub truncated: Option<ChangePosition>,
+    /// The only keys whose changes a [`RowLookup`] needs from whole layers.
+    keys: Option<Arc<KeySet>>,
 }
 
 /// One database at one moment.
@@ -202,6 +206,7 @@ impl DatabaseState {
             base: lineage.base,
             changes: lineage.changes,
             truncated: lineage.truncated,
+            keys: None,
         })
     }
 }

@@ -70,7 +70,13 @@ impl LayerFolds {
                 end: relation_range(*last).end,
             };
             let changed = Arc::new(changed);
-            let mut batches = layer_reader.rows(layer.layer, names, range);
+            let mut batches = if let [only] = relations
+                && let Some(keys) = &only.keys
+            {
+                keys.read_changes(layer, only.layout.oid, layer_reader)
+            } else {
+                layer_reader.rows(layer.layer, names, range)
+            };
             while let Some(batch) = batches.try_next().await? {
                 let changed = Arc::clone(&changed);
                 let adding = scratch.blocking(move |_| {

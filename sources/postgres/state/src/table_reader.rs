@@ -1,5 +1,9 @@
 //! Reads the rows of one table in one state: the base rows that still stand, and then the changed rows.
 
+mod lookup;
+
+pub use lookup::{RowLookup, StateTable};
+
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use holdfast_env::Env;
@@ -13,8 +17,9 @@ use holdfast_postgres_server::tuple::Tuple;
 use holdfast_source::{LayerReader, TupleBlock};
 use holdfast_types::Fault;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use self::lookup::KeyedRows;
 use crate::relation_changes::{ChangedParts, RelationChanges, keep_all, whole_row};
 use crate::{DatabaseState, RowBlock, SelectedRelation, StoredChanges, TableCheck};
 
@@ -42,6 +47,8 @@ pub struct TableReader {
     stored: StoredLayout,
     changes: Option<RelationChanges>,
     check: TableCheck,
+    /// Set if a [`RowLookup`] has limited the reader to some keys. Only [`Self::read`] obeys that.
+    keyed_rows: OnceLock<KeyedRows>,
 }
 
 impl TableReader {
@@ -79,6 +86,7 @@ impl TableReader {
             stored: StoredLayout::of_base(&state.layers, &relation.base, &relation.layout),
             changes,
             check: TableCheck::of(state, relation)?,
+            keyed_rows: OnceLock::new(),
         }))
     }
 
@@ -96,27 +104,40 @@ impl TableReader {
             let table = Arc::clone(self);
             let forms = Arc::clone(&forms);
             let sum = Arc::clone(&sum);
-            stream::iter(0..self.objects.len()).flat_map(move |number| {
-                let blocks = table.read_base_object(number, &forms, &sum, layer_reader);
-                blocks.map_ok(move |block| (block, number as f64 / steps))
-            })
+            if let Some(keyed) = self.keyed_rows.get() {
+                let env = self.env.clone();
+                let rows = keyed.base.clone();
+                let filtering = move || Ok((table.filter(&rows, &forms, &mut sum.lock())?, 0.0));
+                stream::once(async move { env.blocking(filtering).await }).boxed()
+            } else {
+                let blocks = stream::iter(0..self.objects.len()).flat_map(move |number| {
+                    let blocks = table.read_base_object(number, &forms, &sum, layer_reader);
+                    blocks.map_ok(move |block| (block, number as f64 / steps))
+                });
+                blocks.boxed()
+            }
         };
         let changed = self.read_changed(&forms, &sum);
         let changed = changed.map_ok(move |block| (block, 1.0 - 1.0 / steps));
-        let env = self.env.clone();
+        let table = Arc::clone(self);
         let pack = Arc::new(pack);
         let packed = base.chain(changed).map_ok(move |(block, fraction)| {
-            let env = env.clone();
+            let env = table.env.clone();
+            let table = Arc::clone(&table);
             let pack = Arc::clone(&pack);
             async move {
-                env.blocking(move || Ok(TableItem::Rows(pack(block)?, fraction)))
+                env.blocking(move || Ok(TableItem::Rows(pack(table.limit_rows(block)?)?, fraction)))
                     .await
             }
         });
         let table = Arc::clone(self);
         let end = future::lazy(move |_| {
             let sum = *sum.lock();
-            let checked = table.check.check(&sum, !forms.only_counts);
+            let checked = if table.is_limited() {
+                Ok(())
+            } else {
+                table.check.check(&sum, !forms.only_counts)
+            };
             Ok(TableItem::End(checked.map(|()| sum)))
         });
         packed

@@ -11,6 +11,7 @@ use crate::error::is_damage;
 use crate::expiry::is_content;
 use crate::inventory::Inventory;
 use crate::layout;
+use crate::names::DataName;
 use crate::store::{CollectionStore, LIST_DEADLINE};
 
 impl ChainCopier {
@@ -115,7 +116,9 @@ impl ChainCopier {
             present.push(there);
             let mut listed = from.list_content(path).await?;
             if let Some(inventory) = &inventory {
-                listed.retain(|at, _| inventory.objects.contains_key(at));
+                listed.retain(|at, _| {
+                    inventory.objects.contains_key(at) || is_key_index(path, at, inventory)
+                });
             }
             listed.extend(from.list_descriptors(path).await?);
             for (at, length) in listed {
@@ -239,6 +242,15 @@ impl ChainCopier {
         let at = layout::manifest(path);
         self.to.put_or_replace(&at, manifest).await
     }
+}
+
+/// Whether an object that a layer does not list is the key index of one of its tuple files.
+fn is_key_index(path: &LayerPath, at: &Path, inventory: &Inventory) -> bool {
+    let Some(Ok(name)) = at.filename().map(str::parse::<DataName>) else {
+        return false;
+    };
+    let file = layout::data(path).join(name.indexed_file().to_string());
+    inventory.objects.contains_key(&file)
 }
 
 impl CollectionStore {

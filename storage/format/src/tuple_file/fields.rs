@@ -1,6 +1,7 @@
 //! Collects the fields of one column of a block.
 
 use super::{LENGTH_LENGTH, MAX_ROW_LENGTH, NULL};
+use crate::key_index::BlockKeys;
 
 /// Fields up to this many bytes are copied with one fixed-size copy.
 const SHORT: usize = 32;
@@ -70,6 +71,15 @@ impl FieldBuffer {
             self.lengths.resize(number, self.width);
             self.lengths.push(length);
             self.width = VARIED;
+        }
+    }
+
+    /// Adds the fields to a block's keys. A null counts as an empty value.
+    pub(super) fn add_to_keys(&self, keys: &mut BlockKeys) {
+        let measure = |length: u32| if length == NULL { 0 } else { length as usize };
+        match self.width {
+            VARIED => keys.add_column(&self.data, self.lengths.iter().copied().map(measure)),
+            width => keys.add_column(&self.data, std::iter::repeat(measure(width))),
         }
     }
 

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::envelope::Envelope;
 use crate::indexed_file::{HEADER_LENGTH, checksum_of};
+use crate::key_index::BlockKeys;
 use crate::wire::Encoder;
 
 /// Options for writing a tuple file.
@@ -61,6 +62,9 @@ pub struct TupleFileWriter {
     blocks: u32,
     rows: u64,
     logical: u64,
+    /// The places of the key's columns, if the file gets a key index.
+    key_columns: Vec<usize>,
+    keys: Vec<BlockKeys>,
 }
 
 impl fmt::Debug for TupleFileWriter {
@@ -108,6 +112,8 @@ impl TupleFileWriter {
             blocks: 0,
             rows: 0,
             logical: 0,
+            key_columns: Vec::new(),
+            keys: Vec::new(),
         })
     }
 
@@ -118,6 +124,24 @@ impl TupleFileWriter {
     pub fn for_envelope(mut self, envelope: &Envelope) -> Self {
         self.needs_encryption |= envelope.is_sealed();
         self
+    }
+
+    /// Prepares the file for a key index, given the places of the key's columns.
+    #[must_use]
+    pub fn with_key(mut self, columns: &[usize]) -> Self {
+        self.key_columns = columns.to_vec();
+        self
+    }
+
+    /// Closes the last block, and takes the keys of all blocks. Only [`Self::finish`] may follow.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the rows lack a column of the key.
+    pub fn take_keys(&mut self) -> Result<Vec<BlockKeys>, Fault> {
+        if self.block_rows > 0 {
+            self.close_block()?;
+        }
+        Ok(std::mem::take(&mut self.keys))
     }
 
     /// Adds the complete rows at the start of `rows`, and returns the bytes consumed. Push a
@@ -240,7 +264,20 @@ impl TupleFileWriter {
         Ok(Some(rest))
     }
 
+    fn collect_keys(&self) -> Result<BlockKeys, Fault> {
+        let mut keys = BlockKeys::new(self.block_rows as usize);
+        for place in &self.key_columns {
+            let column = self.columns.get(*place);
+            let column = column.ok_or_else(|| refused("it lacks a column of its key"))?;
+            column.add_to_keys(&mut keys);
+        }
+        Ok(keys)
+    }
+
     fn close_block(&mut self) -> Result<(), Fault> {
+        if !self.key_columns.is_empty() {
+            self.keys.push(self.collect_keys()?);
+        }
         if self.blocks == 0 {
             self.ready.resize(HEADER_LENGTH as usize, 0);
         }

@@ -2,6 +2,7 @@
 
 mod compat;
 mod envelope;
+mod key_index;
 mod lists;
 mod span_file;
 mod tuple_file;

@@ -26,5 +26,8 @@ pub(crate) async fn run(
         SpanWriter::new(context, store, spec, span, range.clone(), &doing, notes);
     let reading = source.read(&backup, relation, range, &mut layer_writer);
     let outcome = context.drive(&doing, reading).await;
+    if matches!(outcome, Err(Halt::Failed(_))) {
+        layer_writer.index_after_failure().await;
+    }
     layer_writer.conclude(outcome)
 }

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::CollectionStore;
-use holdfast_format::{GroupValues, TupleRows};
+use holdfast_format::{GroupValues, KeyProbes, TupleRows};
 use holdfast_source::{
-    LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, POINT_LAYER, Row, RowBatch,
-    TupleBlock,
+    KeyLookup, LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, POINT_LAYER, Row,
+    RowBatch, TupleBlock,
 };
 use holdfast_types::undo::LaterChain;
 use holdfast_types::{
@@ -34,6 +34,9 @@ use crate::task::restore::plan::restore_member;
 /// How long a chain's last incremental waits for the manifest of the next full.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(30);
 const COMMIT_POLL: Duration = Duration::from_millis(500);
+
+/// The number of tuple files that a lookup reads at once.
+const FILES_AT_ONCE: usize = 4;
 
 /// A reader for one member's data in a job's layers.
 #[derive(Clone)]
@@ -176,16 +179,22 @@ impl JobLayerReader {
         Ok(blocks.boxed())
     }
 
+    /// Streams the blocks with these `numbers`, or all.
     async fn tuple_blocks(
         self,
         layer: usize,
         name: String,
+        numbers: Option<Vec<usize>>,
     ) -> Result<BoxStream<'static, Result<TupleBlock, Fault>>, Fault> {
         let (store, path, object) = self.locate(layer, &name).await?;
         let opened = store.open_tuples(&path, &object).await?;
         let gate = self.gate.clone();
         let activity = self.activity.clone();
-        let blocks = opened.read().map(move |rows| {
+        let runs = match numbers {
+            Some(numbers) => opened.read_blocks(&numbers)?,
+            None => opened.read(),
+        };
+        let blocks = runs.map(move |rows| {
             gate.check()?;
             let block = block(&rows?);
             activity.read(block.bytes.len() as u64);
@@ -330,9 +339,45 @@ impl LayerReader for JobLayerReader {
     }
 
     fn tuples(&self, layer: usize, name: &str) -> BoxStream<'static, Result<TupleBlock, Fault>> {
-        stream::once(self.clone().tuple_blocks(layer, name.to_owned()))
+        stream::once(self.clone().tuple_blocks(layer, name.to_owned(), None))
             .try_flatten()
             .boxed()
+    }
+
+    async fn find_tuples(
+        &self,
+        layer: usize,
+        names: &[String],
+        lookup: KeyLookup,
+    ) -> Result<Option<BoxStream<'static, Result<TupleBlock, Fault>>>, Fault> {
+        self.gate.check()?;
+        let layer_member = self.layers.layer_member(layer, &self.member)?;
+        let files = self.layers.find_objects(layer_member, names).await?;
+        let path = self.path(layer);
+        let store = self
+            .layers
+            .store
+            .of_member(&path, layer_member.member)
+            .await?;
+        let probes = KeyProbes::new(lookup.columns, lookup.text_columns, &lookup.keys);
+        let found = store
+            .find_key_blocks(&path, &files, &Arc::new(probes))
+            .await;
+        if found.is_empty() {
+            return Ok(None);
+        }
+        let reader = self.clone();
+        let reads = files.into_iter().filter_map(move |file| {
+            let numbers = found.get(&file.digest).cloned();
+            if numbers.as_ref().is_some_and(Vec::is_empty) {
+                return None;
+            }
+            let opening = reader.clone().tuple_blocks(layer, file.name, numbers);
+            Some(stream::once(opening).try_flatten().boxed())
+        });
+        Ok(Some(
+            stream::iter(reads).flatten_unordered(FILES_AT_ONCE).boxed(),
+        ))
     }
 
     fn rows(

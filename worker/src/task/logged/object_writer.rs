@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdfast_collection::{CollectionStore, DataName};
 use holdfast_env::Env;
 use holdfast_format::{TupleFileOptions, TupleFileWriter};
-use holdfast_source::TupleWriter;
+use holdfast_source::{TupleKey, TupleWriter};
 use holdfast_types::{ErrorCode, Fault, LayerPath, ObjectKind, ObjectRef, RowCount};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -13,11 +13,16 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use super::draft::ObjectDraft;
 use super::misused;
+use super::pending_indexes::PendingIndexes;
 use super::progress::SpanFailure;
 use crate::bounds::STORE_DEADLINE;
 use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::SpanProgress;
+
+/// The bytes of rows in a block of an indexed file. A lookup reads a whole block for each key, but
+/// smaller blocks compress worse.
+const KEYED_BLOCK_BYTES: usize = 1 << 20;
 
 /// The state that all writers of one span share.
 pub(crate) struct SpanObjects {
@@ -31,6 +36,7 @@ pub(crate) struct SpanObjects {
     open: AtomicUsize,
     /// The progress to report with the next checkpoint.
     pending: Mutex<SpanProgress>,
+    indexes: Mutex<PendingIndexes>,
 }
 
 impl SpanObjects {
@@ -49,6 +55,7 @@ impl SpanObjects {
             sequence: AtomicU32::new(0),
             open: AtomicUsize::new(0),
             pending: Mutex::default(),
+            indexes: Mutex::default(),
         }
     }
 
@@ -96,19 +103,34 @@ impl SpanObjects {
         &self,
         name: DataName,
         putting: impl Future<Output = Result<ObjectRef, Fault>> + Send,
-    ) -> Result<String, Fault> {
+    ) -> Result<ObjectRef, Fault> {
         let _held = self.context.writing.read().await;
         let doing = format!("uploading {name}");
         let put = self.context.write(&doing, STORE_DEADLINE, putting).await;
         let object = put.map_err(|halt| self.failure.halted(halt))?;
         note(&self.context, 0, object.length);
-        let name = object.name.clone();
         self.pending(|pending| {
             pending.written += object.length;
             pending.rows += object.rows;
-            pending.objects.push(object);
+            pending.objects.push(object.clone());
         });
-        Ok(name)
+        Ok(object)
+    }
+
+    /// Writes the key indexes of the tuple files that have none yet.
+    pub(crate) async fn put_key_indexes(&self) -> Result<(), Halt> {
+        let indexes = self.indexes.lock().take();
+        for index in indexes {
+            let _held = self.writing.read().await;
+            let doing = format!("uploading the key index of {}", index.last.name);
+            let putting = self
+                .store
+                .put_key_index(&self.path, &index.last, index.writer);
+            self.context
+                .write(&doing, STORE_DEADLINE, Box::pin(putting))
+                .await?;
+        }
+        Ok(())
     }
 }
 
@@ -116,6 +138,7 @@ impl SpanObjects {
 struct PendingObject {
     draft: ObjectDraft<TupleFileWriter>,
     counted: OpenGuard,
+    key: Option<TupleKey>,
 }
 
 /// Counts an object as open until it is dropped.
@@ -165,15 +188,26 @@ impl ObjectWriter {
         outcome.map_err(|fault| failure.halted(fault.into()))
     }
 
-    fn begin(&mut self, columns: u16) -> Result<(), Fault> {
+    fn begin(&mut self, columns: u16, key: Option<TupleKey>) -> Result<(), Fault> {
         if self.open.is_some() {
             return Err(misused("began an object before ending the previous one"));
         }
-        let writer = TupleFileWriter::new(columns, TupleFileOptions::default())?;
+        let mut options = TupleFileOptions::default();
+        let writer = match &key {
+            Some(key) => {
+                options.block_size = KEYED_BLOCK_BYTES;
+                if let Ok(x) = std::env::var("IX_BLOCK") {
+                    options.block_size = x.parse::<usize>().unwrap() << 10;
+                }
+                TupleFileWriter::new(columns, options)?.with_key(&key.columns)
+            }
+            None => TupleFileWriter::new(columns, options)?,
+        };
         let writer = writer.for_envelope(self.objects.store.envelope());
         self.open = Some(PendingObject {
             draft: ObjectDraft::new(&self.objects.env, writer),
             counted: OpenGuard::new(&self.objects),
+            key,
         });
         Ok(())
     }
@@ -191,22 +225,41 @@ impl ObjectWriter {
     }
 
     async fn end(&mut self) -> Result<Option<String>, Fault> {
-        let Some(PendingObject { draft, counted }) = self.open.take() else {
+        let Some(PendingObject {
+            draft,
+            counted,
+            key,
+        }) = self.open.take()
+        else {
             return Err(misused("ended an object that it had not begun"));
         };
-        let finish = |writer: TupleFileWriter| match writer.rows() {
-            RowCount(0) => Ok(None),
-            _ => writer.finish().map(Some),
+        let finish = |mut writer: TupleFileWriter| {
+            if writer.rows() == RowCount(0) {
+                return Ok(None);
+            }
+            let keys = writer.take_keys()?;
+            let (rest, summary) = writer.finish()?;
+            Ok(Some((rest, (summary, keys))))
         };
-        let Some((chunks, summary)) = draft.finish(finish).await? else {
+        let Some((chunks, (summary, keys))) = draft.finish(finish).await? else {
             return Ok(None);
         };
         let name = self.objects.name(ObjectKind::Tuples)?;
         let (store, path) = self.objects.store();
         let putting = async move { store.put_tuples(&path, name, chunks, &summary).await };
-        let put = self.objects.put(name, putting).await;
+        let file = self.objects.put(name, putting).await?;
+        if let Some(key) = key {
+            self.objects
+                .indexes
+                .lock()
+                .add_file(key, name.sequence, &file, keys);
+        }
+        if self.objects.indexes.lock().is_full() {
+            let put = self.objects.put_key_indexes().await;
+            put.map_err(|halt| self.objects.failure.halted(halt))?;
+        }
         drop(counted);
-        put.map(Some)
+        Ok(Some(file.name))
     }
 }
 
@@ -214,7 +267,13 @@ impl ObjectWriter {
 impl TupleWriter for ObjectWriter {
     async fn begin_tuples(&mut self, columns: u16) -> Result<(), Fault> {
         self.enter()?;
-        let outcome = self.begin(columns);
+        let outcome = self.begin(columns, None);
+        self.leave(outcome)
+    }
+
+    async fn begin_keyed_tuples(&mut self, columns: u16, key: TupleKey) -> Result<(), Fault> {
+        self.enter()?;
+        let outcome = self.begin(columns, Some(key));
         self.leave(outcome)
     }
 

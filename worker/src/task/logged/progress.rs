@@ -46,6 +46,11 @@ impl SpanFailure {
         admission.map_err(|fault| self.halted(fault.into()))
     }
 
+    /// Whether no write and no checkpoint has failed.
+    pub(crate) fn is_clear(&self) -> bool {
+        self.lock().is_none()
+    }
+
     /// Records why the span cannot continue, and returns the error for the source.
     pub(crate) fn halted(&self, halt: Halt) -> Fault {
         halt_error(self.lock().get_or_insert(halt))

@@ -6,7 +6,9 @@ use futures::future::try_join;
 use holdfast_collection::CollectionStore;
 use holdfast_format::{CatalogFile, SpanFileOptions, SpanFileWriter};
 use holdfast_proto::SpanWork;
-use holdfast_source::{Change, LayerWriter, Notes, NumberedRows, Row, RowBatch, TupleWriter};
+use holdfast_source::{
+    Change, LayerWriter, Notes, NumberedRows, Row, RowBatch, TupleKey, TupleWriter,
+};
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseSummary, Fault, HeldRows, KeyRange, MissingObjects, ObjectKind,
     ObjectRef, Relation, RowCount, SettledDatabase,
@@ -78,6 +80,7 @@ impl SpanWriter {
 
     async fn commit_settled(&mut self, found: SettledDatabase) -> Result<(), Fault> {
         self.all_ended()?;
+        self.put_key_indexes().await?;
         let mut progress = self.objects.pending(std::mem::take);
         let last = progress.objects.last().map(ObjectRef::kind);
         if last != Some(ObjectKind::Catalog) {
@@ -105,6 +108,20 @@ impl SpanWriter {
             keeps_history: found.keeps_history,
         });
         self.checkpoints.commit(None, progress).await
+    }
+
+    async fn put_key_indexes(&mut self) -> Result<(), Fault> {
+        let put = self.objects.put_key_indexes().await;
+        put.map_err(|halt| self.checkpoints.failure().halted(halt))
+    }
+
+    /// Tries to index the committed files after the source has failed. The next lease continues after
+    /// them, and does not know their keys.
+    pub(crate) async fn index_after_failure(&mut self) {
+        if self.checkpoints.failure().is_clear() {
+            // The source's error is the one to report.
+            let _ = self.objects.put_key_indexes().await;
+        }
     }
 
     /// Returns the span's outcome.
@@ -186,7 +203,7 @@ impl SpanWriter {
         let name = self.objects.name(ObjectKind::Rows)?;
         let (store, path) = self.objects.store();
         let putting = async move { store.put_data(&path, name, chunks, &summary).await };
-        self.objects.put(name, putting).await.map(Some)
+        Ok(Some(self.objects.put(name, putting).await?.name))
     }
 
     async fn put_catalog(&mut self, bytes: Bytes) -> Result<String, Fault> {
@@ -195,7 +212,7 @@ impl SpanWriter {
         let name = self.objects.name(ObjectKind::Catalog)?;
         let (store, path) = self.objects.store();
         let putting = async move { store.put_catalog(&path, name, file).await };
-        self.objects.put(name, putting).await
+        Ok(self.objects.put(name, putting).await?.name)
     }
 
     async fn commit(&mut self, upto: Option<Bytes>, read: ByteCount) -> Result<(), Fault> {
@@ -208,6 +225,9 @@ impl SpanWriter {
                 Some(_) => Err(misused("finished a database in more than one step")),
             };
         }
+        if upto.is_none() {
+            self.put_key_indexes().await?;
+        }
         let progress = self.objects.pending(std::mem::take);
         self.checkpoints.commit(upto, progress).await
     }
@@ -218,6 +238,12 @@ impl TupleWriter for SpanWriter {
     async fn begin_tuples(&mut self, columns: u16) -> Result<(), Fault> {
         self.checkpoints.enter()?;
         let outcome = self.tuples.begin_tuples(columns).await;
+        self.checkpoints.leave(outcome)
+    }
+
+    async fn begin_keyed_tuples(&mut self, columns: u16, key: TupleKey) -> Result<(), Fault> {
+        self.checkpoints.enter()?;
+        let outcome = self.tuples.begin_keyed_tuples(columns, key).await;
         self.checkpoints.leave(outcome)
     }
 

@@ -51,6 +51,21 @@ impl ScratchDatabase<'_> {
         Ok(())
     }
 
+    /// Empties the tables that have only the rows that the last statement needed.
+    pub(super) async fn empty_partial_tables(&mut self) -> Result<(), Fault> {
+        if self.key_needs.is_empty() {
+            return Ok(());
+        }
+        let session = self.database.session().await?;
+        for (schema, name) in std::mem::take(&mut self.key_needs).into_keys() {
+            let truncate = format!("TRUNCATE ONLY {}", qualified(&schema, &name));
+            run(&session, CONTEXT, &truncate).await?;
+            self.empty.insert((schema, name));
+        }
+        self.round += 1;
+        Ok(())
+    }
+
     async fn load_matching(
         &mut self,
         is_wanted: impl Fn(&ExportedTable) -> bool,
@@ -105,13 +120,23 @@ impl ScratchDatabase<'_> {
         let layout = &table.layout;
         let marks = self.database.marks();
         let name = layout.display_name();
-        let part = layout.oid.to_string();
+        let part = format!("{}/{}", layout.oid, self.round);
         self.reporter.progress.show(&format!("rows of {name}"));
         let mut target = LoadTarget {
             search_path: table.search_path.clone(),
             ..LoadTarget::of(layout, &self.contents.facts)
         };
-        let rows = || frames::read_rows(self.export.read(ExportPart::Rows(layout.oid.0)));
+        let rows = || {
+            let keys = self
+                .key_needs
+                .get(&name_of(table))
+                .cloned()
+                .unwrap_or_default();
+            frames::read_rows(
+                self.export
+                    .read_by_keys(ExportPart::Rows(layout.oid.0), keys),
+            )
+        };
         while let Err(fault) = load_noted(session, marks, &target, &part, rows(), || None).await {
             let is_violation = is_check_violation(&fault);
             if is_violation && self.database.defer_checks(&part, &fault).await? {

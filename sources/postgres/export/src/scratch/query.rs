@@ -113,10 +113,16 @@ impl ScratchDatabase<'_> {
         if self.is_complete {
             return Ok(());
         }
-        match self.find_needs(session, statement).await? {
-            Some(needs) => Box::pin(self.load_needs(session, needs)).await,
-            None => Box::pin(self.complete()).await,
+        self.empty_partial_tables().await?;
+        let Some(needs) = self.find_needs(session, statement).await? else {
+            return Box::pin(self.complete()).await;
+        };
+        // A materialised view reads tables that the statement's plan does not show.
+        if !needs.tables.is_empty() && needs.views.is_empty() {
+            self.key_needs =
+                Box::pin(self.find_key_needs(session, statement, &needs.tables)).await?;
         }
+        Box::pin(self.load_needs(session, needs)).await
     }
 
     /// Opens a session with the source's settings.

@@ -10,6 +10,7 @@ use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::layout::{FIRST_USER_OID, Layout, Oid, WalPosition};
 use holdfast_postgres_server::session::{Session, is_undefined_function};
 use holdfast_postgres_server::text_row::query_rows;
+use holdfast_postgres_state::StateTable;
 use holdfast_source::POINT_LAYER;
 use holdfast_types::changes::RowCounts;
 use holdfast_types::undo::OnConflict;
@@ -248,6 +249,35 @@ pub(super) struct UndoComparison<'a> {
     pub(super) departures: Arc<Departures>,
     pub(super) repairs: Arc<Repairs>,
     pub(super) later_rows: LaterRows,
+}
+
+/// Opens a table before and after the changes, or only before if they emptied it. If its rows are matched
+/// by a key, the readers may leave out the rows that are equal.
+async fn open_states<'a>(
+    pair: &'a TablePair<'_>,
+    has_key: bool,
+) -> Result<Vec<TableState<'a>>, Obstacle> {
+    let relations = pair.relations()?;
+    let [before, after] = &pair.states;
+    if has_key && !pair.is_emptied && std::ptr::eq(before.history, after.history) {
+        let tables = [0, 1].map(|side| StateTable {
+            state: &pair.states[side].state,
+            relation: relations[side],
+        });
+        if let Some(readers) = before.history.row_lookup().open_differing(tables).await? {
+            let chain = before.history.chain;
+            return Ok(readers.map(|table| TableState { chain, table }).into());
+        }
+    }
+    let mut states = Vec::new();
+    let count = if pair.is_emptied { 1 } else { 2 };
+    for (side, relation) in pair.states.iter().zip(relations).take(count) {
+        states.push(TableState {
+            chain: side.history.chain,
+            table: side.history.open_table(&side.state, relation).await?,
+        });
+    }
+    Ok(states)
 }
 
 impl UndoComparison<'_> {
@@ -511,14 +541,8 @@ impl UndoComparison<'_> {
             .match_columns(relations.map(|it| &it.layout), live, pair.expected)
             .await?;
         columns.follow_labels(self.session, labels).await?;
-        let mut states = Vec::new();
-        let count = if pair.is_emptied { 1 } else { 2 };
-        for (side, relation) in pair.states.iter().zip(relations).take(count) {
-            states.push(TableState {
-                chain: side.history.chain,
-                table: side.history.open_table(&side.state, relation).await?,
-            });
-        }
+        let has_key = !columns.projection.key.is_empty();
+        let states = Box::pin(open_states(pair, has_key)).await?;
         let mut builder = self
             .begin_difference(pair.states[1].history, live, &columns)
             .await?;
