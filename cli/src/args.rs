@@ -34,7 +34,7 @@ pub use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, NamedChainArgs, RemoveArgs,
     VerifyArgs,
 };
-pub use bench::{BenchCommand, FollowBenchArgs, StandbyBenchArgs};
+pub use bench::{BenchCommand, FollowBenchArgs, LargeBenchArgs, StandbyBenchArgs};
 pub use calendar::CalendarArgs;
 pub use cert::{CertCommand, IssueArgs};
 pub use changes::{ChangesArgs, ScopeArgs, UndoArgs};

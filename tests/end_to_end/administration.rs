@@ -194,6 +194,7 @@ const WITHOUT_A_CLUSTER: &[Case] = &[
     ("bench tls --directory file", 5, "cannot make a directory"),
     ("bench tls --size-mib 1 --spans 10 --rounds 1", 0, "RATIO"),
     (
+        "bench large --server postgres://postgres@$NOBODY/a",
         "bench postgres --server postgres://postgres@$NOBODY/a",
         1,
         "refused",

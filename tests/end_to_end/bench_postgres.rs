@@ -167,3 +167,32 @@ fn a_cutover_is_measured_through_pgbouncer() {
     assert!(figures["longest_request"].as_f64() > Some(0.0), "{figures}");
     assert_eq!(figures["failed_clients"], 0);
 }
+
+#[test]
+#[ignore = "long"]
+fn two_sizes_are_counted_and_nothing_is_left() {
+    let server = Server::start(Options::default());
+    let address = server.dsn("postgres");
+    let output = run(&[
+        "bench",
+        "large",
+        "--server",
+        &address,
+        "--json",
+        "--size-mib=10",
+    ]);
+    output.assert_ok();
+    let sizes = output.json();
+    for size in [&sizes[0], &sizes[1]] {
+        let full = &size["backups"][0];
+        assert!(
+            full["pages_read"].as_u64() >= size["table_pages"].as_u64(),
+            "{size}"
+        );
+        for name in ["stored_bytes", "retained_wal_bytes", "cached_share"] {
+            assert!(full[name].as_f64() > Some(0.0), "{name}: {size}");
+        }
+        assert_eq!(size["backups"][4]["name"], "with --compare");
+    }
+    assert_eq!(server.psql("postgres", LEFT).trim(), "");
+}

@@ -4,6 +4,7 @@ mod bill;
 mod life;
 mod machine;
 mod moved;
+mod sizing;
 mod vanished_standby;
 
 use holdfast_postgres_testing::{Options, Server};

@@ -50,6 +50,7 @@ async fn run(context: &Context, command: BenchCommand) -> Result<Exit, Fault> {
             };
             Box::pin(kills::run(context, plan, directory)).await
         }
+        BenchCommand::Large(arguments) => Box::pin(postgres::large::run(context, arguments)).await,
         BenchCommand::Memory {
             sizes_mib,
             slots,
@@ -61,6 +62,7 @@ async fn run(context: &Context, command: BenchCommand) -> Result<Exit, Fault> {
             size_mib,
             small_tables,
             rounds,
+            long: _,
             directory,
         } => {
             let plan = postgres::PostgresOptions {

@@ -8,6 +8,7 @@ mod figures;
 pub(super) mod follow;
 mod import;
 mod incremental;
+pub(super) mod large;
 mod pgbackrest;
 mod points;
 mod processor;

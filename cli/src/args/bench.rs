@@ -35,6 +35,8 @@ pub enum BenchCommand {
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
     },
+    /// Count what backups cost a PostgreSQL server under writes, at two sizes that differ tenfold
+    Large(LargeBenchArgs),
     /// Measure a worker's peak memory while it backs up and restores tables of different sizes
     Memory {
         /// Sizes of the table, in MiB
@@ -57,15 +59,18 @@ pub enum BenchCommand {
         #[arg(long, value_name = "PASSWORD")]
         password: Option<RawAddress>,
         /// Size of the data, in MiB
-        #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, default_value_t = 256, default_value_if("long", "true", "1024"), value_parser = clap::value_parser!(u64).range(1..))]
         size_mib: u64,
         /// The number of 20-row tables in a separate database, measured along with a database of 10
         /// MB in 50 tables; 0 skips both
-        #[arg(long, value_name = "N", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(..=100_000))]
+        #[arg(long, value_name = "N", default_value_t = 500, default_value_if("long", "true", "5000"), value_parser = clap::value_parser!(u32).range(..=100_000))]
         small_tables: u32,
         /// How many times each measurement is taken; medians are shown
-        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+        #[arg(long, default_value_t = 1, default_value_if("long", "true", "3"), value_parser = clap::value_parser!(u32).range(1..=100))]
         rounds: u32,
+        /// Change the defaults to 1024 MiB, 5000 small tables and 3 rounds, for steadier figures
+        #[arg(long)]
+        long: bool,
         /// The directory for dumps and collections. Default: a temporary directory
         #[arg(long, value_name = "DIR")]
         directory: Option<String>,
@@ -131,6 +136,29 @@ pub struct FollowBenchArgs {
     #[arg(long)]
     pub points: bool,
     /// The directory for the WAL and the collections. Default: a temporary directory
+    #[arg(long, value_name = "DIR")]
+    pub directory: Option<String>,
+}
+
+/// The options of `holdfast bench large`.
+#[derive(Debug, Args)]
+pub struct LargeBenchArgs {
+    /// A server on which the role may create databases and replicate
+    #[arg(long, value_name = "postgres://ROLE@HOST/DATABASE")]
+    pub server: RawAddress,
+    /// The role's password, if the address has none; prefer PGPASSWORD or a password file
+    #[arg(long, value_name = "PASSWORD")]
+    pub password: Option<RawAddress>,
+    /// Size of the larger table, in MiB
+    #[arg(long, default_value_t = 2048, value_parser = clap::value_parser!(u64).range(1..=16_777_216))]
+    pub size_mib: u64,
+    /// The writer's updates in a second
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
+    pub rate: u32,
+    /// Take each backup with --split-tables
+    #[arg(long)]
+    pub split_tables: bool,
+    /// The directory for the collections. Default: a temporary directory
     #[arg(long, value_name = "DIR")]
     pub directory: Option<String>,
 }

@@ -28,6 +28,16 @@ pub struct ProtectArgs {
     /// The registered source that gets the scratch databases of those tests
     #[arg(long, value_name = "SOURCE")]
     pub prove_into: Option<String>,
+    /// Test a rotating sample of at most this many MiB of rows; 0 tests all rows. Default on the
+    /// server itself: 1% of the rows, from 256 to 4096
+    #[arg(long, value_name = "N")]
+    pub prove_limit_mib: Option<u32>,
+    /// How many MiB one worker reads per second; 0 for no limit. Default: a limit from 100 GiB on
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
+    pub max_rate_mib: Option<u64>,
+    /// How many GiB of WAL a hold may retain on the server before it is dropped; 0 for the default
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(0..=1_048_576))]
+    pub wal_budget_gib: Option<u64>,
     /// Also keep a standby of the database on this server. A database in the address is its name
     #[arg(
         long,

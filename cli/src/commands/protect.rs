@@ -2,6 +2,7 @@
 
 mod earlier_run;
 mod first_runs;
+mod limits;
 mod passphrase;
 mod plan;
 mod replica;
@@ -218,6 +219,7 @@ async fn schedule(
             return Ok(false);
         }
     }
+    plan.limits.apply(api, &name).await?;
     let into = keep_store(api, &name, &plan.into).await?;
     let request = v1::CreateScheduleRequest {
         encryption: plan.key.keys(context).await?,

@@ -43,6 +43,9 @@ fn result_text(result: &v1::RestoreTestResult) -> String {
             ByteCount(result.bytes)
         );
     }
+    if !result.sample.is_empty() {
+        text += &format!("; only a sample: {}", result.sample);
+    }
     text
 }
 
@@ -51,6 +54,9 @@ fn test_summary(test: &v1::RestoreTest) -> String {
     match &test.last {
         _ if !test.overdue_since.is_empty() => {
             format!("restore test OVERDUE since {}", test.overdue_since)
+        }
+        Some(last) if last.passed && !last.sample.is_empty() => {
+            format!("restore test of a sample passed at {}", last.finished)
         }
         Some(last) if last.passed => format!("restore test passed at {}", last.finished),
         Some(last) => format!("restore test FAILED at {}", last.finished),

@@ -98,6 +98,11 @@ fn take_schedule_options(parsed: &mut BackupRequest) -> Result<(), Fault> {
         return Err(Fault::invalid("compact is an option of schedules")
             .hint("merge a chain's incrementals with `holdfast backups compact`"));
     }
+    if parsed.job_options.prove_limit_mib.is_some() {
+        return Err(
+            Fault::invalid("prove_limit_mib is an option of schedules").hint("leave it out")
+        );
+    }
     let no_chain = std::mem::take(&mut parsed.job_options.no_chain);
     if no_chain && parsed.start_chain.replace(false) == Some(true) {
         return Err(

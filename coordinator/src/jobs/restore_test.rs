@@ -1,6 +1,7 @@
 //! Requests for restore tests, and their views. [`clock`] runs them.
 
 pub(crate) mod clock;
+mod sample;
 
 use holdfast_client::Cron;
 use holdfast_ledger::{
@@ -160,6 +161,11 @@ fn result_view(result: &RestoreTestResult) -> v1::RestoreTestResult {
         backup_end: restore.end.to_string(),
         rows: restore.rows.0,
         bytes: restore.bytes.0,
+        sample: restore
+            .sample
+            .as_ref()
+            .map(|sample| sample.description.clone())
+            .unwrap_or_default(),
         ..view
     }
 }

@@ -25,6 +25,7 @@ pub(crate) fn make_request(
     let (into, more_into) = written(key, &template.collection, &template.access)?;
     let mut options = template.job_options.clone();
     options.compact = false;
+    options.prove_limit_mib = None;
     options.no_chain = record.keeps_no_hold();
     Ok(v1::SubmitBackupRequest {
         request_key,

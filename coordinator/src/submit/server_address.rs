@@ -20,6 +20,14 @@ pub(super) struct ServerLogin {
     role: String,
 }
 
+/// Returns whether two connection strings have the same host and port.
+pub(crate) fn is_same_server(one: &str, other: &str) -> bool {
+    match (ServerLogin::read(one), ServerLogin::read(other)) {
+        (Ok(one), Ok(other)) => one.host == other.host && one.port == other.port,
+        _ => false,
+    }
+}
+
 /// Builds an error that never quotes the string, which may contain a password.
 fn invalid(why: &str) -> Fault {
     Fault::invalid(format!("the connection string {why}")).hint(

@@ -3,6 +3,7 @@
 mod alarms;
 mod bill;
 mod existing;
+mod sizing;
 
 use holdfast_proto::{v1, wire_to_fault};
 use holdfast_types::check::{DatabaseSize, Lack, MemberCheck, Need};
@@ -48,6 +49,8 @@ pub struct Protection {
     pub restore_test: Option<String>,
     /// Their scratch source, if that is not the source itself.
     pub restore_test_into: Option<String>,
+    /// The MiB of rows that they may load, or 0 for all rows. `None` fits the limit to the size.
+    pub restore_test_limit_mib: Option<u32>,
 }
 
 /// What a protection means for a source's servers.
@@ -97,6 +100,7 @@ impl Protection {
             takes_up: false,
             restore_test: Some(RESTORE_TEST.to_owned()),
             restore_test_into: None,
+            restore_test_limit_mib: None,
         }
     }
 
@@ -123,10 +127,13 @@ impl Protection {
         } else {
             ("@daily", "ALWAYS")
         };
-        let given = match &self.recovery_point {
+        let mut given = match &self.recovery_point {
             Some(time) => vec![option("recovery_point", time), option("compact", "true")],
             None => vec![option("no_chain", "true")],
         };
+        if let Some(limit) = self.restore_test_limit_mib {
+            given.push(option("prove_limit_mib", &limit.to_string()));
+        }
         v1::CreateScheduleRequest {
             label: self.source.clone(),
             if_not_exists: true,
@@ -165,8 +172,13 @@ impl Protection {
             .as_ref()
             .map_or("none".to_owned(), |cadence| {
                 let words = Cron::read(cadence).map_or(cadence.clone(), |it| it.in_words());
+                let extent = if self.choose_sample().is_some() {
+                    "; of a large database, only a rotating sample"
+                } else {
+                    ""
+                };
                 format!(
-                    "{words}, on {}",
+                    "{words}, on {}{extent}",
                     self.restore_test_into
                         .as_deref()
                         .unwrap_or("the server itself")
@@ -233,8 +245,8 @@ impl Protection {
                 }
             }
         }
-        let tables: u64 = review.databases.iter().map(|it| it.tables).sum();
-        let size = ByteCount(review.databases.iter().map(|it| it.bytes).sum());
+        let tables = review.count_tables();
+        let size = review.size();
         review.costs.insert(
             0,
             format!("each full reads {size} in {}", count_of(tables, "table")),
@@ -243,7 +255,7 @@ impl Protection {
             review.costs.push(format!("the log is decoded all the time, and complete points take up to {DEFAULT_POINT_BUDGET}% of a core"));
         }
         if self.tests_itself() {
-            review.costs.push(format!("a restore test needs about {size} of its disk while it runs, and as much for WAL and indexes"));
+            review.costs.push(self.describe_test_cost(size));
         }
         review
             .costs
@@ -256,7 +268,11 @@ impl Protection {
     }
 
     fn tests_itself(&self) -> bool {
-        self.restore_test.is_some() && self.restore_test_into.is_none()
+        self.restore_test.is_some()
+            && self
+                .restore_test_into
+                .as_ref()
+                .is_none_or(|into| *into == self.source)
     }
 }
 

@@ -318,7 +318,7 @@ impl ScrapeData {
         );
         export(
             "holdfast_restore_test_duration_seconds",
-            "How long the last passed restore test took",
+            "How long the last passed restore test took, which may have been of a sample",
             &|test| Some(test.last_pass.as_ref()?.duration_seconds),
         );
         export(

@@ -17,7 +17,7 @@ const LEDGER_BYTES: u64 = 113;
 /// The approximate size of a document in COPY's binary format, in bytes.
 const DOCUMENT_BYTES: u64 = 738;
 /// The vocabulary of the documents.
-const WORDS: &str = "the,of,and,to,in,is,that,for,was,on,are,with,they,be,at,one,have,this,from,or,had,by,word,what,all,were,when,\
+pub(super) const WORDS: &str = "the,of,and,to,in,is,that,for,was,on,are,with,they,be,at,one,have,this,from,or,had,by,word,what,all,were,when,\
     your,can,said,there,use,each,which,she,how,their,will,other,about,out,many,then,them,these,some,would,make,like,him,into,time,has,look,\
     more,write,see,number,way,could,people,first,water,called";
 

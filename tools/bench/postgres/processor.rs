@@ -76,6 +76,11 @@ pub(super) fn of_server(postmaster: u32) -> Option<f64> {
     Some(own.own_seconds + own.reaped_seconds + children.sum::<f64>())
 }
 
+/// Returns the CPU seconds that one running process has used so far.
+pub(super) fn of_process(process: &str) -> Option<f64> {
+    Some(Stat::of(process)?.own_seconds)
+}
+
 /// Returns the peak resident memory of a process in bytes, or `None` if it has exited.
 pub(super) fn peak(process: u32) -> Option<u64> {
     peak_in(&std::fs::read_to_string(format!("/proc/{process}/status")).ok()?)

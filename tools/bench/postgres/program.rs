@@ -9,6 +9,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use super::super::local_error;
@@ -97,6 +98,21 @@ impl Program {
     /// Runs the program.
     pub(super) async fn run(self) -> Result<(), Fault> {
         self.start()?.end().await.map(drop)
+    }
+
+    /// Runs the program with these bytes as its input.
+    pub(super) async fn feed(mut self, chunks: impl Iterator<Item = Vec<u8>>) -> Result<(), Fault> {
+        self.command.stdin(Stdio::piped());
+        let mut running = self.start()?;
+        if let Some(mut input) = running.child.stdin.take() {
+            for chunk in chunks {
+                // The program has failed, and its own error says why.
+                if input.write_all(&chunk).await.is_err() {
+                    break;
+                }
+            }
+        }
+        running.end().await.map(drop)
     }
 
     /// Runs `work` while the program runs. The program has exited when this returns, so it holds no

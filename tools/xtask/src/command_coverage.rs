@@ -19,7 +19,12 @@ const ENDLESS: [&str; 3] = ["start", "mvcc serve", "sim"];
 const INFALLIBLE: [&str; 3] = ["completions", "version", "sim"];
 
 /// The benchmarks whose shortest run takes a minute. Only the long tests let them succeed.
-const SLOW: [&str; 3] = ["bench follow", "bench postgres", "bench standby"];
+const SLOW: [&str; 4] = [
+    "bench follow",
+    "bench large",
+    "bench postgres",
+    "bench standby",
+];
 
 pub(crate) fn log_path() -> PathBuf {
     tree::target_directory().join("commands.log")

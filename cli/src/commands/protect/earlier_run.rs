@@ -6,6 +6,7 @@ use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_postgres_local::server_address::is_same_login;
 use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
 
+use super::limits::{ServerLimits, find_source};
 use super::plan::ProtectPlan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
 use crate::commands::place_of;
@@ -92,6 +93,8 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         &arguments.recovery_point,
     ];
     settings.iter().any(|it| it.is_some())
+        || arguments.prove_limit_mib.is_some()
+        || ServerLimits::of_arguments(arguments) != ServerLimits::default()
         || arguments.standby.is_some()
         || arguments.replica.is_some()
         || arguments.heartbeat.is_some()
@@ -226,6 +229,25 @@ pub(super) async fn change(
             request.options = Some(options);
         }
     }
+    let has_new_recovery_point = request.options.is_some();
+    if let Some(limit) = arguments.prove_limit_mib
+        && schedule
+            .options
+            .clone()
+            .unwrap_or_default()
+            .read()?
+            .prove_limit_mib
+            != Some(limit)
+    {
+        changes.push(format!("--prove-limit-mib {limit}"));
+        let option = v1::JobOption {
+            name: "prove_limit_mib".to_owned(),
+            values: vec![limit.to_string()],
+        };
+        request.options.get_or_insert_default().given.push(option);
+    }
+    let changes_schedule = !changes.is_empty();
+    changes.extend(plan.limits.list_changes(&find_source(api, name).await?));
     if changes.is_empty() {
         let has_alarms = plan.alarms.heartbeat.is_some() || plan.alarms.notification.is_some();
         let outcome = if has_alarms {
@@ -252,9 +274,12 @@ pub(super) async fn change(
             Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
         );
     }
-    let has_new_options = request.options.is_some();
+    plan.limits.apply(api, name).await?;
+    if !changes_schedule {
+        return Ok(());
+    }
     let pair = api.alter_schedule(request).await?.schedules;
-    if has_new_options {
+    if has_new_recovery_point {
         run_incremental(api, &pair).await?;
     }
     Ok(())

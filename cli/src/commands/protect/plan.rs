@@ -5,6 +5,7 @@ use holdfast_client::{ControlApi, Cron};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{Age, Fault, SourceName};
 
+use super::limits::{ServerLimits, find_source};
 use super::passphrase::KeyChoice;
 use super::report::{report_missing, report_plan};
 use super::standby::PlannedStandby;
@@ -22,6 +23,7 @@ pub(super) struct ProtectPlan<'a> {
     pub(super) into: String,
     pub(super) key: KeyChoice,
     pub(super) alarms: Alarms,
+    pub(super) limits: ServerLimits,
     pub(super) standby: Option<PlannedStandby>,
     /// Whether the cluster had the schedule before this command.
     pub(super) is_repeated: bool,
@@ -72,6 +74,7 @@ impl<'a> ProtectPlan<'a> {
             into,
             key: KeyChoice::read(context, arguments, &name, own).await?,
             alarms,
+            limits: ServerLimits::of_arguments(arguments),
             is_repeated: false,
         })
     }
@@ -103,7 +106,10 @@ impl<'a> ProtectPlan<'a> {
         tested?;
         self.check_unshared(api).await?;
         let existing = self.settle_existing(context, api).await?;
-        report_plan(context, self, &review, &existing, cluster);
+        let registered = find_source(api, source).await?;
+        self.limits.fit_to_size(&registered, &review);
+        let limits = self.limits.complete_from(&registered);
+        report_plan(context, self, &review, &existing, limits, cluster);
         if self.arguments.dry_run {
             return Ok(false);
         }
@@ -227,6 +233,7 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
     protection
         .restore_test_into
         .clone_from(&arguments.prove_into);
+    protection.restore_test_limit_mib = arguments.prove_limit_mib;
     protection.request("").options.unwrap_or_default().read()?;
     if let Some(cadence) = (protection.restore_test.as_ref()).filter(|it| it.contains(' ')) {
         Cron::read(cadence)?;

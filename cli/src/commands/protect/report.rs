@@ -5,6 +5,7 @@ use holdfast_types::check::{Lack, Need};
 use holdfast_types::{Fault, count_of};
 use serde_json::{Map, json};
 
+use super::limits::ServerLimits;
 use super::plan::ProtectPlan;
 use super::standby::PlannedStandby;
 use crate::commands::typed_collection;
@@ -20,6 +21,7 @@ pub(super) fn report_plan(
     plan: &ProtectPlan<'_>,
     review: &Review,
     existing: &ExistingBackups,
+    limits: ServerLimits,
     cluster: String,
 ) {
     let protection = &plan.protection;
@@ -31,6 +33,13 @@ pub(super) fn report_plan(
         ("server", review.servers.join("; ")),
         ("collection", typed_collection(&plan.into)),
         backups,
+        (
+            "first full",
+            protection.describe_full(review, limits.bytes_per_second.unwrap_or(0)),
+        ),
+        ("restore", review.describe_restore()),
+        ("rate", limits.describe_rate()),
+        ("WAL budget", limits.describe_wal_budget()),
         at_risk,
         retention,
         ("older backups", existing.describe(protection.takes_up)),
@@ -52,7 +61,7 @@ pub(super) fn report_plan(
     } else if plan.arguments.dry_run {
         let rows = rows
             .into_iter()
-            .map(|(name, text)| (name.replace(' ', "_"), json!(text)));
+            .map(|(name, text)| (name.to_lowercase().replace(' ', "_"), json!(text)));
         let document = json!({
             "source": protection.source,
             "databases": protection.databases,

@@ -4,7 +4,7 @@ use holdfast_format::RestorePlan;
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, RequestKey, RestoreSpec,
-    ScheduleId, ScratchMark, SourceName, Target,
+    ScheduleId, ScratchMark, SourceName, Target, TestSample,
 };
 use std::collections::BTreeSet;
 
@@ -30,6 +30,7 @@ pub(crate) struct ScratchRestore<'a> {
     pub(crate) end: Hlc,
     /// The scratch source.
     pub(crate) into: &'a SourceName,
+    pub(crate) sample: Option<TestSample>,
     pub(crate) request: RequestKey,
 }
 
@@ -76,6 +77,7 @@ pub(crate) async fn submit_scratch_restore(
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
     spec.job_options.log_point = log_point;
     spec.job_options.fallback = fallback;
+    spec.job_options.sample = test.sample;
     let mark = ScratchMark::new(core.env.entropy.next_u64());
     make_scratch(&mut spec, databases, mark);
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;

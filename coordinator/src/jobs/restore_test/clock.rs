@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::sample::choose_sample;
 use crate::actors::schedule_clock::next_of;
 use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
@@ -133,6 +134,7 @@ impl DueTest {
             chain: &layer.path.full,
             end: layer.end,
             into: self.test.into.as_ref().unwrap_or(&template.source),
+            sample: choose_sample(core, &self.test, template),
             request: RequestKey::of_restore_test(self.test.schedule, self.test.next_run),
         };
         submit_scratch_restore(core, restore)

@@ -69,6 +69,8 @@ pub struct SourceStatus {
     pub next_run: Option<Timestamp>,
     /// The worst or oldest outcome among its schedules' restore tests. `None`: they have none.
     pub restore_test: Option<RestoreTestState>,
+    /// Whether the last run of one of those tests loaded only a sample.
+    pub is_test_sampled: bool,
     /// Its problems, the most urgent first.
     pub problems: Vec<Problem>,
 }
@@ -186,6 +188,10 @@ impl Health {
             .iter()
             .flat_map(|schedule| &schedule.restore_test);
         SourceStatus {
+            is_test_sampled: tests
+                .clone()
+                .flat_map(|test| &test.last)
+                .any(|last| !last.sample.is_empty()),
             restore_test: tests.map(RestoreTestState::of).min(),
             name: source.name.clone(),
             state,

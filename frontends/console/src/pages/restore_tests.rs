@@ -78,6 +78,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
     let state = match &test.last {
         Some(last) if !last.passed => ui::status(Tone::Bad, "Failed"),
         _ if !test.overdue_since.is_empty() => ui::status(Tone::Bad, "Overdue"),
+        Some(last) if !last.sample.is_empty() => ui::status(Tone::Ok, "A sample passed"),
         Some(_) => ui::status(Tone::Ok, "Passed"),
         None => ui::status(Tone::Neutral, "No result yet"),
     };
@@ -95,6 +96,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
             @let duration = ui::duration(Millis((pass.duration_seconds * 1000.0) as u64));
             (cx.time(&pass.finished))
             div.muted { (ui::count(pass.rows)) " rows, " (ui::size(pass.bytes)) " in " (duration) }
+            @if !pass.sample.is_empty() { div.muted { "Only a sample: " (pass.sample) } }
         }
     };
     let running = html! { @if test.running != 0 { (ui::job_link(test.running)) } };

@@ -61,6 +61,8 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
                 ("Backups", sentence(&backups)),
                 ("At risk", sentence(&at_risk)),
                 ("Restore test", sentence(&test)),
+                ("First full", sentence(&review.estimate_full(0).to_string())),
+                ("A restore", sentence(&review.describe_restore())),
                 ("Rights", sentence(review.describe_rights())),
                 ("Cost for the server and the store", html! { @for cost in &review.costs { p { (sentence(cost)) "." } } }),
             ])))

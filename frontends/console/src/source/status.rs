@@ -62,6 +62,9 @@ pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Markup {
         Some(RestoreTestState::Failed(time)) => (Tone::Bad, "Failed", Some(time)),
         Some(RestoreTestState::Overdue) => (Tone::Bad, "Overdue", None),
         Some(RestoreTestState::Pending) => (Tone::Neutral, "Not run yet", None),
+        Some(RestoreTestState::Passed(time)) if source.is_test_sampled => {
+            (Tone::Ok, "A sample passed", Some(time))
+        }
         Some(RestoreTestState::Passed(time)) => (Tone::Ok, "Passed", Some(time)),
     };
     html! { (ui::status(tone, label)) @if time.is_some() { " " span.muted { (cx.relative(time)) } } }

@@ -9,7 +9,7 @@ use crate::rows::{ColumnType, ResultColumn, Rows, Value, columns};
 use crate::syntax::ast::{CreateRestoreTest, ScheduleState};
 
 /// The columns of SHOW. Those from `result` to `error` describe the last test.
-pub(super) const COLUMNS: [(&str, ColumnType); 19] = [
+pub(super) const COLUMNS: [(&str, ColumnType); 20] = [
     ("schedule_id", Int),
     ("label", Text),
     ("source", Text),
@@ -29,6 +29,7 @@ pub(super) const COLUMNS: [(&str, ColumnType); 19] = [
     ("error", Text),
     ("last_pass", Time),
     ("last_pass_backup_time", Time),
+    ("sample", Text),
 ];
 
 /// Returns the columns of CREATE, which has no results to show yet.
@@ -122,5 +123,6 @@ fn row(schedule: v1::Schedule) -> Option<Vec<Value>> {
         Value::some_text(last.error.unwrap_or_default().message),
         Value::time(&last_pass.finished),
         Value::time(&last_pass.backup_end),
+        Value::some_text(last.sample),
     ])
 }

@@ -282,6 +282,10 @@ fn cut(
     if database.state.has_changes(relation) {
         bounds.push((bound(1, 0), part_size.0.max(1)));
     }
+    if let Some(size) = database.sample.measure_parts(oid) {
+        // Most spans would have no part of the sample.
+        bounds = vec![(bound(0, 0), size.0.max(1))];
+    }
     let mut spans = Vec::with_capacity(bounds.len());
     for (number, (start, weight)) in bounds.iter().enumerate() {
         let range = KeyRange {

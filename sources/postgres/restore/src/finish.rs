@@ -448,7 +448,11 @@ impl Restorer {
         for relation in relations() {
             let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
             let check = TableCheck::of(&database.state, relation)?;
-            check.check(&loaded, true).or_else(report)?;
+            if database.sample.is_partial(relation.layout.oid) {
+                check.check_later_layers().or_else(report)?;
+            } else {
+                check.check(&loaded, true).or_else(report)?;
+            }
             total.merge(&loaded.stored);
         }
         let differing = postponed_rows::report(database, destination, session, &reporter).await?;

@@ -38,6 +38,15 @@ use crate::{
     load_noted, lock, prefer_fast_compression, verify_noted,
 };
 
+/// A part of a table that the sample of a restore test can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TablePart {
+    /// The base object with this number, without the rows that changed later.
+    Base(u32),
+    /// The first part of the rows that changed.
+    FirstChanges,
+}
+
 /// The base and the changes that a range of a relation covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct RangeContents {
@@ -138,6 +147,8 @@ struct PartLoader<'a> {
     oid: Oid,
     /// Whether rows are written. Otherwise they are only read and summed.
     writes: bool,
+    /// Whether only the first part of the changed rows is loaded.
+    is_sampled: bool,
     layer_reader: &'a dyn LayerReader,
 }
 
@@ -276,11 +287,16 @@ impl Restorer {
             forms: Arc::new(forms),
             table,
             oid: layout.oid,
+            is_sampled: database.sample.is_partial(layout.oid),
             writes: !restore.options.schema_only,
             layer_reader,
         };
         let objects = u32::try_from(objects).unwrap_or(u32::MAX);
+        let is_loaded = |part| database.sample.has_part(layout.oid, part);
         for number in covered.base.0..covered.base.1.min(objects) {
+            if !is_loaded(TablePart::Base(number)) {
+                continue;
+            }
             let done = loader.base(number).await?;
             loader
                 .report_progress(progress, bound(0, number + 1), done)
@@ -288,6 +304,7 @@ impl Restorer {
         }
         if let Some(parts) = changed
             && covered.changed.0 < covered.changed.1
+            && is_loaded(TablePart::FirstChanges)
         {
             loader.changed(parts, covered.changed, progress).await?;
         }
@@ -325,9 +342,13 @@ pub(crate) async fn parts_of(
     let oid = relation.layout.oid;
     let (_, objects) = database.state.base_objects(relation, layer_reader).await?;
     let mut parts: Vec<String> = (0..objects.len())
-        .map(|number| base_part(oid, u32::try_from(number).unwrap_or(u32::MAX)))
+        .map(|number| u32::try_from(number).unwrap_or(u32::MAX))
+        .filter(|number| database.sample.has_part(oid, TablePart::Base(*number)))
+        .map(|number| base_part(oid, number))
         .collect();
-    if database.state.has_changes(relation) {
+    if database.state.has_changes(relation)
+        && database.sample.has_part(oid, TablePart::FirstChanges)
+    {
         parts.push(last_part(oid));
     }
     Ok(parts)
@@ -418,6 +439,9 @@ impl PartLoader<'_> {
                 let done = loaded(outcome, &sum);
                 self.report_progress(progress, bound(1, number + 1), done)
                     .await?;
+            }
+            if self.is_sampled {
+                break;
             }
             // Skip the rows that were loaded earlier or precede the range.
             while self.batch(&parts, &sum).await?.rows > 0 {}

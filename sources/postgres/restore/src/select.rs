@@ -8,8 +8,10 @@ mod log;
 mod log_gaps;
 mod point;
 mod revised_tables;
+mod sample;
 pub mod sequence_values;
 pub mod short_lived_partitions;
+mod sizes;
 pub mod skipped_objects;
 mod stages;
 mod unknown_objects;
@@ -30,6 +32,7 @@ use tokio::sync::OnceCell;
 use self::choice::choose;
 use self::end_times::note_end_times;
 use self::log::LogRestore;
+use self::sample::{DatabaseSample, narrow_to_sample};
 use self::skipped_objects::SkippedObjects;
 use self::unknown_objects::UnknownObjects;
 use crate::placement::Placement;
@@ -81,6 +84,7 @@ pub struct SelectedDatabase {
     /// The SQL condition that selects the rows to restore.
     pub condition: Option<String>,
     pub without: SkippedObjects,
+    pub(crate) sample: DatabaseSample,
     /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
     pub(crate) job_tables: Vec<SelectedRelation>,
     pub(crate) source: Arc<SourceServer>,
@@ -104,6 +108,7 @@ impl SelectedDatabase {
             stage: SelectionStage::Only,
             condition: None,
             without: SkippedObjects::default(),
+            sample: DatabaseSample::default(),
             job_tables: Vec::new(),
             source: Arc::default(),
             placement: OnceCell::new(),
@@ -232,6 +237,7 @@ impl Selection {
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }
+        Box::pin(narrow_to_sample(restore, &mut databases, layer_reader)).await?;
         Box::pin(stages::split(restore, &mut databases, layer_reader)).await?;
         Ok(Self {
             databases,

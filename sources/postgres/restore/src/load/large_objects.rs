@@ -81,7 +81,7 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         let parts = &database.newest()?.catalog.large_objects;
-        if parts.count == 0 {
+        if parts.count == 0 || database.sample.skips_large_objects {
             return Ok(());
         }
         let chunks = read_chunks(self.env(), &self.scratch_dirs, database, layer_reader).await?;

@@ -96,7 +96,7 @@ impl SelectedDatabase {
     /// * it is not known to be small;
     /// * a server crash empties it;
     /// * an extension creates it, and may add rows; or
-    /// * its columns need more than one statement, or a condition selects its rows.
+    /// * its columns need more than one statement, or a condition or a sample selects its rows.
     fn small_bytes(&self, relation: &SelectedRelation) -> Option<u64> {
         let layout = &relation.layout;
         let takes_more = layout.columns.is_empty() || layout.has_text_columns();
@@ -110,6 +110,7 @@ impl SelectedDatabase {
         };
         if takes_more
             || self.condition.is_some()
+            || self.sample.is_partial(layout.oid)
             || is_apart
             || self.state.has_scanned_rows(relation)
             || relation.changes.iter().any(is_carried)

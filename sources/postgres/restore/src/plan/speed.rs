@@ -1,19 +1,12 @@
 //! Estimates the time of a restore, and names the target's settings that would shorten it.
-//!
-//! The rates are the best and the worst of `docs/reference/BENCHMARKS.md`.
 
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_source::LayerReader;
-use holdfast_types::{ByteCount, Fault};
+use holdfast_types::{ByteCount, Fault, TimeEstimate};
 
 use crate::Restorer;
-use crate::select::{Base, SelectedDatabase, Selection, SelectionStage};
-
-/// The seconds for each GiB of rows on two cores: wide rows, and narrow ones with several indexes.
-const SECONDS_PER_GIB: [u64; 2] = [12, 60];
-
-const MILLIS_PER_TABLE: u64 = 6;
+use crate::select::{SelectedDatabase, Selection, SelectionStage};
 
 /// A restore that may take this many seconds is worth advice.
 const MIN_SECONDS: u64 = 5;
@@ -43,47 +36,18 @@ impl Workload {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         for relation in &database.state.relations {
-            let oid = relation.layout.oid;
             self.tables += 1;
-            self.bytes += match &relation.base {
-                Base::Nothing | Base::Before => 0,
-                Base::Spans(place) => {
-                    let layer = &database.state.layers[*place];
-                    layer_reader
-                        .span_bytes(layer.layer, layer.catalog.relation_id(oid))
-                        .await?
-                        .0
-                }
-                Base::Named(place, _) | Base::Shared(place, _) => {
-                    let sum = database.state.layers[*place]
-                        .relation(oid)
-                        .and_then(|entry| entry.sum);
-                    sum.map_or(0, |sum| sum.bytes.0)
-                }
-            };
+            self.bytes += database.measure_base(relation, layer_reader).await?;
         }
         Ok(())
     }
 
-    fn seconds(self) -> [u64; 2] {
-        SECONDS_PER_GIB.map(|rate| {
-            (self.bytes >> 20) * rate / 1024 + self.tables * MILLIS_PER_TABLE / 1000 + 1
-        })
+    fn estimate_time(self) -> TimeEstimate {
+        TimeEstimate::of_restore(ByteCount(self.bytes), self.tables)
     }
 
     fn describe(self) -> String {
-        let [least, most] = self.seconds();
-        let (unit, name) = match least {
-            ..120 => (1, "seconds"),
-            120..7200 => (60, "minutes"),
-            _ => (3600, "hours"),
-        };
-        format!(
-            "{} to {} {name} for {}",
-            least / unit,
-            most / unit + 1,
-            ByteCount(self.bytes)
-        )
+        format!("{} for {}", self.estimate_time(), ByteCount(self.bytes))
     }
 }
 
@@ -103,7 +67,7 @@ impl Restorer {
                 first.add(database, layer_reader).await?;
             }
         }
-        if all.seconds()[1] < MIN_SECONDS {
+        if all.estimate_time().max_seconds < MIN_SECONDS {
             return Ok(Vec::new());
         }
         let mut lines = vec![format!(
@@ -130,24 +94,5 @@ impl Restorer {
             }
         }
         Ok(lines)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_unit_fits_the_time() {
-        let describe = |gib: u64, tables| {
-            Workload {
-                bytes: gib << 30,
-                tables,
-            }
-            .describe()
-        };
-        assert!(describe(1, 4).starts_with("13 to 62 seconds for 1"));
-        assert!(describe(0, 50_000).starts_with("5 to 6 minutes"));
-        assert!(describe(1024, 4).starts_with("3 to 18 hours"));
     }
 }

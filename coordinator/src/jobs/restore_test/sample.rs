@@ -1,0 +1,56 @@
+//! Decides whether a restore test has a limit. Its workers know the sizes, and choose the rows.
+
+use holdfast_ledger::{Ledger, RestoreTestRecord};
+use holdfast_types::{BackupTemplate, TestSample};
+
+use crate::core::Core;
+use crate::submit::is_same_server;
+
+/// The command level that brought samples.
+const SAMPLE_LEVEL: u32 = 4;
+
+/// The beginnings of the versions whose workers cannot decode a sample.
+const RELEASES_WITHOUT_SAMPLES: [&str; 3] = ["0.2.", "0.3.", "0.4."];
+
+/// Returns the sample of the next test, or `None` if that has no limit.
+pub(super) fn choose_sample(
+    core: &Core,
+    test: &RestoreTestRecord,
+    template: &BackupTemplate,
+) -> Option<TestSample> {
+    let limit_mib = template.job_options.prove_limit_mib;
+    // Until an upgrade is complete, the default stays that of the older release.
+    let is_upgraded = core.replica.decodes(SAMPLE_LEVEL) && !core.replica.read(has_older_worker);
+    if !is_upgraded && limit_mib.is_none() {
+        return None;
+    }
+    let is_on_source = core
+        .replica
+        .read(|ledger| is_on_source(ledger, test, template));
+    TestSample::choose(limit_mib, is_on_source, test.next_turn())
+}
+
+/// Returns whether the test restores onto a PostgreSQL server that the schedule backs up, under any source's name.
+fn is_on_source(ledger: &Ledger, test: &RestoreTestRecord, template: &BackupTemplate) -> bool {
+    let list_members = |name| {
+        ledger
+            .source(name)
+            .into_iter()
+            .flat_map(|source| &source.members)
+    };
+    let into = test.into.as_ref().unwrap_or(&template.source);
+    list_members(into).any(|scratch| {
+        list_members(&template.source)
+            .any(|member| is_same_server(&member.address, &scratch.address))
+    })
+}
+
+fn has_older_worker(ledger: &Ledger) -> bool {
+    ledger.workers().any(|worker| {
+        worker.missing_since().is_none()
+            && worker.version != env!("CARGO_PKG_VERSION")
+            && RELEASES_WITHOUT_SAMPLES
+                .iter()
+                .any(|release| worker.version.starts_with(release))
+    })
+}
