@@ -205,3 +205,28 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
     assert_eq!((job.error, job.problems), (None, Vec::new()));
     Truth::read(server, &database).assert_is(&Truth::read(server, &copy), "the point");
 }
+
+/// A scan would wait for the lock.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed() {
+    let table = "CREATE TABLE visits AS SELECT generate_series(1, 40000) AS n";
+    let mut shop = FollowedDatabase::with(table, &[BUDGET]).await;
+    let server = shop.server;
+    let database = shop.database.clone();
+    shop.run_to_point("INSERT INTO visits VALUES (0), (0)")
+        .await;
+    let holder = connect(server, &database).await;
+    holder
+        .batch_execute("BEGIN; LOCK visits")
+        .await
+        .expect("a lock");
+    let inserted = shop.run_to_point("INSERT INTO victims VALUES (1)").await;
+    holder.batch_execute("COMMIT").await.expect("an end");
+    let deleted = shop
+        .run_to_point("DELETE FROM visits WHERE n > 39000")
+        .await;
+    for (point, rows) in [(inserted, "40002"), (deleted, "39002")] {
+        let copy = shop.restore(point, &[]).await.expect("a restore");
+        assert_eq!(server.psql(&copy, "SELECT count(*) FROM visits"), rows);
+    }
+}

@@ -76,6 +76,7 @@ pub(crate) async fn compact(
     let changes = writer.write(&member.env, merging.part_size, layer_writer);
     let changes = changes.await?;
     catalog.rows = changes.names;
+    catalog.has_linked_rows = changes.has_linked_rows;
     catalog.count_changes(&changes.relations);
     read += changes.bytes + merging.copy_objects(&mut catalog, layer_writer).await?;
     layer_writer.catalog(catalog.encode()?).await?;

@@ -13,6 +13,7 @@ mod kept_tables;
 mod last_changes;
 mod observer;
 mod partition_watch;
+pub(crate) mod removals;
 mod resting;
 pub(crate) mod seats;
 mod stream_guard;
@@ -50,6 +51,7 @@ use feed::Feed;
 use followed_server::FollowedServer;
 use kept_tables::{KeptScope, KeptTables};
 use observer::Observer;
+use removals::{RemovalEnds, Removals, SharedRemovals};
 use resting::{IdleRound, StillRounds};
 use seats::Seat;
 use summaries::Summaries;
@@ -95,6 +97,7 @@ struct Follower {
     /// Whether a table may have lost its replica identity, and still be published.
     must_unpublish: bool,
     unusable: UnusableTables,
+    removals: SharedRemovals,
     /// See [`LogRound::spoilt_until`].
     spoilt_until: Option<Timestamp>,
 }
@@ -129,6 +132,10 @@ pub(crate) async fn start(
     let unusable = inherited
         .as_ref()
         .map(|last| last.description.unusable.clone());
+    let removal_ends = match &inherited {
+        Some(last) if last.end.end >= position => last.removal_ends.clone(),
+        _ => RemovalEnds::new(),
+    };
     let ddl = DdlWatch::new(&base.catalog, inherited);
     let _visit = member.seats.visit().await?;
     let session = member.control(&base.catalog.facts.name).await?;
@@ -164,6 +171,7 @@ pub(crate) async fn start(
         unreadable: UnreadableTables::default(),
         must_unpublish: false,
         unusable: Arc::new(Mutex::new(unusable.unwrap_or_default())),
+        removals: Arc::new(Mutex::new(Removals::new(position, removal_ends))),
         spoilt_until: None,
     }))
 }
@@ -184,9 +192,11 @@ async fn read_last_segment(
             return Ok(None);
         };
         let (description, details) = log.description(database, last).await?;
+        let details: Details = from_json(&details)?;
         Ok(Some(InheritedSegment {
             description: Description::decode(&description)?,
-            snapshot: from_json::<Details>(&details)?.snapshot,
+            snapshot: details.snapshot,
+            removal_ends: details.removal_ends,
             end: LogMoment {
                 end: WalPosition(last.end),
                 time: last.until,
@@ -264,7 +274,8 @@ impl Follower {
                 read.commits.add_empty(transaction);
             }
         }
-        let mut is_new = false;
+        let removal_ends = std::mem::take(&mut read.removal_ends);
+        let mut is_new = self.removals.lock().add(removal_ends);
         for table in unusable {
             let earlier = self.unusable.lock().insert(table, end);
             is_new |= earlier.is_none_or(|it| it <= self.base.catalog.end);
@@ -368,6 +379,7 @@ impl Follower {
             && !waiting_backup::is_awaited(session).await?;
         self.quiet_since = is_quiet.then(|| self.quiet_since.unwrap_or(until));
         details.quiet_since = self.quiet_since;
+        details.removal_ends = self.removals.lock().list_ends(&self.base.catalog);
         details.summary = Some(summary);
         let round = LogRound {
             end: self.position.0,
@@ -496,6 +508,7 @@ impl LogFollower for Follower {
         {
             revisions.forget_before(self.base.catalog.end);
         }
+        self.removals.lock().forget_before(self.base.catalog.end);
         self.base = base;
         self.still = None;
         if let Some(seated) = self.seated.take_if(|_| has_lag && self.idle.is_none()) {
@@ -518,6 +531,7 @@ impl LogFollower for Follower {
             previous,
             changes,
             Arc::clone(&self.unusable),
+            Arc::clone(&self.removals),
         )))
     }
 

@@ -54,6 +54,7 @@ use self::stored_contents::StoredContents;
 use self::unlogged_changes::UnloggedChanges;
 use crate::follow::UnusableTables;
 use crate::follow::followed_server::FollowedServer;
+use crate::follow::removals::SharedRemovals;
 use crate::follow::summaries::PointChanges;
 use crate::unreadable_objects::UnreadRelation;
 use crate::yielding::{Lookout, WorkSessions, YieldingWork};
@@ -92,6 +93,7 @@ pub(crate) struct DatabasePoints {
     unlogged: UnloggedChanges,
     changes: PointChanges,
     unusable: UnusableTables,
+    removals: SharedRemovals,
 }
 
 impl DatabasePoints {
@@ -101,6 +103,7 @@ impl DatabasePoints {
         inherited: Option<CompletePoint>,
         changes: PointChanges,
         unusable: UnusableTables,
+        removals: SharedRemovals,
     ) -> Self {
         let own = server
             .dsn
@@ -130,13 +133,16 @@ impl DatabasePoints {
             unlogged: UnloggedChanges::default(),
             changes,
             unusable,
+            removals,
         }
     }
 
     /// Reads the chain's newest layer if it is new, and an earlier follower's copies.
     async fn read_collection(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
         if !(self.base.as_ref()).is_some_and(|base| base.is_newest_of(layer_reader)) {
-            let reading = PointBase::read(&self.server, self.request.database, layer_reader);
+            let removals = SharedRemovals::clone(&self.removals);
+            let reading =
+                PointBase::read(&self.server, self.request.database, layer_reader, removals);
             self.base = Some(reading.await?);
             (self.definitions, self.previous) = (None, None);
         }

@@ -5,6 +5,7 @@
 //! a newer one. No catalog file refers to the objects of an earlier attempt.
 
 mod attempt;
+mod balances;
 mod changes;
 mod checks;
 mod collected_log;
@@ -491,6 +492,7 @@ impl SettleContext<'_> {
             history: changes.is_some_and(|changes| changes.rest.history.is_some()),
             relations: view.relations.iter().map(entry).collect(),
             rows: Vec::new(),
+            has_linked_rows: false,
             shared: Vec::new(),
             versions: Vec::new(),
             truncations: Vec::new(),

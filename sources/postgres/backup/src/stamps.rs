@@ -1,5 +1,7 @@
 //! Reads the stamps of relations.
 
+pub(crate) mod excuses;
+
 use holdfast_postgres_layer::catalog::{
     NameStamp, PublicationMark, RelationStamp, RowHashes, SchemaContent, StampContent, from_json,
 };

@@ -37,8 +37,11 @@ pub use json::{from_json, to_json};
 pub use partitions::Partitions;
 pub use stamp::{NameLag, NameStamp, RelationStamp, RowHashes, SchemaContent, StampContent};
 
-/// The newest version, in which a hold may have no publication, and a layer only the large objects that changed.
-pub const VERSION: u32 = 4;
+/// The newest version, in which changed rows may lack their unchanged values.
+pub const VERSION: u32 = 5;
+
+/// The version in which a hold may have no publication, and a layer only the large objects that changed.
+const WITHOUT_PUBLICATION: u32 = 4;
 
 /// The version in which rows may be carried across DDL.
 const WITH_CARRIED: u32 = 3;
@@ -88,9 +91,12 @@ pub struct DatabaseCatalog {
     pub history: bool,
     /// The relations in the final snapshot, including those without rows.
     pub relations: Vec<RelationEntry>,
-    /// The row objects with the complete final state of each row that changed in the window. See
+    /// The row objects with the final state of each row that changed in the window. See
     /// [`crate::rows`].
     pub rows: Vec<String>,
+    /// Whether some of those rows take unchanged values from the previous layer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_linked_rows: bool,
     /// The row objects that small relations share. A row's key is its relation's OID and its index
     /// in that relation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -219,6 +225,11 @@ impl RelationEntry {
         self.layout.is_tracked() || self.layout.logs_old_rows() && self.standing.named.is_some()
     }
 
+    /// Whether the log can continue the relation only until a row is updated or deleted.
+    pub fn logs_only_insertions(&self) -> bool {
+        self.layout.is_multiset() && !self.layout.logs_old_rows() && self.standing.named.is_some()
+    }
+
     /// Returns the size of the relation's rows in the database's own objects, or `None` if that is
     /// zero or was not counted.
     fn held(&self) -> Option<HeldRows> {
@@ -335,13 +346,15 @@ impl DatabaseCatalog {
     /// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if it cannot be serialised as JSON.
     pub fn encode(&mut self) -> Result<Bytes, Fault> {
         let is_carried = |entry: &RelationEntry| matches!(entry.content, Content::Carried { .. });
-        self.version = if self
+        self.version = if self.has_linked_rows {
+            VERSION
+        } else if self
             .hold
             .as_ref()
             .is_some_and(|hold| hold.publication.is_none())
             || self.large_objects.changed.is_some()
         {
-            VERSION
+            WITHOUT_PUBLICATION
         } else if self.relations.iter().any(is_carried) {
             WITH_CARRIED
         } else if self.shared.is_empty() {

@@ -97,6 +97,10 @@ pub struct Details {
     /// From this time on, the log had no changes, and each round found the same description and sequences.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quiet_since: Option<Timestamp>,
+    /// For tables without a replica identity, by `schema.table`: the position from which on the log has no
+    /// update or deletion. Only the next follower reads this.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removal_ends: BTreeMap<String, WalPosition>,
 }
 
 /// Whether any table gained or lost a partition since the previous round.

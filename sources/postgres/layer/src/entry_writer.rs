@@ -35,6 +35,8 @@ pub struct WrittenObjects {
     pub bytes: u64,
     /// The rows and bytes of each relation that has any.
     pub relations: BTreeMap<Oid, HeldRows>,
+    /// Whether a final row is [linked](FoldEntry::is_linked).
+    pub has_linked_rows: bool,
 }
 
 /// Writes a fold's entries as objects of row versions.
@@ -43,6 +45,7 @@ pub struct EntryWriter {
     form: EntryForm,
     replaced: Arc<BTreeSet<Oid>>,
     ahead: Option<FoldEntry>,
+    has_linked_rows: bool,
 }
 
 impl EntryWriter {
@@ -53,6 +56,7 @@ impl EntryWriter {
             form,
             replaced,
             ahead: None,
+            has_linked_rows: false,
         }
     }
 
@@ -93,6 +97,7 @@ impl EntryWriter {
         if part > 0 {
             written.names.extend(layer_writer.end_rows().await?);
         }
+        written.has_linked_rows = self.has_linked_rows;
         Ok(written)
     }
 
@@ -104,6 +109,7 @@ impl EntryWriter {
             let start = batch.len();
             let before = bytes;
             while let Some(entry) = self.next_of_row(batch.get(start))? {
+                self.has_linked_rows |= entry.is_linked();
                 let row = match self.form {
                     EntryForm::Final => final_row(entry)?,
                     EntryForm::Version => version_row(entry)?,

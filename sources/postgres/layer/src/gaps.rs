@@ -210,7 +210,11 @@ fn table_gap(
         {
             Some(UNUSABLE)
         }
-        Some(stamp) if is_published && stamp.continues(then, layout) => None,
+        Some(stamp)
+            if is_published && stamp.continues(&then.excuse_harmless_ddl(stamp), layout) =>
+        {
+            None
+        }
         _ if then.named.is_some() => Some(REWRITTEN),
         _ => Some(UNPUBLISHED),
     }

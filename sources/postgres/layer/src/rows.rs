@@ -2,7 +2,7 @@
 //!
 //! The key is the relation's OID (u32 BE) followed by the row's [`Key`]. The position is that of
 //! the change. In [`DatabaseCatalog::rows`](crate::catalog::DatabaseCatalog::rows), the value is
-//! the complete [`Tuple`].
+//! the [`Tuple`]. Any values that it lacks are those of the row with its key in the previous layer.
 //!
 //! In [`DatabaseCatalog::versions`](crate::catalog::DatabaseCatalog::versions), the tuple may lack
 //! values. It is preceded by the row's previous key, under which they are found: its length (u32
@@ -50,11 +50,12 @@ pub fn relation_of(row: &Row) -> Result<Oid, Fault> {
 ///
 /// # Errors
 /// [`ErrorCode::Unsupported`](holdfast_types::ErrorCode::Unsupported) if its transaction has more than 2^32 changes.
-/// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if the row is incomplete.
+/// [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if the row is incomplete and not linked.
 pub fn final_row(entry: FoldEntry) -> Result<Row, Fault> {
+    let is_linked = entry.is_linked();
     let change = match entry.op {
         Op::Delete => Change::Delete,
-        Op::Put { row, .. } if row.is_whole() => Change::Put(row.bytes().clone()),
+        Op::Put { row, .. } if is_linked || row.is_whole() => Change::Put(row.bytes().clone()),
         Op::Put { .. } => {
             return Err(Fault::internal(format!(
                 "a row of relation {} is incomplete",
@@ -70,17 +71,15 @@ pub fn final_row(entry: FoldEntry) -> Result<Row, Fault> {
 /// # Errors
 /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if the row does not match `layout`.
 pub fn read_final_row(row: &Row, layout: &Layout) -> Result<FoldEntry, Fault> {
+    let version = version(row, layout)?;
     let op = match &row.change {
         Change::Delete => Op::Delete,
-        Change::Put(value) => Op::Put {
-            row: Tuple::parse(value.clone(), layout.columns.len())?,
-            origin: None,
-        },
+        Change::Put(value) => {
+            let row = Tuple::parse(value.clone(), layout.columns.len())?;
+            Op::link(row, &version.key)
+        }
     };
-    Ok(FoldEntry {
-        version: version(row, layout)?,
-        op,
-    })
+    Ok(FoldEntry { version, op })
 }
 
 /// Encodes a fold entry as a history version.

@@ -129,8 +129,12 @@ impl RowCarrier {
 
     /// Carries a changed row. Its key stays.
     pub fn carry_entry(&self, mut entry: FoldEntry) -> Result<FoldEntry, Fault> {
-        if let Op::Put { row, .. } = &mut entry.op {
+        if let Op::Put { row, origin } = &mut entry.op {
             *row = self.carry_row(row)?;
+            // The row may have lacked only the values of dropped columns.
+            if row.is_whole() {
+                *origin = None;
+            }
         }
         Ok(entry)
     }

@@ -55,6 +55,7 @@ pub struct Fold {
     sorter: Sorter,
     truncations: Truncations,
     reshaped: BTreeMap<Oid, ChangePosition>,
+    links_rows: bool,
 }
 
 impl Fold {
@@ -68,7 +69,16 @@ impl Fold {
             sorter: Sorter::new(keep, disk, directory, memory),
             truncations: Truncations::new(keep),
             reshaped: BTreeMap::new(),
+            links_rows: false,
         }
+    }
+
+    /// Makes a fold of last versions [link](FoldEntry::is_linked) the updates that keep their keys. It must
+    /// then get each event once, and in order.
+    #[must_use]
+    pub fn link_rows(mut self) -> Self {
+        self.links_rows = true;
+        self
     }
 
     /// Adds an event. Duplicates are harmless, so a window can be read again. This blocks if it
@@ -101,9 +111,14 @@ impl Fold {
                 if let Some(old) = change.old_key.clone() {
                     self.sorter.push(version(old), Op::Delete)?;
                 }
+                // The rows of a reshaped relation also lack values that did change.
+                let can_link = self.links_rows
+                    && change.old_key.is_none()
+                    && !self.reshaped.contains_key(&change.relation);
                 let op = match change.new {
                     None => Op::Delete,
-                    // Only history needs the origin of unchanged values. A folded layer rereads
+                    Some(row) if can_link => Op::link(row, &change.key),
+                    // Only history follows unchanged values to another key. A folded layer rereads
                     // them.
                     Some(row) if self.keep == KeepVersions::All && !row.is_whole() => Op::Put {
                         row,
@@ -150,8 +165,8 @@ impl Fold {
         }
     }
 
-    /// Adds an entry from an existing layer. Layers may come in any order. This blocks if it writes
-    /// a run.
+    /// Adds an entry from an existing layer. Older layers must come first. This blocks if it
+    /// writes a run.
     ///
     /// # Errors
     /// The disk is full or fails.
@@ -206,6 +221,7 @@ impl Fold {
             sorter,
             truncations: Truncations::from_last(truncated),
             reshaped,
+            links_rows: false,
         })
     }
 }

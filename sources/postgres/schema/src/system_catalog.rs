@@ -19,5 +19,5 @@ pub use partitions::partitions;
 pub use relations::{
     BetterIdentity, RelationFacts, RelationPrivileges, read, read_measuring, read_one,
 };
-pub use sizes::{keep_smaller, sizes};
+pub use sizes::{keep_smaller, measure_or_estimate, sizes};
 pub use value_types::read_value_types;

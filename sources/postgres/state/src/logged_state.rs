@@ -183,6 +183,22 @@ impl DatabaseState {
         Ok(())
     }
 
+    /// Like [`Self::add_draft`], but readers also check the draft's own balance of rows.
+    pub async fn add_counted_draft(
+        &mut self,
+        catalog: &DatabaseCatalog,
+        rows: NetChanges,
+        scratch: &ScratchDir,
+    ) -> Result<(), Fault> {
+        self.add_draft(catalog.clone(), rows, scratch).await?;
+        if let Some(draft) = self.layers.last_mut() {
+            for (entry, counted) in draft.catalog.relations.iter_mut().zip(&catalog.relations) {
+                entry.net_rows = counted.net_rows;
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn add_changes(&mut self, layer: LayerCatalog, changes: LoggedChanges, end: LogEnd) {
         self.upto = Some(layer.catalog.end);
         self.layers.push(layer);

@@ -156,6 +156,10 @@ impl TableStates {
         };
         let mut gaps = BTreeMap::new();
         for gap in find_gaps(base, &end.description)? {
+            // An increment has only the tables that the next layer has continued by the same lines.
+            if gap.is_lasting && self.state.known.is_some() {
+                continue;
+            }
             if let Some((_, oid)) = gap
                 .key
                 .parts()

@@ -2,8 +2,8 @@
 //! rows that are obsolete.
 //!
 //! The changes of all layers are folded into one sorted file on the worker's disk, with a filter
-//! and an index. History may lack values that an update left unchanged. They come from the row that
-//! had the key at the start of the history, either from an older layer's changes or from the base.
+//! and an index. A change may lack values that an update left unchanged. They come from the row that
+//! had the key at the start of its window, either from an older layer's changes or from the base.
 //! Each such base row is visited exactly once while the base is loaded, and the completed row is
 //! loaded in its place.
 
@@ -401,7 +401,15 @@ fn complete(
         {
             let key = origin.take().unwrap_or_else(|| entry.version.key.clone());
             match start.find(entry.version.relation, &key)? {
-                Some(Op::Put { row: before, .. }) => *row = row.filled_from(&before)?,
+                Some(Op::Put {
+                    row: before,
+                    origin: in_base,
+                }) => {
+                    *row = row.filled_from(&before)?;
+                    if !row.is_whole() {
+                        *origin = in_base;
+                    }
+                }
                 None if has_base => *origin = Some(key),
                 Some(Op::Delete) | None => {
                     return Err(contradiction("a changed row has no earlier version"));

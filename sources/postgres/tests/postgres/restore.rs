@@ -26,6 +26,7 @@ mod settings;
 mod small_tables;
 mod tables;
 mod unpublished;
+mod unread;
 mod wraparound;
 
 use holdfast_env::Env;

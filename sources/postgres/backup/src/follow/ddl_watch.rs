@@ -22,6 +22,7 @@ use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::kept_tables::KeptScope;
+use super::removals::RemovalEnds;
 pub(super) use attribution::RoundCommits;
 use attribution::SeenDdl;
 use table_revisions::TableDifference;
@@ -58,6 +59,7 @@ pub(super) struct DdlWatch {
 
 /// The last segment that an earlier follower has stored.
 pub(super) struct InheritedSegment {
+    pub(super) removal_ends: RemovalEnds,
     pub(super) description: Description,
     pub(super) snapshot: String,
     pub(super) end: LogMoment,

@@ -264,6 +264,7 @@ impl Observer {
             summary: None,
             rollup: None,
             quiet_since: None,
+            removal_ends: BTreeMap::new(),
         };
         Ok(Observation {
             description: self.encoded.clone(),

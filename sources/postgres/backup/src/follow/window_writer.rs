@@ -18,6 +18,7 @@ use std::time::Duration;
 use super::alerts::AlertCandidates;
 use super::ddl_watch::RoundCommits;
 use super::last_changes::LastChanges;
+use super::removals::RemovalEnds;
 
 /// The bytes of messages that are passed to the sink at once.
 const BATCH_BYTES: usize = 256 << 10;
@@ -40,6 +41,18 @@ pub(super) struct RoundSummary {
     pub(super) changes: Summary,
     pub(super) alerts: AlertCandidates,
     pub(super) commits: RoundCommits,
+    pub(super) removal_ends: RemovalEnds,
+}
+
+impl RoundSummary {
+    fn add_removals(&mut self, transaction: &TransactionSummary) {
+        let end = WalPosition(transaction.commit.unwrap_or_default()).plus(1);
+        for (table, counts) in &transaction.tables {
+            if counts.updated + counts.deleted > 0 {
+                self.removal_ends.insert(table.clone(), end);
+            }
+        }
+    }
 }
 
 /// Passes the messages of a window to a sink.
@@ -190,6 +203,7 @@ impl WindowWriter<'_> {
         if let Some(counted) = self.counter.count(message)?.filter(is_new) {
             self.summary.alerts.add(&counted);
             self.summary.commits.add(&counted);
+            self.summary.add_removals(&counted);
             self.summary.changes.add(counted);
         }
         if message.first() == Some(&b'C') {

@@ -15,7 +15,9 @@ use holdfast_types::{Fault, RelationId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::FollowedServer;
+use crate::follow::removals::SharedRemovals;
 use crate::stamps::DatabaseStamps;
+use crate::stamps::excuses::{LARGE_BYTES, TableSize};
 use crate::unreadable_objects::UnreadRelation;
 
 /// The tables whose primary key may be younger than the transaction `$1`.
@@ -26,10 +28,6 @@ WHERE indisprimary AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age($1::pg_
 const WRITTEN_COLUMNS: &str =
     "SELECT ARRAY(SELECT attnum FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attnum > 0
     AND pg_catalog.age(xmin) BETWEEN 0 AND pg_catalog.age($2::pg_catalog.text::pg_catalog.xid))";
-
-/// The size up to which a table is scanned because its definition was changed and changed back, in
-/// bytes. A repeated `GRANT` looks the same.
-const MAX_UNEXPLAINED_BYTES: u64 = 256 << 20;
 
 /// The chain's newest layer, and what has happened to its tables since.
 pub(super) struct PointBase {
@@ -47,6 +45,7 @@ pub(super) struct PointBase {
     stamps: BTreeMap<Oid, RelationStamp>,
     /// The tables that a point could not read.
     pub(super) unreadable: Vec<UnreadRelation>,
+    removals: SharedRemovals,
 }
 
 fn newest_name(layer_reader: &dyn LayerReader) -> Option<Timestamp> {
@@ -58,6 +57,7 @@ impl PointBase {
         server: &FollowedServer,
         database: RelationId,
         layer_reader: &dyn LayerReader,
+        removals: SharedRemovals,
     ) -> Result<Self, Fault> {
         let base = BaseState::read(&server.member.env, database, layer_reader).await?;
         if base.catalog.timeline != server.timeline {
@@ -76,6 +76,7 @@ impl PointBase {
             doubted: BTreeSet::new(),
             stamps: BTreeMap::new(),
             unreadable: Vec::new(),
+            removals,
         })
     }
 
@@ -115,7 +116,8 @@ impl PointBase {
         let since = low_bits(self.snapshot.xmin).to_string();
         let new_keys = session.query(NEW_KEYS, &[&since]).await?;
         let new_keys = BTreeSet::from_iter(new_keys.iter().map(|row| Oid(row.get(0))));
-        let limits = self.find_doubts(stamps);
+        let sizes = self.measure_tables(session, stamps).await?;
+        let limits = self.find_doubts(stamps, &sizes);
         self.doubted.extend(limits.keys());
         self.uncovered
             .extend(system_catalog::keep_smaller(session, limits).await?);
@@ -129,9 +131,16 @@ impl PointBase {
             let is_possible = is_published && !may_have_lost_key && !self.uncovered.contains(&oid);
             let content = match self.layer.relation(oid).zip(stamps.relations.get(&oid)) {
                 Some((then, now)) if is_possible => {
-                    match self.stamps.insert(oid, now.standing.clone()) {
-                        Some(last) if !now.standing.has_types_of(&last) => None,
-                        _ => continue_table(session, then, (layout, &now.standing), &since).await?,
+                    let size = sizes.get(&oid).copied().unwrap_or_default();
+                    let is_followed = then.is_followed()
+                        || then.logs_only_insertions()
+                            && size != TableSize::Small
+                            && self.watch_removals(then);
+                    let last = self.stamps.insert(oid, now.standing.clone());
+                    if is_followed && last.is_none_or(|last| now.standing.has_types_of(&last)) {
+                        continue_table(session, then, (layout, &now.standing), size, &since).await?
+                    } else {
+                        None
                     }
                 }
                 _ => None,
@@ -144,10 +153,32 @@ impl PointBase {
         Ok(logged)
     }
 
+    /// Measures the tables whose size decides whether the log continues them.
+    async fn measure_tables(
+        &self,
+        session: &Session,
+        stamps: &DatabaseStamps,
+    ) -> Result<BTreeMap<Oid, TableSize>, Fault> {
+        let mut tables = Vec::new();
+        for (oid, now) in &stamps.relations {
+            if let Some(then) = self.layer.relation(*oid)
+                && !self.uncovered.contains(oid)
+                && (then.standing != now.standing || then.logs_only_insertions())
+            {
+                tables.push(*oid);
+            }
+        }
+        TableSize::measure(session, &tables).await
+    }
+
     /// Returns the tables whose lines may mean something else than they did, each with the size up to
     /// which it is scanned. One whose last DDL was a `TRUNCATE` only has the
     /// [balance of rows](holdfast_postgres_layer::row_balance), because the next one would spoil each scan.
-    fn find_doubts(&self, stamps: &DatabaseStamps) -> BTreeMap<Oid, u64> {
+    fn find_doubts(
+        &self,
+        stamps: &DatabaseStamps,
+        sizes: &BTreeMap<Oid, TableSize>,
+    ) -> BTreeMap<Oid, u64> {
         let doubts = stamps.relations.iter().filter_map(|(oid, now)| {
             let entry = self
                 .layer
@@ -156,17 +187,27 @@ impl PointBase {
             let then = &entry.standing;
             let ends_with_truncation = now.ends_with_truncation;
             let now = &now.standing;
+            let size = sizes.get(oid).copied().unwrap_or_default();
+            let excused = size.excuse_ddl(&entry.layout, then, now);
             let names = now.named.zip(then.named);
             let is_refilled =
                 ends_with_truncation && names.is_some_and(|(now, then)| now.file != then.file);
-            let may_hide_keys = now.may_hide_key_updates(then) && !is_refilled;
+            let may_hide_keys = now.may_hide_key_updates(&excused) && !is_refilled;
             // Nearly all DDL writes a table's row in `pg_class`, but little leaves that as it was.
             if may_hide_keys && names.is_some_and(|(now, then)| now.class == then.class) {
-                return Some((*oid, MAX_UNEXPLAINED_BYTES));
+                return Some((*oid, LARGE_BYTES));
             }
-            (may_hide_keys || !now.has_definition_of(then)).then_some((*oid, self.small_bytes))
+            let is_touched = may_hide_keys || !now.has_definition_of(then) || excused != *then;
+            is_touched.then_some((*oid, self.small_bytes))
         });
         doubts.collect()
+    }
+
+    /// Returns whether a table has had only insertions since the layer. If the follower then finds another
+    /// change, it discards this point.
+    fn watch_removals(&self, entry: &RelationEntry) -> bool {
+        let table = entry.layout.display_name();
+        self.removals.lock().watch(table, self.layer.catalog.end)
     }
 
     /// Stops continuing the tables that have had an unusable change since the layer. Returns whether
@@ -177,6 +218,13 @@ impl PointBase {
             .iter()
             .filter(|(_, end)| **end > self.layer.catalog.end);
         self.uncovered.extend(recent.map(|(oid, _)| *oid));
+        for entry in &self.layer.catalog.relations {
+            let oid = entry.layout.oid;
+            let is_continued = self.stamps.contains_key(&oid) && !self.uncovered.contains(&oid);
+            if is_continued && entry.logs_only_insertions() && !self.watch_removals(entry) {
+                self.uncovered.insert(oid);
+            }
+        }
         self.uncovered.len() > known
     }
 }
@@ -186,19 +234,20 @@ async fn continue_table(
     session: &Session,
     then: &RelationEntry,
     (layout, stamp): (&Layout, &RelationStamp),
+    size: TableSize,
     since: &str,
 ) -> Result<Option<Content>, Fault> {
-    if !stamp.continues(&then.standing, layout) {
+    let excused = size.excuse_ddl(&then.layout, &then.standing, stamp);
+    if !stamp.continues(&excused, layout) {
         return Ok(None);
     }
-    if then.is_followed()
-        && then.layout.handling == layout.handling
+    if then.layout.handling == layout.handling
         && then.layout.same_form(layout)
-        && stamp.has_form_of(&then.standing)
+        && stamp.has_form_of(&excused)
     {
         return Ok(Some(Content::Continued));
     }
-    if !stamp.can_carry_from(&then.standing)
+    if !stamp.can_carry_from(&excused)
         || !can_carry(&then.layout, then.standing.last_generated, layout)
     {
         return Ok(None);

@@ -266,6 +266,7 @@ async fn read_catalog(
         history: false,
         relations,
         rows: Vec::new(),
+        has_linked_rows: false,
         shared: Vec::new(),
         versions: Vec::new(),
         truncations: Vec::new(),

@@ -214,7 +214,9 @@ impl KnownTable {
         let is_unlogged = table.traits.is_unlogged && self.digests.is_none();
         self.stored.file_node == table.layout.file_node
             && self.stored.has_addresses == table.has_addresses()
-            && table.stamp.has_form_of(&self.stored.stamp)
+            && table
+                .stamp
+                .has_form_of(&self.stored.stamp.excuse_harmless_ddl(&table.stamp))
             && !is_unlogged
     }
 

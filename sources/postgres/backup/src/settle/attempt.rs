@@ -87,6 +87,7 @@ pub(super) async fn settle_once(
         Box::pin(settling.compare(&view, evidence, &changes.folded, &mut catalog)).await?;
         compared.retain(|oid, _| !settling.must_copy.lock().contains(oid));
         Box::pin(settling.compare_early(&view, &compared, &changes, &mut catalog)).await?;
+        Box::pin(settling.check_balances(&changes, &catalog)).await?;
         Box::pin(settling.compare_with_next_full()).await?;
         if settling.must_copy.lock().len() > copied {
             return Ok(None);

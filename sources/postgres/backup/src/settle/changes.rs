@@ -23,7 +23,7 @@ use std::sync::Arc;
 use super::SettleContext;
 use super::doubts::{DoubtedTable, Trust};
 use super::final_snapshot::DatabaseSnapshot;
-use super::fixup::fix_up;
+use super::fixup::{FixUpLimits, fix_up};
 use super::scan::TableScan;
 use crate::late_ddl::ColumnTypes;
 use crate::plan::LogPlan;
@@ -87,7 +87,7 @@ impl WindowHistory {
     }
 }
 
-/// The changes of a window, with all rows complete.
+/// The changes of a window, with all rows complete or linked.
 pub(super) struct WindowChanges {
     pub(super) folded: NetChanges,
     pub(super) rest: WindowHistory,
@@ -103,6 +103,8 @@ pub(super) struct WindowChanges {
     pub(super) logged: NetChanges,
     /// See [`super::doubts::Doubts::touched`].
     pub(super) touched: BTreeSet<Oid>,
+    /// The tables that the log continues only if the chain's rows add up.
+    pub(super) counted: BTreeSet<Oid>,
 }
 
 impl WindowChanges {
@@ -129,7 +131,7 @@ impl ChangeCollector {
                 Ok::<_, Fault>(Fold::new(keep, disk, &own.part(part)?, memory))
             };
             Ok::<_, Fault>(Folds {
-                last: fold(KeepVersions::Last, "changes")?,
+                last: fold(KeepVersions::Last, "changes")?.link_rows(),
                 all: history
                     .then(|| fold(KeepVersions::All, "history"))
                     .transpose()?,
@@ -358,13 +360,17 @@ impl SettleContext<'_> {
             &directory,
             self.member.limits.fold_memory,
         );
-        let unused = replaced.iter().chain(carried.keys()).copied().collect();
+        let limits = FixUpLimits {
+            replaced: replaced.iter().chain(carried.keys()).copied().collect(),
+            linkable: self.list_linkable(&logged, view),
+            throttle: Some(&self.member.throttle),
+        };
         let fixed = fix_up(
             env,
             &session,
             &now,
             logged.clone(),
-            &unused,
+            limits,
             fixes,
             held.lsn(),
         );
@@ -400,7 +406,22 @@ impl SettleContext<'_> {
             scans: Vec::new(),
             logged,
             touched: doubts.touched,
+            counted: doubts.counted,
         })
+    }
+
+    /// Lists the tables whose unchanged values are certainly in the parent layer, under the same keys. A
+    /// full has none, because a row that moved may be in no page range.
+    fn list_linkable(&self, logged: &NetChanges, view: &DatabaseSnapshot) -> BTreeSet<Oid> {
+        if self.window.parent.is_none() {
+            return BTreeSet::new();
+        }
+        let linkable = self.window.planned.iter().filter(|(oid, then)| {
+            let now = view.stamps.relations.get(oid);
+            now.is_some_and(|now| !now.standing.may_hide_key_updates(&then.standing))
+                && !logged.truncated().contains_key(oid)
+        });
+        linkable.map(|(oid, _)| *oid).collect()
     }
 
     /// Finds the tables without a key that are smaller than their changes, which never cancel out in a
@@ -458,6 +479,7 @@ pub(super) async fn write(
     let finals = finals.write(env, part_size, layer_writer).await?;
     let mut bytes = finals.bytes;
     catalog.rows = finals.names;
+    catalog.has_linked_rows = finals.has_linked_rows;
     catalog.count_changes(&finals.relations);
     catalog.commit_times = rest.times;
     catalog.transactions = rest.transactions;

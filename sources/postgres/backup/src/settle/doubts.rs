@@ -3,8 +3,9 @@
 //! Doubt is the default. The log continues a table only if nothing that gives its lines their meaning
 //! was written in the window, or while one of the window's transactions was open. Otherwise the table
 //! itself is asked: by a [scan](super::scan) if its older rows still stand, and else by a copy.
+//! Harmless DDL on a large table is [excused](crate::stamps::excuses).
 
-use holdfast_postgres_layer::catalog::{NameLag, RelationStamp};
+use holdfast_postgres_layer::catalog::{NameLag, RelationStamp, SchemaContent};
 use holdfast_postgres_log::carry::can_carry;
 use holdfast_postgres_log::fold::NetChanges;
 use holdfast_postgres_log::visibility::SnapshotIds;
@@ -21,6 +22,7 @@ use super::fixup::{SnapshotRelation, replaced};
 use super::window::PlannedRelation;
 use crate::plan::LogPlan;
 use crate::stamps::DatabaseStamps;
+use crate::stamps::excuses::TableSize;
 
 /// For each major version, the first minor release whose decoding sees a rename after a transaction
 /// that was open during it.
@@ -57,6 +59,8 @@ pub(super) struct Doubts {
     pub(super) scanned: Vec<DoubtedTable>,
     /// Those that it continues, and that are compared at once because DDL has touched them.
     pub(super) touched: BTreeSet<Oid>,
+    /// Those that it continues if the chain's rows [add up](super::balances).
+    pub(super) counted: BTreeSet<Oid>,
 }
 
 impl SettleContext<'_> {
@@ -67,9 +71,10 @@ impl SettleContext<'_> {
         history: &WindowHistory,
         view: &mut DatabaseSnapshot,
     ) -> Result<Doubts, Fault> {
-        let unfit = self.find_unfit(folded, view);
         let altered = self.find_altered(view);
         let strays = list_stray_names(history, view);
+        let excused = self.excuse_large_tables(&altered, history, view).await?;
+        let unfit = self.find_unfit(folded, &excused, view);
         let renamed = self.list_renamed(view);
         let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, it)));
         let is_published = view.stamps.publication == log.publication;
@@ -83,6 +88,8 @@ impl SettleContext<'_> {
                 continue;
             };
             let stamp = &seen.standing;
+            let is_large = excused.contains_key(oid);
+            let baseline = excused.get(oid).unwrap_or(&then.standing);
             let truncation = folded.truncated().get(oid);
             let may_hide_keys = stamp.may_hide_key_updates(&then.standing)
                 && history.tally(*oid).has_plain_updates
@@ -90,15 +97,27 @@ impl SettleContext<'_> {
             let name = then.layout.name.as_str();
             let has_stray_namesake = strays.contains(name);
             let has_own_lines = is_published
-                && stamp.continues(&then.standing, &then.layout)
+                && stamp.continues(baseline, &then.layout)
                 && (!has_stray_namesake || renamed.contains(name))
                 && !history.keyless.contains(oid);
             let is_touched = altered.contains(oid) || truncation.is_some() || has_stray_namesake;
-            let trust = match (has_own_lines, unfit.contains(oid)) {
+            let is_unfit =
+                unfit.contains(oid) || is_large && has_unexplained_name(&then.standing, stamp);
+            if is_large && has_own_lines && !is_unfit && truncation.is_none() {
+                if !(may_hide_keys && stamp.may_hide_key_updates(baseline)) {
+                    continue;
+                }
+                // The page ranges of a full have no balance.
+                if self.window.parent.is_some() {
+                    doubts.counted.insert(*oid);
+                    continue;
+                }
+            }
+            let trust = match (has_own_lines, is_unfit) {
                 (true, false) if may_hide_keys => Trust::HidesKeys,
                 (true, false) if is_touched => Trust::Whole,
                 (true, false) => continue,
-                (true, true) if stamp.can_carry_from(&then.standing) => Trust::OnlyKeys,
+                (true, true) if stamp.can_carry_from(baseline) => Trust::OnlyKeys,
                 _ => Trust::Nothing,
             };
             let table = DoubtedTable {
@@ -110,7 +129,7 @@ impl SettleContext<'_> {
             let has_usable_form = if then.layout.is_multiset() {
                 history.keyless.contains(oid)
                     && then.layout == **now
-                    && stamp.has_definition_of(&then.standing)
+                    && stamp.has_definition_of(baseline)
                     && truncation.is_none()
             } else {
                 !then.standing.key.is_empty()
@@ -141,6 +160,36 @@ impl SettleContext<'_> {
         Ok(doubts)
     }
 
+    /// Returns the large tables that DDL has touched, each with its earlier stamp after the excused DDL.
+    /// Nothing is excused for a table that may have had lines under another name.
+    async fn excuse_large_tables(
+        &self,
+        altered: &BTreeSet<Oid>,
+        history: &WindowHistory,
+        view: &DatabaseSnapshot,
+    ) -> Result<BTreeMap<Oid, RelationStamp>, Fault> {
+        let strays = list_stray_names(history, view);
+        let mut touched = Vec::new();
+        for (oid, then) in &self.window.planned {
+            if let Some(now) = view.stamps.relations.get(oid)
+                && (altered.contains(oid) || now.standing != then.standing)
+                && !strays.contains(then.layout.name.as_str())
+                && !may_have_been_renamed(then, &now.standing, history)
+            {
+                touched.push(*oid);
+            }
+        }
+        let mut excused = BTreeMap::new();
+        for (oid, size) in TableSize::measure(&self.session, &touched).await? {
+            if size != TableSize::Small {
+                let then = &self.window.planned[&oid];
+                let now = &view.stamps.relations[&oid].standing;
+                excused.insert(oid, size.excuse_ddl(&then.layout, &then.standing, now));
+            }
+        }
+        Ok(excused)
+    }
+
     /// Returns the names of the earlier tables that may have had lines under another schema's name.
     /// They explain stray lines, so their namesakes are only compared.
     fn list_renamed(&self, view: &DatabaseSnapshot) -> BTreeSet<&str> {
@@ -162,7 +211,12 @@ impl SettleContext<'_> {
     }
 
     /// Returns the planned tables whose file, columns, key or types were written.
-    fn find_unfit(&self, folded: &NetChanges, view: &DatabaseSnapshot) -> BTreeSet<Oid> {
+    fn find_unfit(
+        &self,
+        folded: &NetChanges,
+        excused: &BTreeMap<Oid, RelationStamp>,
+        view: &DatabaseSnapshot,
+    ) -> BTreeSet<Oid> {
         let planned = self.window.planned.iter();
         let layouts = planned
             .clone()
@@ -176,7 +230,8 @@ impl SettleContext<'_> {
         });
         let written = planned.filter(|(oid, then)| {
             let now = view.stamps.relations.get(oid);
-            now.is_none_or(|now| !now.standing.has_definition_of(&then.standing))
+            let baseline = excused.get(oid).unwrap_or(&then.standing);
+            now.is_none_or(|now| !now.standing.has_definition_of(baseline))
         });
         let written = written.map(|(oid, _)| *oid).collect();
         replaced(&layouts.collect(), &in_snapshot.collect(), folded, &written)
@@ -253,6 +308,28 @@ impl Doubts {
     }
 }
 
+/// Whether a table's name or schema was written, and no harmless DDL explains that.
+fn has_unexplained_name(then: &RelationStamp, now: &RelationStamp) -> bool {
+    let names = now.named.zip(then.excuse_harmless_ddl(now).named);
+    names.is_some_and(|(now, then)| !now.has_name_of(&then))
+}
+
+/// Whether a table's name was written, and a name that no table has any more had lines with its columns.
+fn may_have_been_renamed(
+    then: &PlannedRelation,
+    now: &RelationStamp,
+    history: &WindowHistory,
+) -> bool {
+    let layout = &then.layout;
+    let is_own_column = |name: &String| {
+        layout.generated.contains(name) || layout.columns.iter().any(|column| column.name == *name)
+    };
+    let mut strays = history.unplanned.iter().filter(|table| table.oid == Oid(0));
+    let names = now.named.zip(then.standing.named);
+    names.is_some_and(|(now, then)| now.name_xid != then.name_xid)
+        && strays.any(|stray| stray.columns.iter().flatten().all(is_own_column))
+}
+
 /// Returns the names of the tables that had lines in a schema that does not exist. Such a line may be
 /// that of any table with this name.
 fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> BTreeSet<&'a str> {
@@ -266,6 +343,8 @@ fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> 
 #[derive(Debug, Default)]
 pub(super) struct NameVersions {
     schemas: BTreeSet<u32>,
+    /// The contents of those schemas, by the hashes of their names.
+    schema_contents: BTreeMap<i64, SchemaContent>,
     /// Both labels and types, by their OIDs.
     parts: BTreeSet<(String, String)>,
 }
@@ -282,13 +361,21 @@ impl NameVersions {
 
     pub(super) fn add(&mut self, stamp: &RelationStamp) {
         self.schemas.extend(stamp.named.map(|it| it.schema_xid));
+        if let Some(content) = stamp.content {
+            self.schema_contents
+                .insert(content.schema.row.meaning, content.schema);
+        }
         self.parts.extend(list_parts(stamp));
     }
 
     fn has_all_of(&self, stamp: &RelationStamp) -> bool {
+        let is_excused = stamp.content.is_some_and(|now| {
+            let then = self.schema_contents.get(&now.schema.row.meaning);
+            then.is_some_and(|then| now.schema.explains_write_since(*then))
+        });
         stamp
             .named
-            .is_none_or(|it| self.schemas.contains(&it.schema_xid))
+            .is_none_or(|named| is_excused || self.schemas.contains(&named.schema_xid))
             && list_parts(stamp).all(|part| self.parts.contains(&part))
     }
 }

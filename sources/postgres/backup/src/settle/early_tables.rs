@@ -22,7 +22,7 @@ use super::changes::{self, ChangeCollector, WindowHistory};
 use super::collected_log::Reach;
 use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
-use super::fixup::fix_up;
+use super::fixup::{FixUpLimits, fix_up};
 use super::scan_merge::SortedEntries;
 use crate::early_reads::read_blocks;
 use crate::late_ddl::ColumnTypes;
@@ -209,12 +209,16 @@ impl LateLog {
             &directory,
             member.limits.fold_memory,
         );
+        let limits = FixUpLimits {
+            replaced: unusable.clone(),
+            ..FixUpLimits::default()
+        };
         let (changes, failed) = fix_up(
             env,
             &session,
             &layouts,
             logged,
-            &unusable,
+            limits,
             fixes,
             held.lsn(),
         )

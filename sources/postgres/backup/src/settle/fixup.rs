@@ -15,6 +15,7 @@ use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::session::{
     STATEMENT_DEADLINE, Session, fault, is_permanent_read_error, is_undefined_function, sql_state,
 };
+use holdfast_postgres_server::throttle::Throttle;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_types::{ErrorCode, Fault, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,11 +87,20 @@ pub fn replaced(
         .collect()
 }
 
+/// The limits of a fix-up's reads.
+#[derive(Default)]
+pub struct FixUpLimits<'a> {
+    /// The relations that were dropped or are read elsewhere. Their rows are removed from the fold.
+    pub replaced: BTreeSet<Oid>,
+    /// The relations whose [linked](FoldEntry::is_linked) rows stay incomplete, because the previous layer
+    /// has their values.
+    pub linkable: BTreeSet<Oid>,
+    pub throttle: Option<&'a Throttle>,
+}
+
 /// Rereads the incomplete changed rows.
 ///
-/// `session` must be a data session under the final snapshot,
-/// whose LSN is `f`. The rows of the relations in `replaced` are removed from the fold, because
-/// those relations were dropped or are read elsewhere.
+/// `session` must be a data session under the final snapshot, whose LSN is `f`.
 ///
 /// `layouts` must come from the final snapshot, because names may have changed since the plan.
 /// `fixes` is an empty sorter with [`holdfast_postgres_log::fold::KeepVersions::Last`].
@@ -108,18 +118,25 @@ pub async fn fix_up(
     session: &Session,
     layouts: &BTreeMap<Oid, Arc<Layout>>,
     folded: NetChanges,
-    replaced: &BTreeSet<Oid>,
+    limits: FixUpLimits<'_>,
     fixes: Sorter,
     f: WalPosition,
 ) -> Result<(NetChanges, BTreeMap<Oid, Fault>), Fault> {
-    let mut replaced = replaced.clone();
+    let reader = RowRereader {
+        env,
+        session,
+        throttle: limits.throttle,
+    };
+    let mut replaced = limits.replaced;
+    let linkable = Arc::new(limits.linkable);
     let mut failed = BTreeMap::new();
     let mut unresolved = folded.rows();
     let mut prepared: Option<KeyQuery> = None;
     let mut fixes = Some(fixes);
     let mut read = BTreeSet::new();
     loop {
-        let (rows, batch) = next_batch(env, unresolved, replaced.clone()).await?;
+        let (rows, batch) =
+            next_batch(env, unresolved, replaced.clone(), Arc::clone(&linkable)).await?;
         unresolved = rows;
         let Some(relation) = batch.first().map(|entry| entry.version.relation) else {
             break;
@@ -147,8 +164,7 @@ pub async fn fix_up(
                 Some(ready) if ready.is_for(relation, keys.len()) => ready,
                 _ => prepare(session, layout, keys.len()).await?,
             };
-            let reading = reread(env, session, layout, &statement, keys, &mut fixes, f);
-            let reading = reading.await;
+            let reading = reread(&reader, layout, &statement, keys, &mut fixes, f).await;
             reading.map_err(|fault| fault.context(layout.display_name()))?;
             Ok::<_, Fault>(statement)
         };
@@ -189,12 +205,14 @@ async fn next_batch(
     env: &Env,
     mut rows: FoldedRows,
     replaced: BTreeSet<Oid>,
+    linkable: Arc<BTreeSet<Oid>>,
 ) -> Result<(FoldedRows, Vec<FoldEntry>), Fault> {
     env.blocking(move || {
         let mut batch: Vec<FoldEntry> = Vec::new();
         while batch.len() < BATCH_KEYS {
             let relation = batch.first().map(|entry| entry.version.relation);
             match rows.next_unresolved(&replaced, relation)? {
+                Some(entry) if entry.is_linked() && linkable.contains(&entry.version.relation) => {}
                 Some(entry) => batch.push(entry),
                 None => break,
             }
@@ -217,16 +235,27 @@ impl KeyQuery {
     }
 }
 
+/// What the statements of a fix-up share.
+struct RowRereader<'a> {
+    env: &'a Env,
+    session: &'a Session,
+    throttle: Option<&'a Throttle>,
+}
+
 /// Rereads the rows with these keys. All of them must exist.
 async fn reread(
-    env: &Env,
-    session: &Session,
+    reader: &RowRereader<'_>,
     layout: &Layout,
     prepared: &KeyQuery,
     keys: Vec<Key>,
     fixes: &mut Option<Sorter>,
     f: WalPosition,
 ) -> Result<(), Fault> {
+    let RowRereader {
+        env,
+        session,
+        throttle,
+    } = *reader;
     let parts: Vec<_> = keys.iter().flat_map(Key::parts).map(BinaryValue).collect();
     let query = session.client().query_raw(&prepared.statement, parts);
     let rows = session.within(STATEMENT_DEADLINE, query).await?;
@@ -250,6 +279,11 @@ async fn reread(
         if is_over || bytes >= BATCH_BYTES {
             let rows = std::mem::take(&mut batch);
             let relation = layout.oid;
+            if let Some(throttle) = throttle {
+                // The server reads a page for each row, besides its large values.
+                let page_bytes = rows.len() as u64 * session.info().page_bytes;
+                throttle.pass(page_bytes + bytes as u64).await;
+            }
             bytes = 0;
             let mut sorter = fixes.take().ok_or_else(lost)?;
             let storing = move || {

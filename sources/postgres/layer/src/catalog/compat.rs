@@ -111,6 +111,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         history: false,
         relations: relations.into_iter().map(entry).collect(),
         rows: vec!["1-2-3-2.hfs".to_owned()],
+        has_linked_rows: version >= 5,
         shared,
         versions: Vec::new(),
         truncations: Vec::new(),

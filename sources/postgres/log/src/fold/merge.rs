@@ -50,10 +50,13 @@ impl RunMerge {
             if !replaces {
                 break;
             }
-            match self.pop()? {
-                Some(later) => entry = later,
-                None => break,
+            let Some(mut later) = self.pop()? else {
+                break;
+            };
+            if self.keep == KeepVersions::Last {
+                later.op.inherit_values(&later.version.key, &entry.op)?;
             }
+            entry = later;
         }
         Ok(Some(entry))
     }

@@ -142,7 +142,7 @@ impl NetChanges {
     /// copied in full. Blocking.
     ///
     /// # Errors
-    /// The disk is full or fails. [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if a row is still incomplete.
+    /// The disk is full or fails. [`ErrorCode::Internal`](holdfast_types::ErrorCode::Internal) if a row is still incomplete, and not linked.
     pub fn overlay(self, mut fixes: Sorter, replaced: &BTreeSet<Oid>) -> Result<Self, Fault> {
         fixes.adopt(self.run)?;
         let run = fixes.finish_filtered(|entry| {
@@ -150,10 +150,12 @@ impl NetChanges {
                 return Ok(false);
             }
             match &entry.op {
-                Op::Put { row, .. } if !row.is_whole() => Err(Fault::internal(format!(
-                    "a changed row of relation {} was not read again",
-                    entry.version.relation
-                ))),
+                Op::Put { row, .. } if !row.is_whole() && !entry.is_linked() => {
+                    Err(Fault::internal(format!(
+                        "a changed row of relation {} was not read again",
+                        entry.version.relation
+                    )))
+                }
                 Op::Put { .. } | Op::Delete => Ok(true),
             }
         })?;

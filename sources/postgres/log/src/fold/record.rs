@@ -34,7 +34,8 @@ pub enum Op {
     Put {
         /// The row's values, possibly without the unchanged ones.
         row: Tuple,
-        /// The previous key, if it differs. The row's unchanged values are found under it.
+        /// The key under which the row's unchanged values are found. A history has it only if it
+        /// differs from the row's own.
         origin: Option<Key>,
     },
 }
@@ -46,6 +47,47 @@ pub struct FoldEntry {
     pub version: Version,
     /// The change.
     pub op: Op,
+}
+
+impl Op {
+    /// Puts the row with `key`. If the row lacks values, it is [linked](FoldEntry::is_linked).
+    pub fn link(row: Tuple, key: &Key) -> Self {
+        let origin = (!row.is_whole()).then(|| key.clone());
+        Self::Put { row, origin }
+    }
+
+    fn is_linked(&self, key: &Key) -> bool {
+        matches!(self, Self::Put { row, origin: Some(origin) } if origin == key && !row.is_whole())
+    }
+
+    /// Gives a linked row with `key` the values of the version that it replaces. Any values that both
+    /// lack are where that version has them.
+    pub(super) fn inherit_values(&mut self, key: &Key, earlier: &Self) -> Result<(), Fault> {
+        if self.is_linked(key)
+            && let Self::Put { row, origin } = self
+        {
+            *origin = None;
+            if let Self::Put {
+                row: earlier_row,
+                origin: earlier_origin,
+            } = earlier
+            {
+                *row = row.filled_from(earlier_row)?;
+                if !row.is_whole() {
+                    origin.clone_from(earlier_origin);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FoldEntry {
+    /// Whether the row lacks values that the previous version under its own key has. A fold of last
+    /// versions fills them in, so it must get the versions of such a row in order.
+    pub fn is_linked(&self) -> bool {
+        self.op.is_linked(&self.version.key)
+    }
 }
 
 const DELETE: u8 = 0;

@@ -63,7 +63,7 @@ impl Sorter {
     ///
     /// # Errors
     /// The disk is full or fails.
-    pub fn push(&mut self, mut version: Version, op: Op) -> Result<(), Fault> {
+    pub fn push(&mut self, mut version: Version, mut op: Op) -> Result<(), Fault> {
         if let Some((writer, last)) = &mut self.open
             && version > *last
             && (self.keep == KeepVersions::All || !version.is_same_row(last))
@@ -74,13 +74,17 @@ impl Sorter {
         }
         self.close()?;
         let position = version.position;
-        let bytes = memory(&version, &op);
+        let mut bytes = memory(&version, &op);
         if self.keep == KeepVersions::Last {
             version.position = ChangePosition::start_of(WalPosition::ZERO);
         }
         match self.pending.entry(version) {
             btree_map::Entry::Occupied(known) if known.get().0 > position => return Ok(()),
             btree_map::Entry::Occupied(mut known) => {
+                if self.keep == KeepVersions::Last {
+                    op.inherit_values(&known.key().key, &known.get().1)?;
+                    bytes = memory(known.key(), &op);
+                }
                 let (_, old) = known.insert((position, op));
                 self.pending_bytes -= memory(known.key(), &old);
             }

@@ -39,13 +39,25 @@ pub async fn keep_smaller(
     limits: BTreeMap<Oid, u64>,
 ) -> Result<Vec<Oid>, Fault> {
     let tables = Vec::from_iter(limits.keys().copied());
-    let mut bytes = estimate_bytes(session, &tables).await?;
-    let measured = sizes(session, &tables).await?.into_iter();
-    bytes.extend(measured.map(|(oid, (_, total))| (oid, total)));
+    let bytes = measure_or_estimate(session, &tables).await?;
     let smaller = limits
         .into_iter()
         .filter(|(oid, limit)| bytes.get(oid).is_some_and(|bytes| bytes <= limit));
     Ok(smaller.map(|(oid, _)| oid).collect())
+}
+
+/// Returns the total size of each table, in bytes. That of a locked table is an estimate.
+///
+/// # Errors
+/// A query fails.
+pub async fn measure_or_estimate(
+    session: &Session,
+    tables: &[Oid],
+) -> Result<BTreeMap<Oid, u64>, Fault> {
+    let mut bytes = estimate_bytes(session, tables).await?;
+    let measured = sizes(session, tables).await?.into_iter();
+    bytes.extend(measured.map(|(oid, (_, total))| (oid, total)));
+    Ok(bytes)
 }
 
 /// Returns the total size of each table as of its last `VACUUM` or `ANALYZE`, without a lock.

@@ -353,7 +353,14 @@ impl Job {
                         holdfast_postgres::log::fold::Op::Delete => {
                             by_key.remove(&entry.version.key)
                         }
-                        holdfast_postgres::log::fold::Op::Put { row, .. } => {
+                        holdfast_postgres::log::fold::Op::Put { mut row, origin } => {
+                            if let Some(origin) = origin {
+                                let earlier =
+                                    Tuple::parse(by_key[&origin][0].clone(), layout.columns.len());
+                                row = row
+                                    .filled_from(&earlier.expect("a row"))
+                                    .expect("the same columns");
+                            }
                             by_key.insert(entry.version.key, vec![row.bytes().clone()])
                         }
                     };

@@ -1,7 +1,7 @@
 //! Takes a backup as the product does, and reassembles it as a restore does.
 
 use holdfast_env::Env;
-use holdfast_postgres::backup::settle::fixup::{SnapshotRelation, fix_up, replaced};
+use holdfast_postgres::backup::settle::fixup::{FixUpLimits, SnapshotRelation, fix_up, replaced};
 use holdfast_postgres::log::changes::{ChangeStream, WindowRequest, wait_until_flushed};
 use holdfast_postgres::log::fold::{Fold, KeepVersions, NetChanges, Op, Sorter};
 use holdfast_postgres::log::key::Key;
@@ -218,7 +218,11 @@ impl Chain {
         }
         let disk = Arc::clone(&self.env.disk);
         let fixes = Sorter::new(KeepVersions::Last, disk, &self.directory(), MEMORY);
-        let fixed = fix_up(&self.env, session, &layouts, folded, &replaced, fixes, at);
+        let limits = FixUpLimits {
+            replaced,
+            ..FixUpLimits::default()
+        };
+        let fixed = fix_up(&self.env, session, &layouts, folded, limits, fixes, at);
         let (folded, failed) = fixed.await?;
         assert!(failed.is_empty(), "{failed:?}");
         Ok(Layer {

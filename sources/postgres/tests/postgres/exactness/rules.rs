@@ -1,7 +1,7 @@
 //! One deterministic test for each correctness rule. Each shows the damage without the rule, and
 //! that the rule prevents it.
 
-use holdfast_postgres::backup::settle::fixup::{fix_up, must_be_read_whole};
+use holdfast_postgres::backup::settle::fixup::{FixUpLimits, fix_up, must_be_read_whole};
 use holdfast_postgres::log::changes::ChangePosition;
 use holdfast_postgres::log::fold::{KeepVersions, LastTruncation, NetChanges, Op, Sorter};
 use holdfast_postgres::log::pages::check_file_node;
@@ -385,7 +385,7 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
         OpenOutcome::Changed(_, change) => assert_eq!(change, LayoutChange::Gone),
         OpenOutcome::Reading(_) => panic!("it reads the other table"),
     }
-    let none = BTreeSet::new();
+    let limits = FixUpLimits::default();
     let directory = chain.directory();
     let fixes = Sorter::new(
         KeepVersions::Last,
@@ -397,7 +397,7 @@ async fn a_table_that_was_swapped_after_the_snapshot_is_not_taken_for_the_other(
     let env = &chain.env;
     let planned = &chain.planned;
     let at = slot.position;
-    let error = fix_up(env, &reader, planned, folded, &none, fixes, at).await;
+    let error = fix_up(env, &reader, planned, folded, limits, fixes, at).await;
     assert!(needs_new_snapshot(&error.expect_err("noticed")));
 }
 

@@ -19,7 +19,7 @@ const SCHEMA: &str = "CREATE SCHEMA s;
 /// This makes the changes of a table's row in `pg_class` look like those of ordinary DDL.
 const GRANT: &str = "GRANT SELECT ON s.t TO PUBLIC";
 
-const HIDDEN_KEY_UPDATE: &str =
+pub(super) const HIDDEN_KEY_UPDATE: &str =
     "ALTER TABLE s.t REPLICA IDENTITY NOTHING; UPDATE s.t SET id = -id WHERE id IN (5, 6);
     ALTER TABLE s.t REPLICA IDENTITY DEFAULT";
 
@@ -56,15 +56,15 @@ const WINDOWS: [(&str, &str, bool); 16] = [
 ];
 
 /// A database and its chain.
-struct ChainedDatabase {
+pub(super) struct ChainedDatabase {
     server: &'static Server,
-    source: PostgresMember,
+    pub(super) source: PostgresMember,
     database: String,
-    chain: Chain,
+    pub(super) chain: Chain,
 }
 
 impl ChainedDatabase {
-    async fn start(server: &'static Server, source: PostgresMember) -> Self {
+    pub(super) async fn start(server: &'static Server, source: PostgresMember) -> Self {
         let database = server.create_database("unpublished");
         server.psql(&database, SCHEMA);
         let chain = Chain::default();
@@ -78,7 +78,7 @@ impl ChainedDatabase {
         chained
     }
 
-    async fn back_up(&mut self, sql: &str) {
+    pub(super) async fn back_up(&mut self, sql: &str) {
         self.server.psql(&self.database, sql);
         let target = Target::Databases(vec![self.database.clone()]);
         self.chain
@@ -87,7 +87,7 @@ impl ChainedDatabase {
     }
 
     /// Restores a chain, and returns whether that equals the database, and the problems.
-    async fn restore(&self, chain: &Chain, job: u64) -> (bool, Vec<String>) {
+    pub(super) async fn restore(&self, chain: &Chain, job: u64) -> (bool, Vec<String>) {
         let name = format!("{}_{job}", self.database);
         let restore = renamed(job, &self.database, &name, None);
         let restored = Box::pin(chain.restore(&restorer(self.server), &restore)).await;
