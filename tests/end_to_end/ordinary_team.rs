@@ -4,6 +4,7 @@
 mod harms;
 mod moving;
 mod providers;
+mod replica_reads;
 mod replicas;
 
 use holdfast_postgres_testing::{Options, Server};

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Action, Ledger, Outcome};
 use holdfast_types::{
-    ChainKey, JobSpec, KeyId, ScheduleChange, ScheduleId, SealedBytes, Timestamp,
+    ChainKey, JobSpec, KeyId, ReplicaRecord, ScheduleChange, ScheduleId, SealedBytes, Timestamp,
 };
 
 use crate::specs;
@@ -113,6 +113,29 @@ fn every_secret_is_sealed_again() {
         (count(&world.ledger, OLD), count(&world.ledger, NEW)),
         (0, 10)
     );
+}
+
+#[test]
+fn a_replica_needs_level_four_and_its_password_is_sealed_again() {
+    let (mut world, _) = crate::moves::with_chain();
+    let mut source = crate::moves::source(&world);
+    source.members[0].replica = Some(ReplicaRecord {
+        address: "replica:1".to_owned(),
+        secret: Some(old("replica")),
+    });
+    let update = Action::UpdateSource {
+        source,
+        track_moves: true,
+    };
+    assert_eq!(update.level(), 4);
+    world.done(update);
+    let resealing = reseal(&world.ledger);
+    world.done(resealing);
+    let replica = crate::moves::source(&world).members.remove(0).replica;
+    let sealed = replica
+        .and_then(|replica| replica.secret)
+        .expect("a password");
+    assert!(sealed.as_bytes().starts_with(NEW.as_bytes()));
 }
 
 #[test]

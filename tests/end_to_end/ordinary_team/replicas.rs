@@ -16,18 +16,22 @@ const IMPORT: &str = "BEGIN; DO $$ BEGIN FOR n IN 1..100 LOOP
 
 const COUNT: &str = "SELECT count(*) FROM shop.products";
 
-fn describe_primary(options: Options) -> Options {
+pub(super) fn describe_primary(options: Options) -> Options {
     require_passwords(options).set("hot_standby_feedback", "on")
 }
 
-async fn wait_for_replay(primary: &Server, replica: &Server) {
+pub(super) async fn wait_for_replay(primary: &Server, replica: &Server) {
     let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
     let has_replayed = format!("pg_last_wal_replay_lsn() >= '{end}'");
     wait_for(replica, "postgres", &has_replayed).await;
 }
 
 /// Begins the import, and leaves it open until the replica knows of it and of a later commit.
-async fn begin_import(application: &Application<'_>, primary: &Server, replica: &Server) -> Client {
+pub(super) async fn begin_import(
+    application: &Application<'_>,
+    primary: &Server,
+    replica: &Server,
+) -> Client {
     let import = connect(primary, "shop").await;
     let sql = format!("SET application_name = import; {IMPORT}");
     import.batch_execute(&sql).await.expect("an import");

@@ -9,6 +9,7 @@ mod grammar;
 mod history;
 mod ingredients;
 mod picker;
+mod replica;
 mod rows;
 mod standby;
 mod timeline;
@@ -45,6 +46,8 @@ pub(crate) struct Limits {
     pub(crate) is_local: bool,
     /// Whether a standby takes the place of the other readers.
     pub(crate) has_standby: bool,
+    /// Whether backups read from a replica of the source.
+    pub(crate) has_replica: bool,
 }
 
 /// Returns the script of a seed, and what it reaches.
@@ -94,6 +97,9 @@ pub(crate) fn generate(seed: u64, limits: Limits) -> Result<(Script, Coverage)> 
     script.setup.small_bytes = (seed % 2 == 1).then(|| "0".to_owned());
     if limits.has_standby {
         script = standby::replace_checks(&script, seed);
+    }
+    if limits.has_replica {
+        script = replica::add_events(&script, seed);
     }
     coverage.note_script(&script, &commands);
     Ok((script, coverage))

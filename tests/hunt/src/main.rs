@@ -68,6 +68,9 @@ struct Arguments {
     /// Read each seed through a standby and its promotion, instead of the other readers
     #[arg(long, global = true)]
     standby: bool,
+    /// Let backups read from a replica that lags, stalls, crashes and is promoted
+    #[arg(long, global = true)]
+    replica: bool,
     /// Print each of Holdfast's steps with its time, and all that it complains of
     #[arg(long, global = true)]
     trace: bool,
@@ -130,6 +133,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         groups: arguments.groups.get(),
         is_local: arguments.local,
         has_standby: arguments.standby,
+        has_replica: arguments.replica,
     };
     let program = || find_program(arguments);
     match &arguments.command {

@@ -4,6 +4,7 @@ pub(crate) mod application;
 mod cluster;
 pub(crate) mod directory;
 pub(crate) mod mark;
+mod replica;
 
 use holdfast_postgres_testing::Server;
 use holdfast_types::Timestamp;
@@ -23,6 +24,7 @@ use application::{Application, Effect};
 use cluster::Cluster;
 use directory::PlayDirectory;
 use mark::{Mark, PendingMark, Truth};
+use replica::SourceReplica;
 
 /// How long a step waits for Holdfast to reach an edge.
 const EDGE_WAIT: Duration = Duration::from_secs(3);
@@ -64,6 +66,7 @@ struct Play<'a> {
     source: &'a Server,
     directory: &'a Path,
     cluster: Cluster<'a>,
+    replica: Option<SourceReplica>,
     application: Application,
     checker: Checker<'a>,
     jobs: Vec<StartedJob>,
@@ -92,6 +95,7 @@ pub(crate) fn play(script: &Script, program: &Program) -> Result<Outcome> {
         application: Application::connect(&source, program.max_wait)?,
         checker: Checker::new(script, program, &source, directory, cluster.collection()),
         cluster,
+        replica: None,
         jobs: Vec::new(),
         marks: BTreeMap::new(),
         pending_mark: None,
@@ -178,6 +182,17 @@ impl Play<'_> {
                 self.await_edge("a snapshot is taken", |it| Ok(it.cluster.is_dump_waiting()))?
             }
             Event::AwaitJobs => self.await_jobs()?,
+            Event::Replica(event) => {
+                let replica = match self.replica.take() {
+                    Some(replica) if !replica.is_promoted() => replica,
+                    _ => {
+                        let replica = SourceReplica::start(self.source)?;
+                        self.cluster.set_replica(&replica.server)?;
+                        replica
+                    }
+                };
+                self.replica.insert(replica).take_event(event)?;
+            }
             Event::Kill => {
                 self.cluster.kill();
                 self.checker.kill_standby()?;

@@ -86,6 +86,22 @@ pub(crate) enum Event {
     Crash,
     /// Kills the server, starts it as a standby, and promotes it.
     Failover,
+    /// Happens to the source's replica, which the first such event starts.
+    Replica(ReplicaEvent),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReplicaEvent {
+    /// It replays each commit at once.
+    Follow,
+    /// It replays each commit a second late.
+    Lag,
+    /// It replays no further commit.
+    Stall,
+    /// It is killed, and starts again.
+    Crash,
+    /// It leaves the source's history. The next event starts a new replica.
+    Promote,
 }
 
 /// The way in which a reader is asked for a state.

@@ -119,6 +119,27 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
+    /// Lets backups read from a replica of the source.
+    pub(crate) fn set_replica(&mut self, replica: &Server) -> Result<()> {
+        self.start()?;
+        let member = format!("main={}", self.dsn);
+        let replica = replica.dsn_as(self.setup.role.as_deref().unwrap_or("postgres"), DATABASE);
+        let words = [
+            "source",
+            "update",
+            DATABASE,
+            "--member",
+            &member,
+            "--replica",
+            &replica,
+        ];
+        let answer = program::run(&mut self.command(&words))?;
+        if !answer.is_ok() {
+            return Err(format!("the replica is refused: {}", answer.stderr).into());
+        }
+        Ok(())
+    }
+
     fn repeat(&self, command: &mut Command, is_early: impl Fn(&Output) -> bool) -> Result<Output> {
         let started = Instant::now();
         loop {

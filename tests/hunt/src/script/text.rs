@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{Address, Event, Job, Reader, Script, Statement, Step};
+use super::{Address, Event, Job, Reader, ReplicaEvent, Script, Statement, Step};
 
 /// The number of the application's sessions.
 pub(crate) const SESSIONS: usize = 4;
@@ -44,6 +44,11 @@ impl Keyword for Event {
         (Self::Kill, "kill"),
         (Self::Crash, "crash"),
         (Self::Failover, "failover"),
+        (Self::Replica(ReplicaEvent::Follow), "replica follows"),
+        (Self::Replica(ReplicaEvent::Lag), "replica lags"),
+        (Self::Replica(ReplicaEvent::Stall), "replica stalls"),
+        (Self::Replica(ReplicaEvent::Crash), "replica crashes"),
+        (Self::Replica(ReplicaEvent::Promote), "replica is promoted"),
     ];
 }
 

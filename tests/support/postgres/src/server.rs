@@ -101,6 +101,22 @@ impl Server {
             .arg(primary.dsn("postgres"))
             .arg("-D")
             .arg(standby.data());
+        for link in fs::read_dir(primary.data().join("pg_tblspc"))
+            .expect("tablespaces")
+            .flatten()
+        {
+            let old = fs::read_link(link.path()).expect("a link");
+            let new = standby.directory.join(link.file_name());
+            command.arg(format!(
+                "--tablespace-mapping={}={}",
+                old.display(),
+                new.display()
+            ));
+        }
+        for locale in &standby.options.locales {
+            let compiled = fs::read_link(primary.directory.join(locale)).expect("a link");
+            symlink(compiled, standby.directory.join(locale)).expect("a link");
+        }
         let output = command.output().expect("pg_basebackup starts");
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "pg_basebackup failed: {error}");
