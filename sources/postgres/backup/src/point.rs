@@ -29,8 +29,8 @@ use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_layer::point::{
     PG_LARGEOBJECT, PointContents, PointDetails, WITHOUT_SEQUENCES,
 };
-use holdfast_postgres_log::snapshot::{import, log_end};
-use holdfast_postgres_log::standby::{SnapshotTaker, read_log_time};
+use holdfast_postgres_log::snapshot::import;
+use holdfast_postgres_log::standby::{SnapshotTaker, read_log_time, read_visible_end};
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::sequences;
@@ -211,7 +211,7 @@ impl DatabasePoints {
     ) -> Result<CompletePoint, Fault> {
         let snapshot: SnapshotIds = self.snapshots.begin(control).await?.parse()?;
         let time = read_log_time(control).await?;
-        let end = log_end(control).await?;
+        let end = read_visible_end(control).await?;
         let exported = export_snapshot(control).await?;
         prepare(control).await?;
 

@@ -6,12 +6,13 @@
 //! | `pg_current_snapshot()` lists no running transactions | [`SnapshotTaker`] finds them |
 //! | replay starts at an earlier position after a crash | nothing is read until the standby streams again |
 
+use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::session::{STATEMENT_DEADLINE, Session};
 use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
 
-use crate::snapshot::{BEGIN, StandbyClock, clock};
+use crate::snapshot::{BEGIN, StandbyClock, clock, log_end, parse_lsn};
 
 /// The first version that can decode on a standby.
 pub const DECODES_ON_STANDBY: u32 = 16;
@@ -34,6 +35,19 @@ pub async fn read_log_time(session: &Session) -> Result<Timestamp, Fault> {
         return Ok(standby.last_commit.unwrap_or_default());
     }
     Err(Fault::unavailable("the standby was promoted"))
+}
+
+/// Returns a position after every visible commit. A standby shows a commit before it counts that as replayed.
+///
+/// # Errors
+/// Any server error.
+pub async fn read_visible_end(session: &Session) -> Result<WalPosition, Fault> {
+    let end = log_end(session).await?;
+    if !session.info().in_recovery {
+        return Ok(end);
+    }
+    let sql = "SELECT pg_catalog.pg_last_wal_receive_lsn()::text";
+    Ok(end.max(parse_lsn(session.query_one(sql, &[]).await?.get(0))?))
 }
 
 /// Checks that the server shows all that it has ever shown. A standby asks its primary for WAL only after it

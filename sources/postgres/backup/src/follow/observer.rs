@@ -331,7 +331,9 @@ impl Observer {
             matviews: MaterializedView::capture(session).await?,
         };
         let listed = sequences::list(session).await?.into_iter();
-        let readable: Vec<_> = listed.filter(|it| it.schema && it.select).collect();
+        let readable: Vec<_> = listed
+            .filter(|facts| facts.schema && facts.select && !facts.is_elsewhere)
+            .collect();
         let directions = readable.iter().map(|it| (it.oid(), it.is_descending()));
         self.is_descending = directions.collect();
         (self.last_values).retain(|oid, _| self.is_descending.contains_key(oid));

@@ -130,7 +130,9 @@ impl PointDefinitions {
         let tables = layouts.iter().map(|layout| layout.display_name()).collect();
         let target = TargetIndex::of(&request.target);
         let mut sequences = sequences::list(session).await?;
-        sequences.retain(|facts| omitted.covers_sequence(&target, &name, &tables, facts));
+        sequences.retain(|facts| {
+            !facts.is_elsewhere && omitted.covers_sequence(&target, &name, &tables, facts)
+        });
         let sampled = with_rows().filter(|facts| sample::is_comparable(&facts.layout));
         let entries = layouts
             .iter()

@@ -4,13 +4,14 @@
 //! a few pages of each table that it has not counted, and an incremental adds what its changes add.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
-use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::SettleContext;
+use crate::replica::ReplicaSession;
 
 /// The pages that are sampled in a whole database. Each table gets an equal share within these bounds.
 const SAMPLED_PAGES: usize = 8192;
@@ -47,35 +48,48 @@ impl SettleContext<'_> {
                 unknown.push(entry);
             }
         }
-        let pages =
-            (SAMPLED_PAGES / unknown.len().max(1)).clamp(MIN_PAGES_PER_TABLE, MAX_PAGES_PER_TABLE);
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let replica =
+            ReplicaSession::open(self.member, &self.session, catalog.end, &self.backup.notes).await;
+        let pages = (SAMPLED_PAGES / unknown.len()).clamp(MIN_PAGES_PER_TABLE, MAX_PAGES_PER_TABLE);
         for entry in unknown {
-            entry.row_estimate = self.sample_rows(&entry.layout, pages).await?;
+            if let Some(replica) = &replica {
+                entry.row_estimate = sample_rows(&replica.share(), &entry.layout, pages)
+                    .await
+                    .unwrap_or(None);
+            }
+            if entry.row_estimate.is_none() {
+                entry.row_estimate = sample_rows(&self.session, &entry.layout, pages).await?;
+            }
         }
         Ok(())
     }
+}
 
-    /// Returns `None` if the table cannot be read just now, which is no reason to fail a backup.
-    async fn sample_rows(&self, layout: &Layout, pages: usize) -> Result<Option<u64>, Fault> {
-        const CONTEXT: &str = "cannot sample a table";
-        let table = qualified(&layout.schema, &layout.name);
-        let percent = format!(
-            "LEAST(100, 100.0 * {pages} * {} / GREATEST(pg_catalog.pg_relation_size({}), 1))",
-            self.session.info().page_bytes,
-            literal(&table)
-        );
-        // A table that is locked is skipped at once, so that no statement of the application queues behind
-        // this one. A sample without rows does not prove that the table has none.
-        let sql = format!(
+/// Returns `None` if the table cannot be read just now, which is no reason to fail a backup.
+async fn sample_rows(
+    session: &Session,
+    layout: &Layout,
+    pages: usize,
+) -> Result<Option<u64>, Fault> {
+    const CONTEXT: &str = "cannot sample a table";
+    let table = session.spelling().qualified(&layout.schema, &layout.name);
+    let percent = format!(
+        "LEAST(100, 100.0 * {pages} * {} / GREATEST(pg_catalog.pg_relation_size({}::pg_catalog.oid), 1))",
+        session.info().page_bytes,
+        layout.oid
+    );
+    // A table that is locked is skipped at once, so that no statement of the application queues behind
+    // this one. A sample without rows does not prove that the table has none.
+    let sql = format!(
             "SET LOCAL lock_timeout = 1;
-             SELECT GREATEST((pg_catalog.count(*) * 100 / {percent})::pg_catalog.int8, ({percent} < 100)::pg_catalog.int4)
-             FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})"
+         SELECT GREATEST((pg_catalog.count(*) * 100 / {percent})::pg_catalog.int8, ({percent} < 100)::pg_catalog.int4)
+         FROM ONLY {table} TABLESAMPLE SYSTEM ({percent})"
         );
-        match query_rows(&self.session, CONTEXT, &sql).await {
-            Ok(rows) => rows.first().map(|row| row.number(0)).transpose(),
-            Err(_) => query_rows(&self.session, CONTEXT, "SELECT")
-                .await
-                .map(|_| None),
-        }
+    match query_rows(session, CONTEXT, &sql).await {
+        Ok(rows) => rows.first().map(|row| row.number(0)).transpose(),
+        Err(_) => query_rows(session, CONTEXT, "SELECT").await.map(|_| None),
     }
 }
