@@ -85,3 +85,4 @@ impl FollowedDatabase {
             .clone()
     }
 }
+mod key_index_tmp;

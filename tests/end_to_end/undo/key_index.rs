@@ -4,7 +4,7 @@ use holdfast_tests::ShopServer;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::numbered;
+use super::{assert_refused, numbered};
 
 /// Tables of six blocks. The tests ask only for rows of the first and the last two.
 const TABLES: &str = "
@@ -56,9 +56,8 @@ async fn a_few_rows_need_only_their_blocks() {
     for file in shop.files("c", ".hft") {
         flip_middle_byte(&file);
     }
-    let count =
-        "holdfast query ./c --server $SERVER/postgres 'SELECT count(*) FROM orders'";
-    super::assert_refused(&shop.types(count), "checksum");
+    let count = "holdfast query ./c --server $SERVER/postgres 'SELECT count(*) FROM orders'";
+    assert_refused(&shop.types(count), "checksum");
 
     let expected = shop.sql(DIGEST);
     let accident = shop.sql(&numbered(ACCIDENT));
@@ -68,7 +67,7 @@ async fn a_few_rows_need_only_their_blocks() {
     let moved = "SELECT md5(note) FROM orders WHERE id = -5";
     assert_same_answer(&shop, &format!("./c --as-of {after}"), moved);
     let row = shop.types("holdfast changes ./c --table orders --key id=1890");
-    assert!(row.stdout.contains("state: new → lost"), "{row:?}");
+    assert!(row.stdout.contains("state: new → lost"), "{}", row.stderr);
     let undo = format!("holdfast undo ./c --transaction {accident} --to $SERVER/shop --yes");
     shop.types(&undo).assert_ok();
     assert_eq!(shop.sql(DIGEST), expected);
@@ -85,16 +84,14 @@ fn an_encrypted_copy_has_the_index_and_answers_without_it() {
     shop.sql(ACCIDENT);
     shop.sql("UPDATE orders SET note = note || '.' WHERE id > 6; DELETE FROM orders WHERE id = 7");
     shop.sql("ALTER TABLE orders DROP gone");
-    shop.types(&format!(
-        "{backup} --append && holdfast copy ./first ./c"
-    ))
-    .assert_ok();
+    shop.types(&format!("{backup} --append && holdfast copy ./first ./c"))
+        .assert_ok();
     let copy = "./c --passphrase-file key";
     assert_same_answer(&shop, copy, BY_KEYS);
     let also_whole = "SELECT id, (SELECT count(*) FROM orders) FROM orders WHERE id = 3";
     assert_same_answer(&shop, copy, also_whole);
 
-    let [one, other] = list_indexes(&shop, "c").try_into().expect("two indexes");
+    let [one, other]: [PathBuf; 2] = list_indexes(&shop, "c").try_into().expect("two indexes");
     flip_middle_byte(&one);
     fs::remove_file(other).expect("removed");
     assert_same_answer(&shop, copy, BY_KEYS);

@@ -1,7 +1,7 @@
 //! The replica from which a protected server is read.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres::backup::check_replica;
+use holdfast_postgres_local::check_replica;
 use holdfast_postgres_local::server_address::{MAINTENANCE, is_same_login};
 use holdfast_types::Fault;
 

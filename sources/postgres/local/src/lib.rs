@@ -10,6 +10,7 @@ mod private_server;
 pub mod server_address;
 pub mod traffic;
 
+pub use holdfast_postgres::backup::check_replica;
 pub use holdfast_postgres::export::{
     Contents, QueryColumn, QueryResult, ScratchDatabase, ScratchProgress,
 };

@@ -34,7 +34,7 @@ impl KeyIndexSections {
     /// Returns the content of the section at an offset.
     pub(super) fn open(&self, offset: u64, stored: Bytes) -> Result<Bytes, Fault> {
         let section = self.envelope.open(&self.path, stored)?;
-        let Some((content, checksum)) = section.split_last_chunk() else {
+        let Some((content, checksum)) = section.split_last_chunk::<16>() else {
             return Err(corrupted(WHAT, "a section is too short"));
         };
         if checksum_of(self.digest_content(offset, content)) != *checksum {

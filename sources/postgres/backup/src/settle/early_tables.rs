@@ -213,16 +213,8 @@ impl LateLog {
             replaced: unusable.clone(),
             ..FixUpLimits::default()
         };
-        let (changes, failed) = fix_up(
-            env,
-            &session,
-            &layouts,
-            logged,
-            limits,
-            fixes,
-            held.lsn(),
-        )
-        .await?;
+        let (changes, failed) =
+            fix_up(env, &session, &layouts, logged, limits, fixes, held.lsn()).await?;
         unusable.extend(failed.into_keys());
         // Later DDL on a type shows in what an older snapshot reads.
         let types = ColumnTypes::of(&session, self.layouts.iter().map(Arc::as_ref)).await?;

@@ -52,7 +52,7 @@ fn strip_parentheses<'a>(tokens: &'a [&'a str]) -> Option<&'a [&'a str]> {
 }
 
 fn parse_equality(term: &[&str], alias: &str) -> Option<Equality> {
-    let [left, right] = split_outermost(term, "=").try_into().ok()?;
+    let [left, right]: [&[&str]; 2] = split_outermost(term, "=").try_into().ok()?;
     let (column, constant) = match parse_column(left, alias) {
         Some(column) => (column, right),
         None => (parse_column(right, alias)?, left),
