@@ -20,10 +20,22 @@ use holdfast_postgres_log::changes::unframe;
 use holdfast_source::{Extent, LoggedBackup, WorkFolder};
 use holdfast_types::{Fault, Relation};
 
+use crate::PostgresMember;
 use crate::plan::read_start;
+use crate::read::PART_TIME;
 
 /// The end of a table's last extent.
 pub(crate) const TABLE_END: u64 = u64::MAX;
+
+/// Returns the bytes of large tables that may be read under the final snapshot, which costs less than spans.
+pub(crate) fn find_snapshot_limit(member: &PostgresMember) -> u64 {
+    if member.has_replica() {
+        return 0;
+    }
+    let rate = member.limits.bytes_per_second.unwrap_or(u64::MAX);
+    let in_time = rate.saturating_mul(PART_TIME.as_secs());
+    member.limits.snapshot_bytes.min(in_time)
+}
 
 /// Returns the folder of an early read. Its extents cover pages.
 pub(crate) fn rows_folder(backup: &LoggedBackup, relation: &Relation) -> WorkFolder {

@@ -2,7 +2,6 @@
 
 use holdfast_proto::SpanWork;
 use holdfast_types::RestoreSpec;
-use tokio::sync::RwLock;
 
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
@@ -24,6 +23,6 @@ pub(crate) async fn run(
     let mut progress = Checkpoints::of(context, span, range.clone(), &doing, &restore.notes);
     let loading = source.load(&restore, relation, range, &layer_reader, &mut progress);
     // A load writes only to the member, which rolls back abandoned writes.
-    let outcome = context.drive(&doing, &RwLock::new(()), loading).await;
+    let outcome = context.drive(&doing, loading).await;
     progress.conclude(outcome)
 }

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::choice::{can_read_early, predict_read};
+use super::find_snapshot_limit;
 use crate::omissions::OmittedObjects;
 use crate::plan::{DatabasePlan, LogPlan, ReadPurpose, RelationPlan};
-use crate::read::PART_TIME;
 use crate::settle::turns::{ComparableTable, choose_turn};
 use crate::settle::window::WindowStart;
 use crate::spans::{RelationSize, SpanCutter, keep_largest};
@@ -133,23 +133,11 @@ impl EarlyReadPlanner<'_> {
         turn.tables.into_iter().collect()
     }
 
-    /// Returns the bytes that are read under the final snapshot, because that costs less than spans.
-    fn find_snapshot_limit(&self) -> u64 {
-        if self.member.has_replica() {
-            return 0;
-        }
-        let limits = &self.member.limits;
-        let rate = limits.bytes_per_second.unwrap_or(u64::MAX);
-        limits
-            .snapshot_bytes
-            .min(rate.saturating_mul(PART_TIME.as_secs()))
-    }
-
     /// Reads the covered tables under one snapshot. Returns none if the whole database is small.
     async fn read_tables(&self) -> Result<Vec<CurrentTable>, Fault> {
         let session = self.session;
         let database_bytes: i64 = session.query_one(DATABASE_SIZE, &[]).await?.get(0);
-        if database_bytes.cast_unsigned() <= self.find_snapshot_limit() {
+        if database_bytes.cast_unsigned() <= find_snapshot_limit(self.member) {
             return Ok(Vec::new());
         }
         let names = &self.log.names;
@@ -197,7 +185,7 @@ impl EarlyReadPlanner<'_> {
                 && (table.size.layout.is_tracked() || purpose.is_comparison())
         });
         let bytes = reads.iter().map(|(table, _)| table.size.total_bytes).sum();
-        if bytes <= self.find_snapshot_limit() {
+        if bytes <= find_snapshot_limit(self.member) {
             return Ok(Vec::new());
         }
         let start = self.fix_start().await?;

@@ -22,6 +22,7 @@ use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, standby_source, whole_tables};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
+use crate::plan::ReadPurpose;
 use crate::{late_ddl, notes, stamps};
 use std::collections::BTreeMap;
 
@@ -46,6 +47,11 @@ pub(super) async fn settle_once(
     let early_tables = Box::pin(attempt.finish_late_logs(late_logs, &view, writer)).await?;
     attempt.report_omissions(&view).await?;
     if let Some(changes) = &changes {
+        view.measure(&settling.session, &changes.replaced).await?;
+        request_early_copies(settling, &view, changes, early_reads);
+        if settling.must_copy.lock().len() > copied {
+            return Ok(None);
+        }
         attempt
             .copy_replaced_tables(&mut view, changes, writer)
             .await?;
@@ -118,6 +124,28 @@ pub(super) async fn settle_once(
     writer.catalog(catalog.encode()?).await?;
     writer.advance(None, ByteCount(read)).await?;
     Ok(Some(settling.settled(&catalog)))
+}
+
+/// Adds the large tables to `must_copy` that need a copy for a reason that only their lines have shown. The
+/// next attempt reads them before its snapshot.
+fn request_early_copies(
+    settling: &SettleContext<'_>,
+    view: &DatabaseSnapshot,
+    changes: &WindowChanges,
+    early_reads: &EarlyReads,
+) {
+    let limits = &settling.member.limits;
+    for layout in &view.relations {
+        let purpose = early_reads.get(&layout.oid).map(|read| read.plan.purpose);
+        if changes.replaced.contains(&layout.oid)
+            && layout.is_tracked()
+            && view.total_bytes(layout) > limits.snapshot_bytes
+            && purpose != Some(ReadPurpose::Copy)
+            && !settling.bad_pages.lock().contains_key(&layout.oid)
+        {
+            settling.must_copy.lock().insert(layout.oid);
+        }
+    }
 }
 
 /// The state of an attempt while it holds its final snapshot.
@@ -313,7 +341,6 @@ impl<'a> Attempt<'a> {
         writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         let settling = self.settling;
-        view.measure(&settling.session, &changes.replaced).await?;
         // Text may hold names, and only the individual copies check those again.
         let replaced = self.small.list_remaining(settling, view, |layout| {
             changes.replaced.contains(&layout.oid) && !layout.has_text_columns()

@@ -70,7 +70,11 @@ impl EarlyRead {
             .iter()
             .filter(|other| other.name == then.name);
         let truncation = logged.truncated().get(&oid);
+        let excused = self.plan.standing.excuse_harmless_ddl(&stamp.standing);
+        let may_hide_keys =
+            stamp.standing.may_hide_key_updates(&excused) && history.tally(oid).has_plain_updates;
         self.plan.still_fits(layout, &stamp.standing)
+            && !may_hide_keys
             && truncation.is_none_or(|truncation| truncation.position.commit < self.start)
             && !logged.reshaped().contains_key(&oid)
             && !history.keyless.contains(&oid)

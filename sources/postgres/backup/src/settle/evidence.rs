@@ -8,7 +8,7 @@ use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers, TableSum};
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_layer::read_groups::{ReadGroup, groups, with_expressions};
-use holdfast_postgres_log::pages::{PART_BYTES, PageRange, copy_statement};
+use holdfast_postgres_log::pages::{PageRange, copy_statement};
 use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
 use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::copy::rows_of;
@@ -24,6 +24,7 @@ use super::early_tables::EarlyReads;
 use super::final_snapshot::DatabaseSnapshot;
 use super::range_reads::{RangeSink, ReadPatience};
 use super::turns::{ComparableTable, choose_turn};
+use crate::early_reads::find_snapshot_limit;
 use crate::late_ddl::{ColumnTypes, check_names};
 use crate::stamps;
 
@@ -113,7 +114,7 @@ impl SettleContext<'_> {
         view: &DatabaseSnapshot,
         tables: &[Arc<Layout>],
     ) -> Vec<Arc<Layout>> {
-        let mut room = PART_BYTES;
+        let mut room = find_snapshot_limit(self.member);
         let mut kept = Vec::new();
         for layout in tables {
             let bytes = view.total_bytes(layout);
