@@ -85,4 +85,3 @@ impl FollowedDatabase {
             .clone()
     }
 }
-mod key_index_tmp;

@@ -17,7 +17,7 @@ use crate::names::DataName;
 use crate::store::{CONCURRENCY, CollectionStore, ObjectPurpose};
 
 /// The number of bytes fetched from an index's end, in the hope that they include the directory.
-const TAIL_GUESS: u64 = 8 << 10;
+const TAIL_GUESS: u64 = 2 << 10;
 
 /// The number of pages of one index that are fetched one by one. More are fetched as one range.
 const MAX_SINGLE_PAGES: usize = 32;
@@ -29,7 +29,7 @@ const PAGES_AT_ONCE: usize = 4;
 pub type BlocksByFile = BTreeMap<Digest, Vec<usize>>;
 
 impl CollectionStore {
-    /// Builds and writes a key index. `last` is its tuple file with the highest sequence number.
+    /// Builds and writes a key index. `last` is the tuple file that was added last.
     ///
     /// # Errors
     /// As [`CollectionStore::put_data`].
@@ -50,62 +50,49 @@ impl CollectionStore {
 
     /// Returns the blocks of a table's tuple files that may have one of the keys. The result lacks
     /// the files without a readable index, in which any block may have them.
+    ///
+    /// # Errors
+    /// The store cannot list the layer.
     pub async fn find_key_blocks(
         &self,
         path: &LayerPath,
         files: &[ObjectRef],
         probes: &Arc<KeyProbes>,
-    ) -> BlocksByFile {
-        let mut leases: BTreeMap<_, BTreeMap<u32, &ObjectRef>> = BTreeMap::new();
+    ) -> Result<BlocksByFile, Fault> {
+        let listed = self.list_objects::<DataName>(&layout::data(path)).await?;
+        let lengths: BTreeMap<DataName, u64> = listed.into_iter().collect();
+        let mut searches = Vec::new();
         for file in files {
-            if let Ok(name) = file.name.parse::<DataName>() {
-                let lease = leases.entry((name.job, name.task, name.epoch));
-                lease.or_default().insert(name.sequence, file);
+            if let Ok(name) = file.name.parse::<DataName>()
+                && let Some(length) = lengths.get(&name.key_index())
+            {
+                searches.push(Box::pin(self.search_index(path, file, *length, probes)));
             }
         }
-        let searches: Vec<_> = (leases.into_values())
-            .map(|files| Box::pin(self.search_lease(path, files, probes)))
-            .collect();
-        let found = stream::iter(searches).buffer_unordered(CONCURRENCY);
-        found.concat().await
-    }
-
-    async fn search_lease(
-        &self,
-        path: &LayerPath,
-        mut files: BTreeMap<u32, &ObjectRef>,
-        probes: &Arc<KeyProbes>,
-    ) -> BlocksByFile {
+        let mut searches = stream::iter(searches).buffer_unordered(CONCURRENCY);
         let mut found = BlocksByFile::new();
-        while let Some((_, last)) = files.pop_last() {
-            if found.contains_key(&last.digest) {
-                continue;
-            }
-            match self.search_index(path, last, probes).await {
+        while let Some(outcome) = searches.next().await {
+            match outcome {
                 Ok(blocks) => found.extend(blocks),
-                Err(fault) => {
-                    tracing::warn!(%path, file = %last.name, %fault, "reading without a key index");
-                }
+                Err(fault) => tracing::warn!(%path, %fault, "reading rows without their key index"),
             }
         }
-        found
+        Ok(found)
     }
 
-    /// Searches the index that is named after a tuple file, if there is one.
+    /// Searches the index of `length` bytes that is named after a tuple file.
     async fn search_index(
         &self,
         path: &LayerPath,
         last: &ObjectRef,
+        length: u64,
         probes: &Arc<KeyProbes>,
     ) -> Result<BlocksByFile, Fault> {
         let (at, sections) = self.locate_key_index(path, last)?;
-        let Some(meta) = self.head(&at).await? else {
-            return Ok(BlocksByFile::new());
-        };
         let mut object = IndexObject {
             store: self,
             at,
-            length: meta.size,
+            length,
             cached_start: 0,
             cached: Bytes::new(),
         };

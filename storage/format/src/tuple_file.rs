@@ -20,6 +20,7 @@ mod index;
 mod numbers;
 mod reader;
 mod recodings;
+mod repeats;
 mod rows;
 mod shuffle;
 mod streams;

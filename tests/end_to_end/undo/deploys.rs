@@ -1,5 +1,7 @@
 //! Undos, lists and restores in the seconds after DDL, as the owner of the tables.
 
+mod ways_out;
+
 use holdfast_postgres_testing::connect;
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 

@@ -12,6 +12,7 @@ CREATE TABLE orders (gone int, id int PRIMARY KEY, state text, note text);
 ALTER TABLE orders ALTER note SET STORAGE EXTERNAL;
 INSERT INTO orders SELECT 0, n, 'new', repeat(md5(n::text), 100) FROM generate_series(1, 1900) n;
 CREATE TABLE tokens (n int, id uuid, realm varchar(9), note text, PRIMARY KEY (realm, id));
+ALTER TABLE tokens ALTER note SET STORAGE EXTERNAL;
 INSERT INTO tokens SELECT id, md5(id::text)::uuid, 'it''s', note FROM orders";
 
 const DIGEST: &str = "SELECT md5(string_agg(o::text, '' ORDER BY id)) FROM orders o;

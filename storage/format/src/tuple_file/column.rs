@@ -6,7 +6,7 @@ use super::dictionary::{self, Dictionary, Size};
 use super::fields::{FieldBuffer, Fields};
 use super::shuffle::shuffle;
 use super::streams::{ColumnOutput, Compressor, SearchChoices, StreamContent, is_worthwhile};
-use super::words::{self, Words};
+use super::words::{self, WordList, Words};
 use super::{MAX_SHUFFLED_WIDTH, head, recodings};
 use crate::wire::Encoder;
 
@@ -20,6 +20,7 @@ pub(super) struct ColumnPlan {
     has_large_dictionary: Option<bool>,
     is_by_words: Option<bool>,
     searches: SearchChoices,
+    pub(super) word_list: WordList,
 }
 
 /// Writes the columns of a file, with buffers that all of them reuse.
@@ -61,6 +62,18 @@ impl ColumnWriter {
 
     /// Appends a column of `rows` rows.
     pub(super) fn write(
+        &mut self,
+        column: (&FieldBuffer, usize),
+        plan: &mut ColumnPlan,
+        stored: &mut Vec<u8>,
+    ) -> Result<(), Fault> {
+        self.encoder.words.list = std::mem::take(&mut plan.word_list);
+        self.encode(column, plan, stored)?;
+        plan.word_list = std::mem::take(&mut self.encoder.words.list);
+        Ok(())
+    }
+
+    fn encode(
         &mut self,
         (buffer, rows): (&FieldBuffer, usize),
         plan: &mut ColumnPlan,

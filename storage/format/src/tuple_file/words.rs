@@ -85,11 +85,19 @@ impl Pieces {
     }
 }
 
+/// The words that a column's last block has listed.
+#[derive(Debug, Default)]
+pub(super) struct WordList {
+    words: Vec<WordKey>,
+    /// Whether the next block lists them too, and does not count its own.
+    pub(super) is_reused: bool,
+}
+
 /// Writes texts with word encoding, reusing its buffers.
 #[derive(Debug, Default)]
 pub(super) struct Words {
     counter: WordCounter,
-    list: Vec<WordKey>,
+    pub(super) list: WordList,
     entries: Pieces,
     encoder: TextEncoder,
 }
@@ -114,13 +122,16 @@ impl Words {
         text: Fields<'_>,
         output: &mut ColumnOutput<'_>,
     ) -> Result<(), Fault> {
-        self.counter.frequent_words(text, &mut self.list);
+        let list = &mut self.list.words;
+        if !self.list.is_reused || list.is_empty() {
+            self.counter.frequent_words(text, list);
+        }
         self.entries.clear();
-        self.entries.extend(&self.list);
-        let encoded = self.encoder.encode(text, &self.list);
+        self.entries.extend(list);
+        let encoded = self.encoder.encode(text, list);
         let mut head = Encoder::default();
         for count in [
-            self.list.len(),
+            list.len(),
             encoded.firsts.len(),
             encoded.seconds.len(),
             encoded.literals.lengths.len(),

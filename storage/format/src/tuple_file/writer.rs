@@ -6,6 +6,7 @@ use std::fmt;
 
 use super::column::{ColumnPlan, ColumnWriter};
 use super::fields::FieldBuffer;
+use super::repeats::measure_repeats;
 use super::streams::Compressor;
 use super::{
     BLOCK_SIZE, COUNT_LENGTH, FORM, LENGTH_LENGTH, MAX_BLOCK_ROWS, MAX_COLUMNS, MAX_ROW_LENGTH,
@@ -15,6 +16,14 @@ use crate::envelope::Envelope;
 use crate::indexed_file::{HEADER_LENGTH, checksum_of};
 use crate::key_index::BlockKeys;
 use crate::wire::Encoder;
+
+/// The bytes of rows in a block of a file with a key. A lookup reads a whole block for each key.
+const KEYED_BLOCK_SIZE: usize = 1 << 20;
+/// The [repeats](measure_repeats) above which such a file keeps large blocks. This is a few percent of a
+/// small block as it is stored.
+const MAX_REPEATED_BYTES: usize = 6 << 10;
+/// The number of small blocks for which a column's words are counted once.
+const BLOCKS_PER_WORD_LIST: u32 = 8;
 
 /// Options for writing a tuple file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +74,8 @@ pub struct TupleFileWriter {
     /// The places of the key's columns, if the file gets a key index.
     key_columns: Vec<usize>,
     keys: Vec<BlockKeys>,
+    /// The bytes of rows after which a block is closed.
+    block_size: usize,
 }
 
 impl fmt::Debug for TupleFileWriter {
@@ -91,10 +102,11 @@ impl TupleFileWriter {
                     .hint(format!("the limit is {MAX_COLUMNS}")),
             );
         }
+        let block_size = options.block_size.clamp(1, BLOCK_SIZE);
         Ok(Self {
             options: TupleFileOptions {
                 level: options.level,
-                block_size: options.block_size.clamp(1, BLOCK_SIZE),
+                block_size,
                 block_rows: options.block_rows.clamp(1, MAX_BLOCK_ROWS),
             },
             count: columns,
@@ -114,6 +126,7 @@ impl TupleFileWriter {
             logical: 0,
             key_columns: Vec::new(),
             keys: Vec::new(),
+            block_size,
         })
     }
 
@@ -126,10 +139,12 @@ impl TupleFileWriter {
         self
     }
 
-    /// Prepares the file for a key index, given the places of the key's columns.
+    /// Prepares the file for a key index, given the places of the key's columns. The file gets small
+    /// blocks, unless its first rows show that those would compress much worse.
     #[must_use]
     pub fn with_key(mut self, columns: &[usize]) -> Self {
         self.key_columns = columns.to_vec();
+        self.block_size = self.block_size.min(KEYED_BLOCK_SIZE);
         self
     }
 
@@ -160,9 +175,10 @@ impl TupleFileWriter {
             self.block_rows = self.block_rows.saturating_add(1);
             self.rows = self.rows.saturating_add(1);
             self.logical = self.logical.saturating_add(length as u64);
-            if self.block_length >= self.options.block_size
-                || self.block_rows >= self.options.block_rows
-            {
+            if self.block_length >= self.block_size && self.needs_large_blocks() {
+                self.block_size = self.options.block_size;
+            }
+            if self.block_length >= self.block_size || self.block_rows >= self.options.block_rows {
                 self.close_block()?;
             }
         }
@@ -264,6 +280,16 @@ impl TupleFileWriter {
         Ok(Some(rest))
     }
 
+    fn has_small_blocks(&self) -> bool {
+        self.block_size < self.options.block_size
+    }
+
+    fn needs_large_blocks(&self) -> bool {
+        self.blocks == 0
+            && self.has_small_blocks()
+            && measure_repeats(&self.columns, self.block_rows as usize) > MAX_REPEATED_BYTES
+    }
+
     fn collect_keys(&self) -> Result<BlockKeys, Fault> {
         let mut keys = BlockKeys::new(self.block_rows as usize);
         for place in &self.key_columns {
@@ -283,7 +309,10 @@ impl TupleFileWriter {
         }
         let start = self.ready.len();
         let ordinary = self.options.block_size.saturating_mul(2);
+        let reuses_words =
+            self.has_small_blocks() && !self.blocks.is_multiple_of(BLOCKS_PER_WORD_LIST);
         for (column, plan) in self.columns.iter_mut().zip(&mut self.plans) {
+            plan.word_list.is_reused = reuses_words;
             let rows = (&*column, self.block_rows as usize);
             self.column_writer.write(rows, plan, &mut self.ready)?;
             column.clear(ordinary);

@@ -140,6 +140,20 @@ fn an_index_serves_only_its_own_kind_of_key() {
 }
 
 #[test]
+fn a_file_keeps_large_blocks_if_many_long_values_repeat() {
+    for (distinct, blocks) in [(50, 3), (5000, 1), (u32::MAX, 3)] {
+        let file = TupleFileWriter::new(1, TupleFileOptions::default()).expect("a writer");
+        let mut file = file.with_key(&[0]);
+        for row in 0..60_000 {
+            let value = Digest::of(&u32::to_le_bytes(row % distinct));
+            file.push(&[&[0, 1, 0, 0, 0, 32][..], &value.0[..]].concat())
+                .expect("a row");
+        }
+        assert_eq!(file.take_keys().expect("keys").len(), blocks);
+    }
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "fixtures are files")]
 fn version_1_is_still_read() {
     let path = concat!(

@@ -362,7 +362,7 @@ impl LayerReader for JobLayerReader {
         let probes = KeyProbes::new(lookup.columns, lookup.text_columns, &lookup.keys);
         let found = store
             .find_key_blocks(&path, &files, &Arc::new(probes))
-            .await;
+            .await?;
         if found.is_empty() {
             return Ok(None);
         }

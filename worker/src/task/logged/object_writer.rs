@@ -19,10 +19,7 @@ use crate::bounds::STORE_DEADLINE;
 use crate::task::backup::span::note;
 use crate::task::context::TaskContext;
 use crate::task::frontier::SpanProgress;
-
-/// The bytes of rows in a block of an indexed file. A lookup reads a whole block for each key, but
-/// smaller blocks compress worse.
-const KEYED_BLOCK_BYTES: usize = 1 << 20;
+use crate::task::halt::Halt;
 
 /// The state that all writers of one span share.
 pub(crate) struct SpanObjects {
@@ -121,7 +118,7 @@ impl SpanObjects {
     pub(crate) async fn put_key_indexes(&self) -> Result<(), Halt> {
         let indexes = self.indexes.lock().take();
         for index in indexes {
-            let _held = self.writing.read().await;
+            let _held = self.context.writing.read().await;
             let doing = format!("uploading the key index of {}", index.last.name);
             let putting = self
                 .store
@@ -192,17 +189,10 @@ impl ObjectWriter {
         if self.open.is_some() {
             return Err(misused("began an object before ending the previous one"));
         }
-        let mut options = TupleFileOptions::default();
-        let writer = match &key {
-            Some(key) => {
-                options.block_size = KEYED_BLOCK_BYTES;
-                if let Ok(x) = std::env::var("IX_BLOCK") {
-                    options.block_size = x.parse::<usize>().unwrap() << 10;
-                }
-                TupleFileWriter::new(columns, options)?.with_key(&key.columns)
-            }
-            None => TupleFileWriter::new(columns, options)?,
-        };
+        let mut writer = TupleFileWriter::new(columns, TupleFileOptions::default())?;
+        if let Some(key) = &key {
+            writer = writer.with_key(&key.columns);
+        }
         let writer = writer.for_envelope(self.objects.store.envelope());
         self.open = Some(PendingObject {
             draft: ObjectDraft::new(&self.objects.env, writer),
@@ -249,10 +239,7 @@ impl ObjectWriter {
         let putting = async move { store.put_tuples(&path, name, chunks, &summary).await };
         let file = self.objects.put(name, putting).await?;
         if let Some(key) = key {
-            self.objects
-                .indexes
-                .lock()
-                .add_file(key, name.sequence, &file, keys);
+            self.objects.indexes.lock().add_file(key, &file, keys);
         }
         if self.objects.indexes.lock().is_full() {
             let put = self.objects.put_key_indexes().await;

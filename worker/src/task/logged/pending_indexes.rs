@@ -17,9 +17,8 @@ const MAX_PENDING_BLOCKS: usize = 2048;
 /// The tuple files of one table that have no index yet.
 pub(super) struct PendingIndex {
     pub(super) writer: KeyIndexWriter,
-    /// The file with the highest sequence number.
+    /// The file that was added last.
     pub(super) last: ObjectRef,
-    last_sequence: u32,
     bytes: u64,
 }
 
@@ -32,27 +31,17 @@ pub(super) struct PendingIndexes {
 }
 
 impl PendingIndexes {
-    pub(super) fn add_file(
-        &mut self,
-        key: TupleKey,
-        sequence: u32,
-        file: &ObjectRef,
-        blocks: Vec<BlockKeys>,
-    ) {
+    pub(super) fn add_file(&mut self, key: TupleKey, file: &ObjectRef, blocks: Vec<BlockKeys>) {
         self.rows += file.rows.0;
         self.blocks += blocks.len();
         let index = (self.tables.entry(key)).or_insert_with_key(|key| PendingIndex {
             writer: KeyIndexWriter::new(key.columns.clone()),
             last: file.clone(),
-            last_sequence: sequence,
             bytes: 0,
         });
         index.writer.add_file(file.digest, blocks);
         index.bytes += file.logical.0;
-        if sequence > index.last_sequence {
-            index.last = file.clone();
-            index.last_sequence = sequence;
-        }
+        index.last.clone_from(file);
     }
 
     pub(super) fn is_full(&self) -> bool {

@@ -29,8 +29,10 @@ use super::moves::{Commits, RowMoves};
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
 use super::reversal::ReverseStep;
+use super::revived_rows::ReturnedColumn;
 use super::state_pairs::TablePair;
 use super::undone_changes::TableChanges;
+use crate::chains::JoinedHistory;
 use crate::difference::{
     DifferenceBuilder, RowMarker, RowMarks, Side, TableDifference, TableState,
 };
@@ -238,6 +240,8 @@ fn describe_computed_values(
 /// What the comparisons of all tables share.
 pub(super) struct UndoComparison<'a> {
     pub(super) session: &'a Session,
+    /// It has the later chains too.
+    pub(super) history: &'a JoinedHistory<'a>,
     /// Whether the session is in the database that was backed up.
     pub(super) is_same: bool,
     pub(super) on_conflict: OnConflict,
@@ -258,7 +262,7 @@ async fn open_states<'a>(
     has_key: bool,
 ) -> Result<Vec<TableState<'a>>, Obstacle> {
     let relations = pair.relations()?;
-    let [before, after] = &pair.states;
+    let [before, after] = &*pair.states;
     if has_key && !pair.is_emptied && std::ptr::eq(before.history, after.history) {
         let tables = [0, 1].map(|side| StateTable {
             state: &pair.states[side].state,
@@ -353,6 +357,7 @@ impl UndoComparison<'_> {
         };
         Ok(UndoTable {
             number: earlier.len(),
+            returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
             stale,
             doubt,
             repair,
