@@ -237,11 +237,30 @@ pub async fn wait_for_writers(
     deadline: Duration,
     show: &(dyn Fn(&HoldWait) + Send + Sync),
 ) -> Result<(), Fault> {
+    if session.info().in_recovery {
+        show(&HoldWait::ForPrimary);
+        let waited = tokio::time::timeout(deadline, wait_for_replayed_writers(session)).await;
+        return waited.map_err(|_| overdue("the primary has open write transactions", &[]))?;
+    }
     let writing = writers(session).await?;
     let waited: BTreeSet<u32> = writing.iter().map(|writer| writer.xid).collect();
     let reason = "the hold has to wait for write transactions";
     let show = |blockers| show(&HoldWait::ForWriters(blockers));
     wait_for_end(session, &waited, deadline, reason, show).await
+}
+
+/// Waits until a standby has replayed the end of each transaction that it knows. Those hold no locks there.
+async fn wait_for_replayed_writers(session: &Session) -> Result<(), Fault> {
+    const OLDEST_AND_NEXT: &str =
+        "SELECT x::text::int8, x::text::int8 + pg_catalog.age(x::pg_catalog.xid)
+        FROM pg_catalog.pg_snapshot_xmin(pg_catalog.pg_current_snapshot()) AS x";
+    let mut ids = session.query_one(OLDEST_AND_NEXT, &[]).await?;
+    let next: i64 = ids.get(1);
+    while ids.get::<_, i64>(0) < next {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        ids = session.query_one(OLDEST_AND_NEXT, &[]).await?;
+    }
+    Ok(())
 }
 
 /// Polls until the `waited` transactions have ended. `reason` describes the wait if it times out.
