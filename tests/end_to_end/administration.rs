@@ -195,6 +195,10 @@ const WITHOUT_A_CLUSTER: &[Case] = &[
     ("bench tls --size-mib 1 --spans 10 --rounds 1", 0, "RATIO"),
     (
         "bench large --server postgres://postgres@$NOBODY/a",
+        1,
+        "refused",
+    ),
+    (
         "bench postgres --server postgres://postgres@$NOBODY/a",
         1,
         "refused",

@@ -10,16 +10,19 @@ const SHOP: &str = "CREATE TABLE orders (id int PRIMARY KEY, note text) PARTITIO
     CREATE TABLE all_orders PARTITION OF orders DEFAULT;
     CREATE TABLE refunds (id int PRIMARY KEY REFERENCES orders)";
 
-/// Adds 3 MB.
-const GROWTH: &str =
-    "INSERT INTO orders SELECT n, repeat(md5(n::text), 10) FROM generate_series(1, 9000) n;
-    INSERT INTO refunds VALUES (1), (9000)";
+/// Adds 1.3 MiB, and a reference to the last row.
+const GROWTH: &str = "INSERT INTO orders
+        SELECT n + (SELECT count(*) FROM orders), repeat(md5(n::text), 10) FROM generate_series(1, 4000) n;
+    INSERT INTO refunds SELECT max(id) FROM orders";
+
+const NOW: &str = r#"SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"#;
 
 #[test]
 fn a_database_that_outgrows_the_limit_is_tested_in_rotating_samples() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");
     server.psql("shop", SHOP);
+    server.psql("shop", GROWTH);
     let home = TestDirectory::create();
     let store = TestDirectory::create();
     let collection = store.path("shop");
@@ -52,25 +55,25 @@ fn a_database_that_outgrows_the_limit_is_tested_in_rotating_samples() {
         "nothing was changed",
     );
 
-    machine
-        .types("holdfast setting set part_size_bytes 262144")
-        .assert_ok();
     server.psql("shop", GROWTH);
-    let read_full = || {
-        let schedules = machine.types("holdfast schedule list --json").json();
-        let mut schedules = schedules["schedules"].as_array().into_iter().flatten();
+    let grown_at = server.psql("shop", NOW);
+    let read_schedule = |kind: &str| {
+        let list = machine.types("holdfast schedule list --json").json();
+        let mut schedules = list["schedules"].as_array().into_iter().flatten();
         schedules
-            .find(|schedule| schedule["backup_type"] == "FULL")
-            .expect("a full schedule")
+            .find(|schedule| schedule["backup_type"] == kind)
+            .expect("a schedule")
             .clone()
     };
-    let old_backup = read_full()["newest_backup"].clone();
-    machine.take_full();
-    wait_until("the full is recorded", || {
-        read_full()["newest_backup"] != old_backup
+    let incremental = &read_schedule("INCREMENTAL")["id"];
+    machine
+        .types(&format!("holdfast schedule run {incremental}"))
+        .assert_ok();
+    wait_until("a backup has the new rows", || {
+        read_schedule("INCREMENTAL")["newest_backup"].as_str() > Some(grown_at.as_str())
     });
 
-    let read_result = || read_full()["restore_test"]["last"].clone();
+    let read_result = || read_schedule("FULL")["restore_test"]["last"].clone();
     let prove = || {
         let before = read_result();
         machine.types("holdfast schedule prove shop").assert_ok();
@@ -87,7 +90,7 @@ fn a_database_that_outgrows_the_limit_is_tested_in_rotating_samples() {
         assert!(result["bytes"].as_u64() <= Some(2 << 20), "{result}");
         rows += result["rows"].as_u64().expect("a number");
     }
-    assert_eq!(rows, 9004, "each order once, and each refund twice");
+    assert_eq!(rows, 8004, "each order once, and each refund twice");
     machine.expect("holdfast schedule show shop", 0, "only a sample");
 
     machine.expect(
@@ -97,7 +100,7 @@ fn a_database_that_outgrows_the_limit_is_tested_in_rotating_samples() {
     );
     let whole = prove();
     assert!(
-        whole["sample"].is_null() && whole["rows"] == 9002,
+        whole["sample"].is_null() && whole["rows"] == 8002,
         "{whole}"
     );
 }

@@ -72,7 +72,14 @@ pub(super) async fn narrow_to_sample(
         .partition(|candidate| candidate.bytes <= limit_whole_tables(limit));
     let parts = split_tables(&large, databases, restore.part_size, layer_reader).await?;
     let turn = choose_turn(&wholes, &parts, limit, sample.turn);
-    let mut report = SampleReport::default();
+    let oversized_objects = large
+        .iter()
+        .filter(|candidate| matches!(candidate.rows, SampleRows::LargeObjects(_)));
+    let mut report = SampleReport {
+        oversized_bytes: turn.oversized_bytes
+            + oversized_objects.map(|objects| objects.bytes).sum::<u64>(),
+        ..SampleReport::default()
+    };
     for (place, database) in databases.iter_mut().enumerate() {
         let whole_tables = keep_chosen(database, place, &turn.chosen)?;
         let incomplete_tables = skip_other_tables(database, &whole_tables, &mut report);
@@ -259,6 +266,8 @@ struct SampleReport {
     partial_tables: Vec<String>,
     empty_tables: Vec<String>,
     skipped_keys: usize,
+    /// The size of the rows that never get a turn.
+    oversized_bytes: u64,
     skips_large_objects: bool,
 }
 
@@ -275,6 +284,10 @@ impl SampleReport {
         }
         if self.skips_large_objects {
             text += "; large objects left out";
+        }
+        if self.oversized_bytes > 0 {
+            let size = ByteCount(self.oversized_bytes);
+            text += &format!("; {size} get no turn unless --prove-limit-mib is higher");
         }
         text
     }

@@ -13,6 +13,8 @@ pub(super) struct SampleTurn<T> {
     pub(super) chosen: Vec<SampleCandidate<T>>,
     /// The number of turns after which every candidate that fits the limit has had one.
     pub(super) cycle: usize,
+    /// The size of the candidates that do not fit.
+    pub(super) oversized_bytes: u64,
 }
 
 /// Returns the size up to which a table is loaded whole.
@@ -36,12 +38,14 @@ pub(super) fn choose_turn<T: Copy>(
     let mut sample = SampleTurn {
         chosen: Vec::new(),
         cycle: 1,
+        oversized_bytes: sum_bytes(wholes) + sum_bytes(parts),
     };
     for mut groups in [
         split_into_groups(wholes, whole_limit),
         split_into_groups(parts, limit - whole_limit),
     ] {
         sample.cycle = sample.cycle.max(groups.len());
+        sample.oversized_bytes -= groups.iter().map(|group| sum_bytes(group)).sum::<u64>();
         let place = turn % groups.len() as u64;
         sample.chosen.extend(groups.swap_remove(place as usize));
     }
@@ -84,6 +88,12 @@ mod tests {
             .zip(sizes)
             .map(|(rows, &bytes)| SampleCandidate { rows, bytes })
             .collect()
+    }
+
+    #[test]
+    fn a_part_above_the_limit_is_counted() {
+        let parts = name_candidates('a', &[11, 4, 9]);
+        assert_eq!(choose_turn(&[], &parts, 10, 0).oversized_bytes, 11);
     }
 
     #[test]
