@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stored_messages::CollectedMessages;
+use super::stored_messages::{CollectedMessages, MessageFilter};
 use super::{
     BoundTable, CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator,
     UnplannedRelation,
@@ -270,10 +270,38 @@ fn split_row(row: &Tuple) -> Result<(WalPosition, Bytes), Fault> {
     Err(Fault::corrupted("the change stream has an empty message"))
 }
 
+/// A slot's messages from the start of a window. Those before it may describe a table as it was before DDL.
+#[derive(Debug)]
+struct WindowMessages<'a> {
+    messages: SlotMessages<'a>,
+    filter: MessageFilter,
+    ahead: Option<Bytes>,
+}
+
+impl WindowMessages<'_> {
+    async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
+        while self.ahead.is_none() {
+            let Some(message) = self.messages.next().await? else {
+                break;
+            };
+            // The filter drops origins, which say that a commit's time is not the server's own.
+            if message.first() == Some(&b'O') {
+                return Ok(Some(message));
+            }
+            let [description, message] = self.filter.pass(message)?;
+            self.ahead = message;
+            if description.is_some() {
+                return Ok(description);
+            }
+        }
+        Ok(self.ahead.take())
+    }
+}
+
 /// The origin of a stream's messages.
 #[derive(Debug)]
 enum MessageSource<'a> {
-    Slot(SlotMessages<'a>),
+    Slot(WindowMessages<'a>),
     Collection(CollectedMessages),
 }
 
@@ -309,7 +337,11 @@ impl<'a> ChangeStream<'a> {
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
         Self {
-            source: MessageSource::Slot(messages),
+            source: MessageSource::Slot(WindowMessages {
+                messages,
+                filter: MessageFilter::new(window.start),
+                ahead: None,
+            }),
             translator: Translator::new(window, layouts),
             counter: None,
             counted: None,

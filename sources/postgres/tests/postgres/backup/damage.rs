@@ -142,6 +142,7 @@ async fn a_right_that_is_taken_away_while_ranges_are_read_costs_one_table() {
 
 #[tokio::test]
 async fn a_lost_value_leaves_its_table_out_of_an_incremental() {
+    // Only a row with a new key has its large values read again.
     let server = own_server();
     let database = server.create_database("documents");
     server.psql(&database, DOCUMENTS);
@@ -150,7 +151,7 @@ async fn a_lost_value_leaves_its_table_out_of_an_incremental() {
     job.compare(&[&database]).await;
     let values = "(SELECT reltoastrelid FROM pg_class WHERE oid = 'doc'::regclass)";
     let before = server.overwrite_page(&database, values, 0, EMPTY);
-    server.psql(&database, "UPDATE doc SET n = 1 WHERE id < 4");
+    server.psql(&database, "UPDATE doc SET id = -id WHERE id < 4");
     job.run(false).await.expect("an incremental");
     assert_eq!(tables(&job).await, ["good"]);
     let (said, _) = problems(&job);
@@ -173,7 +174,7 @@ async fn a_damaged_index_costs_no_table() {
     server.psql(&database, DOCUMENTS);
     let mut job = Job::new(server, &database, 176);
     job.run(false).await.expect("a full");
-    server.psql(&database, "UPDATE doc SET n = 1 WHERE id < 4");
+    server.psql(&database, "UPDATE doc SET id = -id WHERE id < 4");
     server.overwrite_page(&database, "'doc_pkey'", 0, BROKEN);
     job.run(false).await.expect("an incremental");
     let notes = job.notes.take_all();

@@ -159,11 +159,11 @@ pub(crate) fn assert_same(what: &str, got: &State, want: &State, layouts: &Layou
         let name = &layouts[oid].name;
         let none = BTreeMap::new();
         let got = got.get(oid).unwrap_or(&none);
-        let missing = want.keys().filter(|key| !got.contains_key(key)).count();
-        let extra = got.keys().filter(|key| !want.contains_key(key)).count();
+        let missing = want.keys().filter(|key| !got.contains_key(*key)).count();
+        let extra = got.keys().filter(|key| !want.contains_key(*key)).count();
         let wrong = want
             .iter()
-            .filter(|(key, row)| got.get(key).is_some_and(|it| it != *row))
+            .filter(|(key, row)| got.get(*key).is_some_and(|it| it != *row))
             .count();
         assert!(
             missing + extra + wrong == 0,

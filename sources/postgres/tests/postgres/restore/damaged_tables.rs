@@ -28,7 +28,7 @@ async fn everything_but_a_damaged_table_comes_back() {
     let good = "SELECT md5(string_agg(g::text, ',' ORDER BY id)) FROM good g";
     server.psql(
         &database,
-        "UPDATE doc SET n = 1 WHERE id < 4; UPDATE good SET n = 1 WHERE id < 9",
+        "UPDATE doc SET id = -id WHERE id < 4; UPDATE good SET n = 1 WHERE id < 9",
     );
     let inside = (922, Some(now(&server)), server.psql(&database, good));
     server.psql(&database, "DELETE FROM good WHERE id > 30");
