@@ -33,7 +33,7 @@ async fn start_with_pages(pages: u32) -> ChainedDatabase {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn harmless_ddl_does_not_read_a_large_table() {
     // The allowance for comparisons does not reach this size.
-    let mut chained = start_with_pages(13_500).await;
+    let mut chained = start_with_pages(17_000).await;
     for (ddl, layer) in HARMLESS_DDL.into_iter().zip(2..) {
         let sql = format!("{ddl}; UPDATE s.t SET v = 'new' WHERE id = {layer}");
         chained.back_up(&sql).await;
