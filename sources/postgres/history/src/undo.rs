@@ -23,6 +23,7 @@ mod departures;
 mod dropped_columns;
 mod groups;
 mod json_merge;
+mod last_commits;
 mod later_rows;
 mod left_out;
 mod live_constraints;
@@ -38,6 +39,7 @@ mod preparation;
 mod repairs;
 mod report;
 mod reversal;
+mod revived_rows;
 mod rights;
 mod schema_work;
 mod script;
@@ -68,6 +70,7 @@ use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
 use self::merge_rules::AccidentPeriod;
+use self::revived_rows::ReturnedColumn;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 
@@ -90,6 +93,7 @@ struct UndoTable {
     doubt: Option<String>,
     /// What gives the values that a migration has destroyed their columns again.
     repair: ColumnRepair,
+    returned_columns: Vec<ReturnedColumn>,
     /// The state that has the dropped values, if it is older than the drop.
     stale: Option<StaleState>,
 }

@@ -107,6 +107,8 @@ pub(super) struct ColumnRepair {
     /// The statements before the rows are written, and those after.
     pub(super) opening: Vec<String>,
     pub(super) finishing: Vec<String>,
+    /// The `NOT NULL` columns that lose a default by them.
+    pub(super) required: Vec<String>,
     pub(super) next_values: Option<NextValues>,
 }
 
@@ -117,6 +119,8 @@ pub(super) struct NextValues {
     pub(super) columns: Vec<Column>,
     /// Only the later side has rows.
     pub(super) rows: TableDifference,
+    /// Whether the migration gave each column one value, so that the written rows are there too.
+    pub(super) has_constants: bool,
 }
 
 impl ColumnRepair {
@@ -141,6 +145,9 @@ impl ColumnRepair {
                 })
                 .collect();
             let column = match live.claim_column(old) {
+                Some(now) if lost.find_replacement(old).is_some() => {
+                    plan_present(session, old, now, None).await?
+                }
                 Some(now) => plan_present(session, old, now, next).await?,
                 None => plan_missing(session, old).await?,
             };
@@ -148,7 +155,16 @@ impl ColumnRepair {
             if column.conversion.is_some() {
                 check_conversion(session, live, &column).await?;
             }
-            let is_opening = |step: &mut ReverseStep| matches!(step.kind, StepKind::OpenColumn(_));
+            let drops_default = |step: &ReverseStep| matches!(step.kind, StepKind::DropDefault(_));
+            if old.not_null && own.iter().any(drops_default) {
+                repair.required.push(column.former.name.clone());
+            }
+            let is_opening = |step: &mut ReverseStep| {
+                matches!(
+                    step.kind,
+                    StepKind::OpenColumn(_) | StepKind::DropDefault(_)
+                )
+            };
             let opening: Vec<ReverseStep> = own.extract_if(.., is_opening).collect();
             repair.opening.extend(list_statements(&opening));
             repair.opening.extend(statement);
@@ -207,6 +223,13 @@ impl ColumnRepair {
         self.columns.iter().map(|column| &column.former.name)
     }
 
+    /// Whether a value that looks like a later write may be the migration's own.
+    pub(super) fn may_lack_left_values(&self) -> bool {
+        self.next_values
+            .as_ref()
+            .is_some_and(|next| !next.has_constants)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.columns.is_empty()
     }
@@ -222,6 +245,16 @@ fn check_name_is_free(
     old: &Column,
     live: &LiveTable,
 ) -> Result<(), Obstacle> {
+    let namesake = live.columns.iter().find(|own| own.column.name == old.name);
+    if namesake.is_some_and(|own| Some(own.column.attnum) == lost.find_replacement(old)) {
+        return Err(Obstacle::Advice(format!(
+            "its dropped column was called {} until an earlier migration gave that name to a new one; the new column and that migration's record are left to you: once the application can do without that column, run `ALTER TABLE {} RENAME COLUMN {} TO {};`, and undo again",
+            old.name,
+            live.quoted,
+            quote(&old.name),
+            quote(&format!("{}_replaced", old.name))
+        )));
+    }
     let has_column = |name: &str| live.columns.iter().any(|own| own.column.name == name);
     let alterations = lost.migration.alterations.get(&lost.name.to_string());
     for alteration in alterations.into_iter().flatten() {
@@ -254,12 +287,13 @@ fn is_for_column(step: &ReverseStep, column: &str) -> bool {
         StepKind::AddColumn(own)
         | StepKind::RetypeColumn(own)
         | StepKind::OpenColumn(own)
+        | StepKind::DropDefault(own)
         | StepKind::ResetDefault(own)
         | StepKind::FinishColumn(own) => own == column,
         StepKind::Recreate | StepKind::Redefine => {
             step.statement().is_some_and(|sql| has_name(sql, column))
         }
-        StepKind::Other => false,
+        StepKind::RequireColumn | StepKind::Other => false,
     }
 }
 
@@ -506,7 +540,9 @@ impl UndoTable {
                 && try_query(session, &counting).await? == Some(0)
                 && try_statement(session, &guessing).await?;
         }
-        if is_plain_cast {
+        // Without any known value, only the live rows can confirm the cast.
+        let known = format!("SELECT count(*) FROM {untouched}");
+        if is_plain_cast && try_query(session, &known).await? != Some(0) {
             return Ok(None);
         }
         // Otherwise the migration has probably made equal values of equal ones.

@@ -31,6 +31,8 @@ pub(super) struct ComparedTables {
     problems: Vec<String>,
     /// Whether the next complete point would let the undo do more.
     pub(super) awaits_point: bool,
+    /// See [`UndoTable::has_retaken_keys`].
+    pub(super) has_retaken_keys: bool,
 }
 
 impl ComparedTables {
@@ -129,6 +131,7 @@ impl ComparedTables {
             }
             self.problems
                 .extend(table.fill_left_values(sender.session).await?);
+            self.has_retaken_keys |= table.has_retaken_keys(sender.session).await?;
             self.tables.push(table);
         }
         Ok(())

@@ -149,6 +149,13 @@ impl TableChanges<'_> {
                     has_one_stamp: true,
                 }
             }
+            Self::Restored(table) => StoredTable {
+                history: table.history,
+                layout: &table.layout,
+                labels: None,
+                point_time: None,
+                has_one_stamp: true,
+            },
             Self::Lost(lost) => StoredTable {
                 history: lost.history,
                 layout: &lost.layout,
@@ -164,7 +171,7 @@ impl TableChanges<'_> {
         match self {
             Self::States(pair) => pair.expected,
             Self::Steps(steps) => steps.expected,
-            Self::Columns(_) | Self::Lost(_) => None,
+            Self::Columns(_) | Self::Lost(_) | Self::Restored(_) => None,
         }
     }
 
@@ -206,9 +213,10 @@ pub(super) fn list_keyless(
         let layout = changes.describe()?.layout;
         let end = match changes {
             TableChanges::States(pair) => pair.end()?,
-            TableChanges::Steps(_) | TableChanges::Columns(_) | TableChanges::Lost(_) => {
-                commits.range.end
-            }
+            TableChanges::Steps(_)
+            | TableChanges::Columns(_)
+            | TableChanges::Lost(_)
+            | TableChanges::Restored(_) => commits.range.end,
         };
         if !layout.is_tracked() {
             ends.insert(layout.oid, end);
@@ -334,6 +342,10 @@ impl UndoComparison<'_> {
             TableChanges::Columns(dropped) => {
                 Box::pin(self.read_dropped(dropped, &live, &labels)).await?
             }
+            TableChanges::Restored(table) => {
+                let (columns, difference) = Box::pin(table.compare_rows(&live)).await?;
+                ComparedRows::new(columns, difference)
+            }
             TableChanges::Lost(lost) => {
                 Box::pin(self.compare_lost(lost, &mut live, &labels, reversal)).await?
             }
@@ -365,7 +377,9 @@ impl UndoComparison<'_> {
             columns,
             difference,
             has_whole_rows: match changes {
-                TableChanges::States(_) | TableChanges::Steps(_) => true,
+                TableChanges::States(_) | TableChanges::Steps(_) | TableChanges::Restored(_) => {
+                    true
+                }
                 TableChanges::Columns(_) => false,
                 TableChanges::Lost(lost) => lost.has_rows,
             },

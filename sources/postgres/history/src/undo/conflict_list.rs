@@ -31,8 +31,13 @@ impl UndoTable {
             .names()
             .filter(|name| !self.columns.has_key() || self.is_key(name));
         let columns: String = naming.map(|name| format!(", {}", quote(name))).collect();
+        let reason = if self.repair.may_lack_left_values() {
+            "the row was written since; this value may be later, or from the migration"
+        } else {
+            "written again, perhaps from the wrong value"
+        };
         let kept = self.find_kept(work).map(|kept| {
-            format!(" UNION ALL SELECT holdfast_row, 'written again, perhaps from the wrong value: ' || holdfast_parts, false, true{columns} FROM {kept}")
+            format!(" UNION ALL SELECT holdfast_row, '{reason}: ' || holdfast_parts, false, true{columns} FROM {kept}")
         });
         format!(
             "SELECT holdfast_row, holdfast_conflict, holdfast_applies, false AS holdfast_merged{columns} FROM {} WHERE holdfast_conflict IS NOT NULL{}",

@@ -3,8 +3,9 @@
 //! The table's course gives every row as it was just before the migration. What a rewrite made of a value
 //! is not in the log. The next whole state has that, for the rows that nobody has written in between.
 
-use holdfast_postgres_log::carry::RowCarrier;
-use holdfast_postgres_log::changes::{ColumnSpan, Event, NeededValues};
+use bytes::Bytes;
+use holdfast_postgres_log::carry::{RowCarrier, find_value};
+use holdfast_postgres_log::changes::{BoundTable, ColumnSpan, Event, NeededValues};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
@@ -37,7 +38,7 @@ pub(super) struct LostColumns<'a> {
     window: &'a HistoryWindow,
     course: BasedCourse,
     pub(super) migration: TransactionSummary,
-    commit: WalPosition,
+    pub(super) commit: WalPosition,
     /// The key and the lost columns, as they were. If the migration has changed rows too, all columns.
     pub(super) layout: Layout,
     pub(super) labels: StampedLabels,
@@ -146,14 +147,54 @@ impl<'a> LostColumns<'a> {
         columns.filter(|column| self.lost.contains(&column.attnum))
     }
 
+    /// Whether the table had a column before the migration, and that has not destroyed its values.
+    pub(super) fn has_kept(&self, attnum: i16) -> bool {
+        let mut spans = self.course.course.binding().columns.into_iter();
+        !self.lost.contains(&attnum)
+            && spans.any(|span| span.attnum == attnum && span.certain.contains(&self.commit))
+    }
+
+    /// Returns the number of the column that an earlier migration has added under the last known name of a lost one.
+    pub(super) fn find_replacement(&self, old: &Column) -> Option<i16> {
+        let mut spans = self.course.course.binding().columns.into_iter();
+        let replacement = spans.find(|span| {
+            span.attnum > old.attnum
+                && span.certain.contains(&self.commit)
+                && span.names.iter().eq([&old.name])
+        });
+        replacement.map(|span| span.attnum)
+    }
+
+    /// Returns the value that all rows have after the migration, if that has added a column with a constant.
+    pub(super) fn find_constant(&self, attnum: i16) -> Option<Bytes> {
+        let course = &self.course.course;
+        if self.has_rows || course.list_added(self.commit).all(|added| added != attnum) {
+            return None;
+        }
+        find_value(&course.list_added_values(), attnum)
+    }
+
     /// Reads all rows as they were before a position, with the columns of `layout`.
     async fn read_until(&self, layout: &Layout, end: WalPosition) -> Result<RowTrails, Obstacle> {
+        let mut table = self.course.bind(layout.clone(), NeededValues::OfLayout);
+        match Box::pin(self.read_bound(table.clone(), end)).await {
+            Err(Obstacle::Refusal(_)) => {}
+            trails => return trails,
+        }
+        // A drop erases the column's name, and so hides a renaming of the same seconds.
+        for span in &mut Arc::make_mut(&mut table.binding).columns {
+            span.has_unseen_names |= span.is_dropped();
+        }
+        Box::pin(self.read_bound(table, end)).await
+    }
+
+    async fn read_bound(&self, table: BoundTable, end: WalPosition) -> Result<RowTrails, Obstacle> {
         let history = self.history;
         let base = &self.course.base;
-        let trails = TrailBuilder::new(history.chain, layout, Arc::new(|_| false)).await?;
+        let trails = TrailBuilder::new(history.chain, &table.layout, Arc::new(|_| false)).await?;
         let request = LineRequest {
             layouts: Vec::new(),
-            bound: vec![self.course.bind(layout.clone(), NeededValues::OfLayout)],
+            bound: vec![table],
             commits: self.window.commits.start..end,
             is_wanted: &|own| !base.state.has_commit(own.commit, Some(own.xid)),
             reshaped: Reshaped::Nothing,
@@ -216,11 +257,13 @@ impl<'a> LostColumns<'a> {
     }
 
     /// Reads the rows of `next` that are still as the migration left them. They are the later side of the
-    /// result, and have the columns of `projection`.
+    /// result, and have the columns of `projection`. If that `has_constants` on its earlier side, the other rows
+    /// get those.
     pub(super) async fn read_untouched(
         &self,
         next: &WholeTable,
         projection: Projection,
+        has_constants: bool,
         builder: DifferenceBuilder,
     ) -> Result<TableDifference, Obstacle> {
         let history = self.history;
@@ -243,6 +286,7 @@ impl<'a> LostColumns<'a> {
             written: scratch.blocking(|_| written.0.finish()?.touched()).await?,
             identity: table.identity.clone(),
             projection,
+            has_constants,
             builder,
         };
         match read_all(history.chain, &table, rows).await? {
@@ -270,21 +314,28 @@ impl ChangeSink for WrittenKeys {
     }
 }
 
-/// Keeps the rows that were not written.
+/// Keeps the rows whose values after the migration are known.
 struct UntouchedRows {
     written: ChangedKeys,
     identity: RowIdentity,
     projection: Projection,
+    has_constants: bool,
     builder: DifferenceBuilder,
 }
 
 impl RowSink for UntouchedRows {
     fn take(&mut self, row: Tuple) -> Result<(), Fault> {
         let key = self.identity.key_of(row.bytes())?;
-        if self.written.contains(Oid(0), &key)? {
+        let is_written = self.written.contains(Oid(0), &key)?;
+        if is_written && !self.has_constants {
             return Ok(());
         }
-        let row = self.projection.apply(Side::After, &row)?;
+        let side = if is_written {
+            Side::Before
+        } else {
+            Side::After
+        };
+        let row = self.projection.apply(side, &row)?;
         self.builder.add(Side::After, row, RowMarks::default())
     }
 }

@@ -108,6 +108,10 @@ impl PreparedUndo {
             search_path: &search_path,
         };
         Box::pin(compared.send(&sender)).await?;
+        // The log may have yet to show that another undo has put those rows back.
+        if may_await_point && compared.has_retaken_keys && whole.last().kept_until() < began {
+            return Ok(None);
+        }
         let tables = compared.conclude(&changes, &schema, &mut plan)?;
         let ancestors = tables.iter().flat_map(|table| &table.live.ancestors);
         let ancestors: Vec<u32> = ancestors.copied().collect();
@@ -138,7 +142,7 @@ async fn begin_comparison<'a>(
     request: UndoRequest<'_>,
     session: &'a Session,
     changes: &'a UndoneChanges<'_>,
-    whole: &JoinedHistory<'_>,
+    whole: &'a JoinedHistory<'_>,
     is_same: bool,
     plan: &mut UndoPlan,
 ) -> Result<UndoComparison<'a>, Fault> {
@@ -173,6 +177,7 @@ async fn begin_comparison<'a>(
     }
     Ok(UndoComparison {
         session,
+        history: whole,
         is_same,
         on_conflict: undo.on_conflict,
         period: AccidentPeriod::of(&undo.scope),

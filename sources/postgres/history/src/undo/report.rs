@@ -30,7 +30,7 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
         let live = &table.live;
         if !table.columns.dropped.is_empty() {
             plan.notes.push(format!(
-                "{} no longer has these columns: {}",
+                "{} no longer has these columns: {}; a row that comes back now gets none of their values, also not from an undo of their drop",
                 live.name,
                 table.columns.dropped.join(", ")
             ));
@@ -38,6 +38,12 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
         if table.repair.has_statements() {
             plan.notes.push(format!(
                 "all use of {} waits while the undo runs, because the undo alters that table; the undo gives way if a statement waits for half a second",
+                live.name
+            ));
+        }
+        for column in &table.repair.required {
+            plan.notes.push(format!(
+                "column {column} of {} loses the migration's default, so insertions without a value for it may fail: first deploy code that fills it",
                 live.name
             ));
         }
@@ -116,7 +122,19 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
                 "column {name} of {own} is new: rows that come back get the value that it was added with"
             ));
         } else if new.column.not_null && !new.has_default {
-            plan.blockers.push(format!("column {name} of {own} is new, and has neither a default nor nulls: give it a default"));
+            // A default would look like a later write to the undo of the drop.
+            let remedy = if table
+                .returned_columns
+                .iter()
+                .any(|column| column.name == *name)
+            {
+                "drop its NOT NULL until the rows have their values"
+            } else {
+                "give it a default"
+            };
+            plan.blockers.push(format!(
+                "column {name} of {own} is new, and has neither a default nor nulls: {remedy}"
+            ));
         } else {
             plan.notes.push(format!(
                 "column {name} of {own} is new: rows that come back get its default"
@@ -204,7 +222,15 @@ async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<Strin
             "SELECT count(*), (SELECT string_agg(DISTINCT n.name, ', ') FROM {kept} k, unnest(k.holdfast_columns) n (name)) FROM {kept}"
         );
         for row in ask(session, &sql).await? {
-            if let rows @ 1.. = row.number(0)? {
+            let rows: u64 = row.number(0)?;
+            if rows > 0 && table.repair.may_lack_left_values() {
+                problems.push(format!(
+                    "{}: the values of {} stay in {}, where the log may not tell a later write from what the migration computed; --on-conflict overwrite gives all of those their old values",
+                    table.live.name,
+                    row.text(1),
+                    count_of(rows, "row")
+                ));
+            } else if rows > 0 {
                 problems.push(format!(
                     "{}: later values of {} are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
                     table.live.name,
@@ -215,6 +241,14 @@ async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<Strin
         }
     }
     Ok(problems)
+}
+
+/// Describes the values that the rows which come back lack. `counted` has all tables of `work`.
+fn describe_missing_values(work: &UndoWork, counted: &[TableUndo]) -> Vec<String> {
+    let tables = work.tables.iter().zip(counted);
+    tables
+        .flat_map(|(table, counts)| table.describe_missing_values(counts.rows.inserted))
+        .collect()
 }
 
 /// How values are sent to a plan.
@@ -308,6 +342,8 @@ pub(super) async fn add_rows(
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
     plan.tables = count_rows(session, work).await?;
+    plan.problems
+        .extend(describe_missing_values(work, &plan.tables));
     plan.problems.extend(describe_doubts(session, work).await?);
     plan.notes.extend(describe_kept(session, work).await?);
     let is_encoded = session.info().server_encoding != "SQL_ASCII";
@@ -376,6 +412,8 @@ pub(super) struct AttemptPlan {
     kept: Vec<String>,
     /// See [`describe_doubts`].
     doubts: Vec<String>,
+    /// See [`describe_missing_values`].
+    missing_values: Vec<String>,
     /// Whether some rows need nothing.
     is_partly_done: bool,
 }
@@ -383,6 +421,7 @@ pub(super) struct AttemptPlan {
 impl AttemptPlan {
     pub(super) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
         let mut tables = count_rows(session, work).await?;
+        let missing_values = describe_missing_values(work, &tables);
         tables.retain(has_rows);
         let mut conflicts = Vec::new();
         for table in &work.tables {
@@ -418,6 +457,7 @@ impl AttemptPlan {
             conflicts,
             kept: describe_kept(session, work).await?,
             doubts: describe_doubts(session, work).await?,
+            missing_values,
             is_partly_done,
         })
     }
@@ -461,6 +501,9 @@ impl AttemptPlan {
         self.kept.iter().for_each(|note| notes.add(note));
         if self.tables.is_empty() && self.kept.is_empty() {
             notes.add("every row is already as it was before the changes");
+        }
+        for problem in &self.missing_values {
+            notes.warn(problem);
         }
         for doubt in self.doubts {
             notes.problem(doubt, Some(LISTING_HINT))?;

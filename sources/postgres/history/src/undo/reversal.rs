@@ -40,8 +40,12 @@ pub(super) enum StepKind {
     OpenColumn(String),
     /// It sets a column's default again. Insertions may fail until then.
     ResetDefault(String),
-    /// It makes a column `NOT NULL` again.
+    /// It drops a default that the column did not have.
+    DropDefault(String),
+    /// It makes a column with a default `NOT NULL` again.
     FinishColumn(String),
+    /// It makes one without a default `NOT NULL` again. Only the user knows when the application fills it.
+    RequireColumn,
     /// It creates an index or a constraint again, whose definition names its columns.
     Recreate,
     /// It gives such an object its former text, which may differ only for a column's type.
@@ -188,6 +192,8 @@ pub(super) struct SchemaDifference<'a> {
     newest: DumpedState,
     /// The migrations between `before` and `after` that are not undone.
     neighbours: Vec<TransactionSummary>,
+    /// All migrations between `before` and this one.
+    earlier: Vec<TransactionSummary>,
 }
 
 impl<'a> SchemaDifference<'a> {
@@ -215,6 +221,10 @@ impl<'a> SchemaDifference<'a> {
             return Ok(None);
         };
         let mut neighbours = list_steps(joined, before.time, after.time).await?;
+        let mut earlier = neighbours.clone();
+        earlier.retain(|other| {
+            other.commit.is_some() && other.commit < migration.commit && !before.has(other)
+        });
         neighbours.retain(|other| {
             let is_other = other
                 .commit
@@ -224,6 +234,7 @@ impl<'a> SchemaDifference<'a> {
         Ok(Some(Self {
             migration,
             neighbours,
+            earlier,
             before: DumpedState::read(history, &before).await?,
             after: DumpedState::read(history, &after).await?,
             newest: DumpedState::read(joined.last(), &newest).await?,
@@ -283,13 +294,28 @@ impl<'a> SchemaDifference<'a> {
                 .is_some_and(|other| other.oid != table.oid)
     }
 
+    /// Describes the restore that gets closest to the drop of a table.
+    fn describe_restore(&self, table: &QualifiedName, is_replaced: bool) -> String {
+        let command = format!("holdfast restore --table {table} --as-of");
+        match self.migration.id() {
+            Some(id) => format!("`{command} before:{id}`"),
+            None if is_replaced => format!(
+                "`{command} {}`, which lacks any later writes",
+                self.before.time
+            ),
+            None => {
+                format!("`{command} latest`, which lacks any writes after the time that it prints")
+            }
+        }
+    }
+
     /// Returns the step for a table that was dropped, and whose name another has taken.
     fn restore_replaced(&self, table: &Entry) -> Option<ReverseStep> {
         let other = self.after.find(table)?;
         let name = name_relation(table);
         let advice = format!(
-            "it was dropped, and another table has its name: swap that for `holdfast restore --table {name} --as-of {}`",
-            self.before.time
+            "it was dropped, and another table has its name: swap that for {}",
+            self.describe_restore(&name, true)
         );
         (self.after.catalog.relation(table.oid).is_none()).then(|| ReverseStep {
             is_done: Some(format!("{}::oid <> {}", find_relation(&name), other.oid)),
@@ -426,7 +452,8 @@ impl<'a> SchemaDifference<'a> {
         {
             let name = name_relation(table);
             step.remedy = Remedy::Advice(format!(
-                "it was dropped: bring it back with `holdfast restore --table {name}`"
+                "it was dropped: bring it back with {}",
+                self.describe_restore(&name, false)
             ));
             step.is_done = ask_existence(table, None);
         } else if is_index_or_constraint(entry) {
@@ -506,6 +533,27 @@ impl<'a> SchemaDifference<'a> {
         })
     }
 
+    /// Lists the dropped columns of a table whose names an earlier migration has given to new ones.
+    fn list_displaced(&self, table: &str) -> BTreeSet<&String> {
+        let mut displaced = BTreeSet::new();
+        for alteration in self.migration.alterations.get(table).into_iter().flatten() {
+            let Alteration::DroppedColumn { column } = alteration else {
+                continue;
+            };
+            let addition = Alteration::AddedColumn {
+                column: column.clone(),
+            };
+            let mut earlier = self
+                .earlier
+                .iter()
+                .filter_map(|other| other.alterations.get(table));
+            if earlier.any(|alterations| alterations.contains(&addition)) {
+                displaced.insert(column);
+            }
+        }
+        displaced
+    }
+
     fn list_table_steps(&self, entry: &Entry) -> Vec<ReverseStep> {
         let parse = |state: &DumpedState| Some(TableItems::parse(&state.find(entry)?.definition));
         let (Some(after), Some(newest)) = (parse(&self.after), parse(&self.newest)) else {
@@ -536,6 +584,7 @@ impl<'a> SchemaDifference<'a> {
             newest,
             columns,
             renamed: renamed.collect(),
+            displaced: self.list_displaced(&name.to_string()),
             time: self.before.time,
             name,
         };

@@ -13,6 +13,7 @@ use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::last_commits::LastCommits;
 use super::lost_columns::LostColumns;
 use super::migrations::{Migrations, has_ddl_since};
 use super::reversal::{Remedy, ReverseStep, SchemaDifference, StepKind, StepObject};
@@ -78,25 +79,15 @@ impl<'a> UndoneChanges<'a> {
             steps.retain(|step| has_record || self.is_chosen(&step.object));
             work.steps.append(&mut steps);
             self.leave_created(migration);
+            if !is_period {
+                Box::pin(self.add_last_commits(migration, &mut work)).await?;
+            }
         }
         for other in &migrations.related {
             let mut steps = Box::pin(self.list_steps(other, session, &mut work)).await?;
             steps.retain(|step| has_record || self.is_chosen(&step.object));
             steps.retain(|step| work.steps.iter().all(|own| own.remedy != step.remedy));
-            for (object, remedies) in describe_steps(&steps) {
-                let remedy = match other.id() {
-                    Some(_) => "undo it too".to_owned(),
-                    None if steps.iter().any(destroys_values) => format!(
-                        "undo with --table and --dropped-column, or restore {object} as of {} beside the live one",
-                        other.since.unwrap_or(other.time)
-                    ),
-                    None => remedies,
-                };
-                work.problems.push(format!(
-                    "{} changed {object}, and may be a part of the migration: {remedy}",
-                    name_transaction(other)
-                ));
-            }
+            work.problems.extend(self.describe_related(other, steps));
         }
         if let Some(record) = migrations.records.first()
             && scope.tables.is_empty()
@@ -109,6 +100,39 @@ impl<'a> UndoneChanges<'a> {
             ));
         }
         Ok(work)
+    }
+
+    /// Describes what stays of a transaction that may be a part of an undone migration. Only the user knows
+    /// whether a stand-in is, and denies that by excluding its table.
+    fn describe_related(
+        &self,
+        other: &TransactionSummary,
+        mut steps: Vec<ReverseStep>,
+    ) -> Vec<String> {
+        if other.id().is_none() {
+            steps.retain(|step| !matches!(&step.object, StepObject::Relation(name) if self.excluded.has(name)));
+        }
+        let mut problems = Vec::new();
+        for (object, remedies) in describe_steps(&steps) {
+            let denial = if self.names.iter().any(|table| table.to_string() == object) {
+                format!("undo again with `--exclude-table {object}`")
+            } else {
+                "remove the ORM's record yourself".to_owned()
+            };
+            let remedy = match other.id() {
+                Some(_) => "undo it too".to_owned(),
+                None if steps.iter().any(destroys_values) => format!(
+                    "if it is not, {denial}; otherwise, undo with --table and --dropped-column, or restore {object} as of {} beside the live one",
+                    other.since.unwrap_or(other.time)
+                ),
+                None => format!("if it is not, {denial}; otherwise, {remedies}"),
+            };
+            problems.push(format!(
+                "{} changed {object}, and may be a part of the migration: {remedy}",
+                name_transaction(other)
+            ));
+        }
+        problems
     }
 
     async fn list_steps(
@@ -128,6 +152,32 @@ impl<'a> UndoneChanges<'a> {
             list(migration.schema.keys())
         ));
         Ok(Vec::new())
+    }
+
+    /// Adds the tables that a migration has dropped, and that the user has restored without their last commits.
+    async fn add_last_commits(
+        &mut self,
+        migration: &TransactionSummary,
+        work: &mut SchemaWork,
+    ) -> Result<(), Fault> {
+        let history = self.history.reaching(migration.time);
+        for table in LastCommits::find_all(history, migration).await? {
+            let name = &table.name;
+            if !self.is_chosen(&StepObject::Relation(name.clone())) {
+                continue;
+            }
+            if work.steps.iter().any(|step| step.is_of(name)) {
+                self.notes.push(format!(
+                    "the restore of {name} may lack its last commits: undo again before the application uses the table"
+                ));
+            } else if self.changed.contains(name) {
+                work.problems
+                    .push(format!("{name}: {}", table.describe_lack()));
+            } else {
+                self.tables.push(TableChanges::Restored(Box::new(table)));
+            }
+        }
+        Ok(())
     }
 
     /// Leaves the rows of the tables that a migration has created. They may be the only copy of rows that it

@@ -32,7 +32,7 @@ use crate::windows::DatabaseHistory;
 const MAX_WIDENING: Millis = Millis(5 * 60_000);
 
 /// How long a commit may stay invisible, for example while it waits for a standby.
-const MAX_COMMIT_DELAY: Millis = Millis(60_000);
+pub(super) const MAX_COMMIT_DELAY: Millis = Millis(60_000);
 
 /// A state, and the chain that it is of.
 pub(super) struct ChainState<'a> {
@@ -417,8 +417,8 @@ impl<'a> UndoneChanges<'a> {
         let widened = list(pairs.iter().map(|pair| &pair.name));
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
-        if !widened.is_empty() && (start, end) != (since, until) {
-            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone"));
+        if !widened.is_empty() {
+            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone, also the good ones"));
         }
         Ok(())
     }

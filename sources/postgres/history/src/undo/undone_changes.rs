@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::dropped_columns::DroppedColumns;
+use super::last_commits::LastCommits;
 use super::lost_columns::LostColumns;
 use super::moves::Commits;
 use super::state_pairs::TablePair;
@@ -33,6 +34,7 @@ pub(super) enum TableChanges<'a> {
     Steps(TableSteps<'a>),
     Columns(Box<DroppedColumns<'a>>),
     Lost(Box<LostColumns<'a>>),
+    Restored(Box<LastCommits<'a>>),
 }
 
 impl TableChanges<'_> {
@@ -42,6 +44,7 @@ impl TableChanges<'_> {
             Self::Steps(steps) => &steps.name,
             Self::Columns(columns) => &columns.name,
             Self::Lost(lost) => &lost.name,
+            Self::Restored(table) => &table.name,
         }
     }
 
@@ -51,6 +54,7 @@ impl TableChanges<'_> {
             Self::Steps(steps) => steps.layout().oid,
             Self::Columns(columns) => columns.layout().oid,
             Self::Lost(lost) => lost.layout.oid,
+            Self::Restored(table) => table.layout.oid,
         }
     }
 }
@@ -197,7 +201,7 @@ impl<'a> UndoneChanges<'a> {
 
     fn offer_period(&self, whose: &str) -> String {
         self.around.map_or(String::new(), |[since, until]| {
-            format!(", or undo all {whose} changes since {since} and until {until}")
+            format!(" with `--as-of {since}`, and copy the values that you need; that restore lacks all later writes, and an undo of {whose} changes since {since} and until {until} would also take back every good write of that time")
         })
     }
 

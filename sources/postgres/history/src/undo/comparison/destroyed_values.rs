@@ -17,6 +17,7 @@ use crate::undo::dropped_columns::DroppedColumns;
 use crate::undo::live_tables::LiveTable;
 use crate::undo::lost_columns::LostColumns;
 use crate::undo::reversal::ReverseStep;
+use crate::undo::revived_rows::RevivedRows;
 
 impl UndoComparison<'_> {
     pub(super) async fn read_dropped(
@@ -127,7 +128,12 @@ impl UndoComparison<'_> {
         builder.lost_columns = (repair.list_names())
             .filter_map(|name| columns.place_of(name))
             .collect();
-        let marker = self.make_marker(lost.layout.oid, &columns, None);
+        let mut marker = self.make_marker(lost.layout.oid, &columns, None);
+        if live.is_original && self.departures.has_any(lost.layout.oid) {
+            let revived = Box::pin(RevivedRows::find(self.history, lost, live)).await?;
+            let departures = Arc::clone(&self.departures);
+            marker = marker.map(|marker| revived.correct_marker(marker, &lost.layout, departures));
+        }
         let comparing = lost.compare_rows(columns.projection.clone(), marker, builder);
         let difference = Box::pin(comparing).await?;
         let rewritten: Vec<Column> = repair.list_rewritten().collect();
@@ -161,16 +167,21 @@ async fn read_next_values(
     let mut projection = Projection::default();
     for (stored, place) in lost.layout.key_columns().zip(&matched.projection.key) {
         projection.key.push(columns.len());
+        let later = find_place(stored)?;
         projection.columns.push(ProjectedColumn {
-            later: find_place(stored)?,
+            earlier: EarlierValue::Column(later),
+            later,
             ..matched.projection.columns[*place].clone()
         });
         columns.push(matched.columns[*place].clone());
     }
+    let mut has_constants = true;
     for column in rewritten {
         let later = find_place(&column)?;
+        let constant = lost.find_constant(column.attnum);
+        has_constants &= constant.is_some();
         projection.columns.push(ProjectedColumn {
-            earlier: EarlierValue::Column(later),
+            earlier: EarlierValue::Added(constant),
             later,
             width: 0,
             labels: None,
@@ -179,6 +190,12 @@ async fn read_next_values(
     }
     let values = SameValues::of(&columns, lost.history.newest());
     let builder = DifferenceBuilder::new(lost.history.chain, &projection, values).await?;
-    let rows = lost.read_untouched(next, projection, builder).await?;
-    Ok(NextValues { columns, rows })
+    let rows = lost
+        .read_untouched(next, projection, has_constants, builder)
+        .await?;
+    Ok(NextValues {
+        columns,
+        rows,
+        has_constants,
+    })
 }

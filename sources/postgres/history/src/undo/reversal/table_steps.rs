@@ -19,6 +19,8 @@ pub(super) struct AlteredTable<'a> {
     pub(super) columns: Option<BTreeSet<&'a String>>,
     /// The former and the later name of each column that it has renamed.
     pub(super) renamed: BTreeMap<&'a String, &'a String>,
+    /// The columns that it has dropped, and whose names an earlier migration has given to new ones.
+    pub(super) displaced: BTreeSet<&'a String>,
     /// Whether another migration between the two states may have changed the table too.
     pub(super) has_neighbour: bool,
     /// Whether that precedes the migration.
@@ -147,7 +149,7 @@ impl AlteredTable<'_> {
 
     /// Whether another column has taken the name of a former one.
     fn is_replaced(&self, old: &DumpedColumn) -> bool {
-        self.renamed.values().any(|name| **name == old.name)
+        self.displaced.contains(&old.name) || self.renamed.values().any(|name| **name == old.name)
     }
 
     fn make_step(&self, kind: StepKind, action: &str, is_done: Option<String>) -> ReverseStep {
@@ -168,7 +170,6 @@ impl AlteredTable<'_> {
             )
         };
         let opening = || StepKind::OpenColumn(name.clone());
-        let finishing = || StepKind::FinishColumn(name.clone());
         let mut steps = Vec::new();
         let now = if self.is_replaced(old) {
             None
@@ -187,7 +188,7 @@ impl AlteredTable<'_> {
             };
             steps.push(self.make_step(kind, &words.join(" "), ask("true")));
             if old.not_null {
-                steps.push(alter(finishing(), "SET NOT NULL", ask("attnotnull")));
+                steps.extend(self.forbid_nulls(old));
             }
             return steps;
         };
@@ -207,7 +208,8 @@ impl AlteredTable<'_> {
         );
         // The server may be unable to convert a default.
         if now.default.is_some() && old.default.is_none() {
-            steps.push(alter(opening(), "DROP DEFAULT", ask("NOT atthasdef")));
+            let kind = StepKind::DropDefault(name.clone());
+            steps.push(alter(kind, "DROP DEFAULT", ask("NOT atthasdef")));
         } else if now.default.is_some() && is_retyped {
             steps.push(alter(opening(), "DROP DEFAULT", ask(&has_type)));
         }
@@ -231,9 +233,23 @@ impl AlteredTable<'_> {
             ));
         }
         if old.not_null && !now.not_null {
-            steps.push(alter(finishing(), "SET NOT NULL", ask("attnotnull")));
+            steps.extend(self.forbid_nulls(old));
         }
         steps
+    }
+
+    fn forbid_nulls(&self, old: &DumpedColumn) -> Vec<ReverseStep> {
+        let name = &old.name;
+        let action = format!("ALTER COLUMN {} SET NOT NULL", quote(name));
+        let is_done = Some(ask_column(&self.name, name, "attnotnull"));
+        if old.default.is_some() || old.generation.is_some() {
+            return vec![self.make_step(StepKind::FinishColumn(name.clone()), &action, is_done)];
+        }
+        let step = self.make_step(StepKind::RequireColumn, &action, is_done);
+        let caution = format!(
+            "column {name} still allows nulls, so that insertions without it do not fail: first deploy code that fills it, and fill it in the newer rows"
+        );
+        vec![step.make_caution(caution), step]
     }
 
     fn list_constraint_steps(&self) -> Vec<ReverseStep> {
@@ -273,6 +289,7 @@ mod tests {
             newest: parse(newest),
             columns: None,
             renamed: BTreeMap::new(),
+            displaced: BTreeSet::new(),
             has_neighbour: false,
             has_earlier_neighbour: false,
             time: Timestamp::default(),

@@ -1,0 +1,225 @@
+//! Where one undo cannot do everything, its advice leads to the exact rows.
+
+use holdfast_postgres_testing::connect;
+use holdfast_tests::{Output, assert_ends};
+
+use super::Deploy;
+
+const ITEMS: &str = "CREATE TABLE items (id int PRIMARY KEY, amount int NOT NULL, label text, visits int DEFAULT 0);
+    INSERT INTO items SELECT n, n * 10, 'l' || n FROM generate_series(1, 3) n";
+
+const MERGE: &str = "--on-conflict merge --yes";
+
+impl Deploy {
+    /// Runs a migration with its record, and returns its number.
+    fn migrate(&self, version: u32, sql: &str) -> String {
+        self.commit(&format!(
+            "{sql}; INSERT INTO schema_migrations VALUES ('{version}')"
+        ))
+    }
+
+    fn read_items(&self, column: &str) -> String {
+        self.shop.sql(&format!(
+            "SELECT string_agg(coalesce({column}::text, '-'), ' ' ORDER BY id) FROM items"
+        ))
+    }
+
+    /// Restores a table as `copy`, as of the moment that an undo has printed after `prefix`.
+    fn restore_as_advised(&self, output: &Output, prefix: &str, table: &str) {
+        let printed = format!("{}{}", output.stdout, output.stderr);
+        let (_, rest) = printed
+            .split_once(&format!("{prefix}--as-of "))
+            .expect(&printed);
+        let (moment, _) = rest.split_once('`').expect("the end of the command");
+        let line = format!(
+            "holdfast restore ./c --to $SERVER/shop --table {table} --as-of {moment} --new-table-name copy"
+        );
+        self.shop.types(&line).assert_ok();
+    }
+}
+
+#[tokio::test]
+async fn the_printed_restore_of_a_dropped_table_has_its_last_rows() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE gone (id int PRIMARY KEY); CREATE TABLE remade (id int PRIMARY KEY)",
+    )
+    .await;
+    deploy.freeze_follower();
+    deploy.commit("INSERT INTO gone VALUES (1); INSERT INTO remade VALUES (1)");
+    let migration = deploy.migrate(
+        2,
+        "DROP TABLE gone, remade; CREATE TABLE remade (name text PRIMARY KEY)",
+    );
+    deploy.add_point();
+
+    let partial = deploy.undo(&migration, MERGE);
+    for table in ["public.gone", "public.remade"] {
+        deploy.restore_as_advised(&partial, &format!("--table {table} "), table);
+        assert_eq!(deploy.read_rows("copy"), "(1)");
+        deploy.shop.sql("DROP TABLE copy");
+    }
+}
+
+#[tokio::test]
+async fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order() {
+    let deploy = Deploy::begin(ITEMS).await;
+    let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
+    let first = deploy.commit("DELETE FROM items WHERE id = 1");
+    let second = deploy.commit("DELETE FROM items WHERE id = 2");
+    deploy.add_point();
+
+    deploy.undo(&first, MERGE).assert_ok();
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("label"), "l1 l3");
+    assert_ends(
+        &deploy.undo(&second, MERGE),
+        8,
+        "undo the migration that dropped it",
+    );
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
+
+    deploy.commit("DELETE FROM items WHERE id = 3; INSERT INTO items VALUES (3, 7)");
+    deploy.add_point();
+    assert_ends(
+        &deploy.undo(&migration, MERGE),
+        8,
+        "a row with its key was inserted",
+    );
+    assert_eq!(deploy.read_items("label"), "l1 l2 -");
+}
+
+#[tokio::test]
+async fn a_required_column_comes_back_without_breaking_insertions() {
+    let deploy = Deploy::begin(ITEMS).await;
+    let migration = deploy.migrate(2, "ALTER TABLE items DROP amount");
+    deploy.add_point();
+
+    assert_ends(
+        &deploy.undo(&migration, MERGE),
+        8,
+        "column amount still allows nulls",
+    );
+    let repeated = deploy.undo(&migration, MERGE);
+    deploy.commit("INSERT INTO items (id) VALUES (4); UPDATE items SET amount = 40 WHERE id = 4");
+    deploy.follow_advice(&repeated);
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("amount"), "10 20 30 40");
+    assert_eq!(deploy.read_rows("schema_migrations"), "");
+}
+
+#[tokio::test]
+async fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement() {
+    let deploy = Deploy::begin(ITEMS).await;
+    deploy.freeze_follower();
+    let migration = deploy.migrate(
+        2,
+        "ALTER TABLE items DROP amount, ADD amount bigint NOT NULL DEFAULT 0",
+    );
+    deploy.commit(
+        "UPDATE items SET visits = 1 WHERE id = 1; UPDATE items SET amount = 5 WHERE id = 2",
+    );
+    deploy.add_point();
+
+    let merged = deploy.undo(&migration, MERGE);
+    assert_ends(&merged, 8, "later values of amount are kept in 1 row");
+    assert_ends(&merged, 8, "loses the migration's default");
+    assert_eq!(deploy.read_items("amount"), "10 5 30");
+    assert_eq!(deploy.read_items("visits"), "1 0 0");
+}
+
+#[tokio::test]
+async fn a_computed_value_is_not_called_a_later_write() {
+    let deploy = Deploy::begin(ITEMS).await;
+    deploy.freeze_follower();
+    let migration = deploy.migrate(
+        2,
+        "ALTER TABLE items ALTER amount TYPE bigint USING amount * 100",
+    );
+    deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
+    deploy.add_point();
+
+    assert_ends(
+        &deploy.undo(&migration, MERGE),
+        8,
+        "may be later, or from the migration: amount",
+    );
+    deploy.undo(&migration, "--on-conflict overwrite --yes");
+    assert_eq!(deploy.read_items("amount"), "10 20 30");
+    assert_eq!(deploy.read_items("visits"), "1 0 0");
+}
+
+#[tokio::test]
+async fn a_column_that_was_renamed_replaced_and_dropped_comes_back() {
+    let deploy = Deploy::begin(ITEMS).await;
+    deploy.freeze_follower();
+    deploy.migrate(
+        2,
+        "ALTER TABLE items RENAME label TO old; ALTER TABLE items ADD label int DEFAULT 0;
+        UPDATE items SET label = 1 WHERE old = 'l1'",
+    );
+    let migration = deploy.migrate(3, "ALTER TABLE items DROP old");
+    deploy.add_point();
+
+    deploy.follow_advice(&deploy.undo(&migration, MERGE));
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
+    assert_eq!(deploy.read_items("label_replaced"), "1 0 0");
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
+}
+
+#[tokio::test]
+async fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period() {
+    let deploy = Deploy::begin(ITEMS).await;
+    let items = deploy.read_rows("items");
+    deploy.freeze_follower();
+    deploy.migrate(2, "ALTER TABLE items ALTER id TYPE bigint");
+    let backfill = deploy.commit("UPDATE items SET amount = 0");
+    deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
+    deploy.add_point();
+
+    let refused = deploy.undo(&backfill, MERGE);
+    assert_ends(&refused, 4, "would also take back every good write");
+    deploy.restore_as_advised(&refused, "`", "items");
+    assert_eq!(deploy.read_rows("copy"), items);
+}
+
+#[tokio::test]
+async fn an_intended_drop_of_the_same_deploy_can_be_excluded() {
+    let deploy = Deploy::begin(ITEMS).await;
+    deploy.freeze_follower();
+    deploy.migrate(2, "DROP TABLE items");
+    let migration = deploy.migrate(3, "ALTER TABLE posts DROP price");
+    deploy.add_point();
+
+    let exclusion = "--exclude-table public.items";
+    assert_ends(&deploy.undo(&migration, MERGE), 8, exclusion);
+    deploy
+        .undo(&migration, &format!("{MERGE} {exclusion}"))
+        .assert_ok();
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
+}
+
+#[tokio::test]
+async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the_undo() {
+    let deploy = Deploy::begin(ITEMS).await;
+    // An open writer keeps the next backup from recording the new column.
+    let writer = connect(&deploy.shop.server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    deploy.migrate(2, "ALTER TABLE items ADD color text");
+    deploy.freeze_follower();
+    deploy.commit("INSERT INTO items VALUES (4, 40); DELETE FROM items WHERE id = 1");
+    deploy.commit("UPDATE items SET color = 'red' WHERE id > 2");
+    let items = deploy.read_rows("items");
+    let migration = deploy.migrate(3, "DROP TABLE items");
+    deploy.add_point();
+
+    let options = format!("--table public.items --as-of before:{migration}");
+    assert_ends(&deploy.undo(&migration, MERGE), 8, &options);
+    deploy
+        .shop
+        .types(&format!("holdfast restore ./c --to $SERVER/shop {options}"));
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_rows("items"), items);
+}
