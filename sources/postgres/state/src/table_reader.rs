@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt, future, stream};
 use holdfast_env::Env;
 use holdfast_postgres_layer::fingerprint::{RowForms, TableSum};
 use holdfast_postgres_layer::lineage::{BaseObject, StoredLayout};
+use holdfast_postgres_layer::row_balance::check_surplus;
 use holdfast_postgres_log::fold::{ChangedKeys, FoldedRows};
 use holdfast_postgres_log::row_identity::{KeyBuffers, RowIdentity};
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
@@ -133,10 +134,10 @@ impl TableReader {
         let table = Arc::clone(self);
         let end = future::lazy(move |_| {
             let sum = *sum.lock();
-            let checked = if table.is_limited() {
-                Ok(())
-            } else {
-                table.check.check(&sum, !forms.only_counts)
+            let checked = match table.keyed_rows.get() {
+                Some(keyed) if keyed.has_balance => check_surplus(&table.layout, sum.surplus),
+                Some(_) => Ok(()),
+                None => table.check.check(&sum, !forms.only_counts),
             };
             Ok(TableItem::End(checked.map(|()| sum)))
         });

@@ -1,7 +1,7 @@
 //! Reads only the rows with some keys, through the key index of the table's base.
 //!
-//! Counts, sums and the balance of rows need every row, so a lookup cannot check them. A table is read
-//! whole if its state depends on such a check.
+//! Counts and sums need every row, so a lookup cannot check them. The balance of rows needs every
+//! changed row, so a lookup checks it only where the state depends on that.
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
@@ -34,6 +34,8 @@ pub(super) struct KeyedRows {
     keys: Arc<KeySet>,
     /// They have the state's layout.
     pub(super) base: TupleBlock,
+    /// Whether the keys include all changed ones.
+    pub(super) has_balance: bool,
 }
 
 /// Opens readers that give only some rows of a table.
@@ -44,16 +46,19 @@ pub struct RowLookup<'a> {
 }
 
 impl StateTable<'_> {
+    /// Whether a complete point has carried the table across DDL that may hide an update of a key.
+    fn needs_balance(self) -> Result<bool, Fault> {
+        let oid = self.relation.layout.oid;
+        let entry = self.state.newest()?.relation(oid);
+        Ok(entry.is_some_and(|entry| entry.net_rows.is_some())
+            && (self.state.point()).is_some_and(|point| point.doubted.contains(&oid)))
+    }
+
     fn allows_lookup(self) -> Result<bool, Fault> {
         let Self { state, relation } = self;
-        let oid = relation.layout.oid;
-        let entry = state.newest()?.relation(oid);
-        let needs_balance = entry.is_some_and(|entry| entry.net_rows.is_some())
-            && (state.point()).is_some_and(|point| point.doubted.contains(&oid));
         Ok(relation.layout.is_tracked()
             && matches!(relation.base, Base::Spans(_) | Base::Named(..))
             && !state.has_scanned_rows(relation)
-            && !needs_balance
             && (TableCheck::of(state, relation)?.check_later_layers()).is_ok())
     }
 
@@ -130,6 +135,14 @@ impl RowLookup<'_> {
         keys: KeySet,
     ) -> Result<Option<[Arc<TableReader>; N]>, Fault> {
         let mut keys = Arc::new(keys);
+        for table in tables {
+            if table.needs_balance()? {
+                let Some(changed) = self.list_changed_keys(table).await? else {
+                    return Ok(None);
+                };
+                keys = Arc::new(keys.iter().chain(changed.iter()).cloned().collect());
+            }
+        }
         let mut readers = Vec::new();
         while let Some(table) = tables.get(readers.len()) {
             if keys.is_too_large() {
@@ -154,13 +167,22 @@ impl RowLookup<'_> {
         let Some(base) = self.find_base_rows(&readers[0], &keys).await? else {
             return Ok(None);
         };
-        for reader in &readers {
+        for (reader, table) in readers.iter().zip(tables) {
+            let has_balance = table.needs_balance()?;
             reader.keyed_rows.get_or_init(|| KeyedRows {
                 keys: Arc::clone(&keys),
                 base: base.clone(),
+                has_balance,
             });
         }
         Ok(readers.try_into().ok())
+    }
+
+    /// Returns `None` if they are too many.
+    async fn list_changed_keys(self, table: StateTable<'_>) -> Result<Option<KeySet>, Fault> {
+        let reader = self.open_reader(table.state, table.relation).await?;
+        let listing = move || find_differing_keys(reader.entries(), None);
+        self.scratch_dirs.env().blocking(listing).await
     }
 
     async fn find_base_rows(
