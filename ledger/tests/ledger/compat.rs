@@ -21,7 +21,7 @@ use holdfast_ledger::{
 use holdfast_types::Timestamp;
 
 use self::commands::{
-    commands, commands_with_options, cutover_commands, held_commands, later_commands,
+    commands, commands_with_options, cutover_commands, replica_commands, sample_commands, held_commands, later_commands,
     later_table_commands, moving_commands, placing_commands, replacement_commands,
     resealing_commands, shortfall_commands, waiting_commands,
 };
@@ -180,6 +180,8 @@ fn version_2_is_read_and_written_as_ever() {
         ("undos", crate::undos::commands(), 2),
         ("replacement", replacement_commands(), 2),
         ("cutover", cutover_commands(), 2),
+        ("replica", replica_commands(), 2),
+        ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");

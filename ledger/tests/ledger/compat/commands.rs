@@ -226,6 +226,40 @@ pub(super) fn cutover_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns commands that give a member a replica.
+pub(super) fn replica_commands() -> Vec<Command> {
+    let (mut world, _) = crate::moves::with_chain();
+    world.done(Action::RaiseLevel { level: 4 });
+    let mut source = crate::moves::source(&world);
+    source.members[0].replica = Some(holdfast_types::ReplicaRecord {
+        address: "replica:1".to_owned(),
+        secret: None,
+    });
+    world.done(Action::UpdateSource {
+        source,
+        track_moves: true,
+    });
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
+/// Returns a job with each option for large databases.
+pub(super) fn sample_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 4 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        restore.job_options.split_tables = true;
+        restore.job_options.prove_limit_mib = Some(512);
+        restore.job_options.sample = Some(holdfast_types::TestSample {
+            limit: None,
+            turn: 3,
+        });
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 4);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns one command of each kind, in an order that builds a useful state.
 pub(super) fn commands() -> Vec<Command> {
     let mut world = World::new();

@@ -124,7 +124,7 @@ impl Default for Limits {
             streams: STREAMS,
             bytes_per_second: None,
             small_relation: SMALL_RELATION,
-            snapshot_bytes: holdfast_postgres_log::pages::PART_BYTES,
+            snapshot_bytes: settle::turns::BYTES_PER_LAYER,
             wal_budget: None,
         }
     }

@@ -215,6 +215,7 @@ impl LateLog {
         );
         let limits = FixUpLimits {
             replaced: unusable.clone(),
+            throttle: Some(&member.throttle),
             ..FixUpLimits::default()
         };
         let (changes, failed) =

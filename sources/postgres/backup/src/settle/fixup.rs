@@ -15,7 +15,7 @@ use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::session::{
     STATEMENT_DEADLINE, Session, fault, is_permanent_read_error, is_undefined_function, sql_state,
 };
-use holdfast_postgres_server::throttle::Throttle;
+use holdfast_postgres_server::throttle::MemberThrottle;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_types::{ErrorCode, Fault, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +95,7 @@ pub struct FixUpLimits<'a> {
     /// The relations whose [linked](FoldEntry::is_linked) rows stay incomplete, because the previous layer
     /// has their values.
     pub linkable: BTreeSet<Oid>,
-    pub throttle: Option<&'a Throttle>,
+    pub throttle: Option<&'a MemberThrottle>,
 }
 
 /// Rereads the incomplete changed rows.
@@ -239,7 +239,7 @@ impl KeyQuery {
 struct RowRereader<'a> {
     env: &'a Env,
     session: &'a Session,
-    throttle: Option<&'a Throttle>,
+    throttle: Option<&'a MemberThrottle>,
 }
 
 /// Rereads the rows with these keys. All of them must exist.

@@ -7,7 +7,7 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_types::{LayerEnd, Millis};
 
 /// The bytes that every layer may read. A database up to this size is compared whole each time.
-const BYTES_PER_LAYER: u64 = 32 << 20;
+pub(crate) const BYTES_PER_LAYER: u64 = 32 << 20;
 
 /// The time in which the allowance grows by the size of all tables. With a layer a day, each table has
 /// its turn within a week.
