@@ -21,9 +21,9 @@ use holdfast_ledger::{
 use holdfast_types::Timestamp;
 
 use self::commands::{
-    commands, commands_with_options, cutover_commands, replica_commands, sample_commands, held_commands, later_commands,
+    commands, commands_with_options, cutover_commands, held_commands, later_commands,
     later_table_commands, moving_commands, placing_commands, replacement_commands,
-    resealing_commands, shortfall_commands, waiting_commands,
+    replica_commands, resealing_commands, sample_commands, shortfall_commands, waiting_commands,
 };
 
 fn directory() -> PathBuf {

@@ -12,6 +12,7 @@
 
 mod base;
 mod bundles;
+mod dated_snapshot;
 mod definitions;
 mod large_objects;
 mod meter;
@@ -30,7 +31,7 @@ use holdfast_postgres_layer::point::{
     PG_LARGEOBJECT, PointContents, PointDetails, WITHOUT_SEQUENCES,
 };
 use holdfast_postgres_log::snapshot::import;
-use holdfast_postgres_log::standby::{SnapshotTaker, read_log_time, read_visible_end};
+use holdfast_postgres_log::standby::{SnapshotTaker, read_visible_end};
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::sequences;
@@ -45,6 +46,7 @@ use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target, Timestamp};
 use std::collections::BTreeMap;
 
 use self::base::PointBase;
+use self::dated_snapshot::begin_dated_snapshot;
 use self::definitions::{CatalogDigest, DumpedSchema, PointDefinitions};
 use self::large_objects::LargeObjectList;
 use self::meter::{Meter, SharedObject};
@@ -209,8 +211,7 @@ impl DatabasePoints {
         control: &Session,
         meter: &mut Meter<'_>,
     ) -> Result<CompletePoint, Fault> {
-        let snapshot: SnapshotIds = self.snapshots.begin(control).await?.parse()?;
-        let time = read_log_time(control).await?;
+        let (snapshot, time) = begin_dated_snapshot(&mut self.snapshots, control).await?;
         let end = read_visible_end(control).await?;
         let exported = export_snapshot(control).await?;
         prepare(control).await?;

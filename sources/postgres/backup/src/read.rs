@@ -36,7 +36,8 @@ pub(crate) async fn read(
         database: &relation.name.database,
         scope: DrainScope::Member,
     };
-    let bytes = drain.run_beside(reader.read(Some(layer_writer))).await?;
+    let reading = Box::pin(reader.read(Some(layer_writer)));
+    let bytes = drain.run_beside(reading).await?;
     // The drain has ended, as it must before the final snapshot can be taken.
     layer_writer.advance(None, bytes).await
 }

@@ -13,7 +13,7 @@ use crate::early_reads::row_digests::RowDigester;
 /// The destination of one part.
 pub(super) enum PartSink<'a> {
     Layer(RowWriter<'a>),
-    WorkFiles(ExtentSink),
+    WorkFiles(Box<ExtentSink>),
 }
 
 /// Writes blocks of rows or of digests, each after its length.

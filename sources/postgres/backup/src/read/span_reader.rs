@@ -217,12 +217,12 @@ impl<'a> SpanReader<'a> {
         }
         let env = &self.member.env;
         let folder = rows_folder(self.backup, self.relation);
-        Ok(PartSink::WorkFiles(ExtentSink {
+        Ok(PartSink::WorkFiles(Box::new(ExtentSink {
             env: env.clone(),
             extent: folder.begin_extent(self.rest.start.into(), env.entropy.next_u64()),
             digester: self.digester.clone(),
             bytes: 0,
-        }))
+        })))
     }
 
     async fn read_part(

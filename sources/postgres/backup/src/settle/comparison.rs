@@ -432,7 +432,8 @@ impl SettleContext<'_> {
                     self.must_copy.lock().insert(layout.oid);
                 }
                 Some(Err(fault)) => {
-                    if self.note_unread(layout, fault)? {
+                    let is_damaged = self.note_unread(layout, fault)?;
+                    if is_damaged {
                         self.must_copy.lock().insert(layout.oid);
                     }
                 }
