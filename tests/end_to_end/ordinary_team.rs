@@ -122,10 +122,11 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
 
     application.deploy();
     let acknowledged = application.acknowledged();
+    // A later commit could reach the log without a complete point, and the promotion would report its loss.
+    application.stop();
     terminal.run("point add last ./c").assert_ok();
     follower.kill();
     application.assert_unharmed();
-    application.stop();
     server.kill();
 
     assert_ends(&terminal.run(&promote), 0, "promoted:  shop");

@@ -299,7 +299,9 @@ fn running_view(ledger: &Ledger, task: &RunningTask, context: ViewContext<'_>) -
 pub(crate) fn standstill(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> Option<String> {
     let progress = ledger.progress(job.id())?;
     let lines = waiting_lines(ledger, job, context).into_iter();
-    let line = lines.chain(stuck_lines(job, &progress, context)).next()?;
+    let line = lines
+        .chain(stuck_lines(ledger, job, &progress, context))
+        .next()?;
     Some(line.strip_prefix(WAITING_FOR).unwrap_or(&line).to_owned())
 }
 
@@ -344,12 +346,17 @@ fn waiting_reasons(
         )
     });
     reasons.extend(lingering);
-    reasons.extend(stuck_lines(job, progress, context));
+    reasons.extend(stuck_lines(ledger, job, progress, context));
     reasons
 }
 
-fn stuck_lines(job: &Job, progress: &JobProgress, context: ViewContext<'_>) -> Vec<String> {
-    let stuck = stuck_tasks(job, progress, context.now);
+fn stuck_lines(
+    ledger: &Ledger,
+    job: &Job,
+    progress: &JobProgress,
+    context: ViewContext<'_>,
+) -> Vec<String> {
+    let stuck = stuck_tasks(ledger, job, progress, context);
     let line = |task: &&RunningTask| {
         format!(
             "{} has made no progress since {} on worker {}",

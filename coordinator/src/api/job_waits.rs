@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Job, JobProgress, Ledger, Outage, RunningTask, StarvedMember};
 use holdfast_proto::v1;
-use holdfast_types::{JobState, Locality, Millis, Party, Phase, Timestamp};
+use holdfast_types::{JobState, Locality, Millis, Party, Phase};
 
 use super::view_context::ViewContext;
 
@@ -50,7 +50,7 @@ pub(super) fn job_waits(
         error: fault.to_string(),
         ..v1::JobWait::default()
     });
-    let stuck = stuck_tasks(job, progress, context.now).into_iter();
+    let stuck = stuck_tasks(ledger, job, progress, context).into_iter();
     let stuck = stuck.map(|task| v1::JobWait {
         party: "worker".to_owned(),
         name: task.worker.to_string(),
@@ -64,17 +64,30 @@ pub(super) fn job_waits(
 
 /// Returns the leased tasks that make no progress.
 pub(super) fn stuck_tasks<'a>(
+    ledger: &Ledger,
     job: &Job,
     progress: &'a JobProgress,
-    now: Timestamp,
+    context: ViewContext<'_>,
 ) -> Vec<&'a RunningTask> {
     if job.state() != JobState::Running || job.phase() == Phase::Finishing {
         return Vec::new();
     }
     let running = progress.members.iter().flat_map(|member| &member.running);
     running
-        .filter(|task| now.since(task.moved_at) > STUCK)
+        .filter(|task| context.now.since(task.moved_at) > STUCK)
+        .filter(|task| !is_step_moving(ledger, task, context))
         .collect()
+}
+
+/// Whether a worker reports progress inside a long step that has no checkpoints, such as a backup's last one.
+fn is_step_moving(ledger: &Ledger, task: &RunningTask, context: ViewContext<'_>) -> bool {
+    let (Some(term), Some(leased)) = (context.term, ledger.task(task.task)) else {
+        return false;
+    };
+    let activity = term
+        .sessions
+        .activity(&task.worker, task.task, leased.epoch);
+    activity.is_some_and(|activity| activity.step.is_some() && Millis(activity.idle_ms) <= STUCK)
 }
 
 /// The prefix of the lines that name the party that a job waits for.

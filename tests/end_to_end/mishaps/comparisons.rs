@@ -277,7 +277,8 @@ fn a_requested_comparison_finds_a_lost_object_of_an_unchanged_table() {
 async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
     let shop = ShopServer::new(TABLES);
     shop.sql(
-        "INSERT INTO t SELECT i, repeat('v', 1000) FROM generate_series(100, 30000) i;
+        "CREATE TABLE wide (id int PRIMARY KEY, body text); ALTER TABLE wide ALTER body SET STORAGE EXTERNAL;
+         INSERT INTO wide SELECT i, repeat('v', 220000) FROM generate_series(1, 140) i;
          CREATE TABLE other (n int)",
     );
     let cluster = Cluster::start(SMALL).await;
@@ -288,7 +289,7 @@ async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
         shop.directory.path("c")
     );
     command(&backup).assert_ok();
-    // At this rate, the comparison takes half a minute.
+    // At this rate, the comparison takes half a minute. The rows share one page, so they need one snapshot.
     let member = format!("--member m0={}", shop.server.dsn("postgres"));
     command(&format!("source update fleet {member} --max-rate-mib 1")).assert_ok();
     let has_ended = AtomicBool::new(false);
@@ -304,5 +305,5 @@ async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
         has_ended.store(true, Ordering::Relaxed);
         compared
     });
-    assert_ends(&compared, 8, "public.t");
+    assert_ends(&compared, 8, "public.wide");
 }

@@ -10,9 +10,10 @@ use holdfast_tests::{Cluster, Process, SMALL, STEP_TIMEOUT, Shape, assert_ends, 
 
 use super::{Terminal, start_server, wait_for};
 
-/// Rows that take long to read at 1 MiB a second.
+/// Rows that take long to read at 1 MiB a second. They share one page, so one statement reads them all.
 pub(super) const LARGE_TABLE: &str = "CREATE TABLE archive (id int PRIMARY KEY, body text);
-    INSERT INTO archive SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, 24000) n";
+    ALTER TABLE archive ALTER body SET STORAGE EXTERNAL;
+    INSERT INTO archive SELECT n, repeat(md5(n::text), 5200) FROM generate_series(1, 140) n";
 
 /// Whether a `COPY` has that table locked.
 const IS_COPYING: &str = "count(*) > 0 FROM pg_stat_progress_copy WHERE relid = 'shop.archive'::regclass AND tuples_processed > 0";

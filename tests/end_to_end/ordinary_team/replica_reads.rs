@@ -126,9 +126,11 @@ fn a_replica_that_cannot_serve_is_told_and_survived() {
 #[tokio::test]
 async fn a_registered_replica_is_checked_and_its_reader_gives_way_to_replay() {
     let (primary, replica) = start_pair();
+    // The rows share one page, so one long statement reads them all.
     primary.psql(
         "shop",
-        "INSERT INTO keyed SELECT -id, repeat(body, 9) FROM keyed",
+        "TRUNCATE keyed; ALTER TABLE keyed ALTER body SET STORAGE EXTERNAL;
+         INSERT INTO keyed SELECT n, repeat(md5(n::text), 5200) FROM generate_series(1, 140) n",
     );
     wait_for_replay(&primary, &replica).await;
     let cluster = Cluster::start(SMALL).await;

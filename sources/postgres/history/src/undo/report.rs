@@ -28,11 +28,18 @@ const MAX_SAMPLES: usize = 60;
 pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
     for table in &work.tables {
         let live = &table.live;
-        if !table.columns.dropped.is_empty() {
+        let mut absent = table.columns.dropped.clone();
+        absent.retain(|name| {
+            table
+                .returned_columns
+                .iter()
+                .all(|column| column.name != *name)
+        });
+        if !absent.is_empty() {
             plan.notes.push(format!(
-                "{} no longer has these columns: {}; a row that comes back now gets none of their values, also not from an undo of their drop",
+                "{} no longer has these columns: {}; a row that comes back now gets none of their values, also not from an undo of their drop; to get those, restore the table beside the live one as of before the deletion",
                 live.name,
-                table.columns.dropped.join(", ")
+                absent.join(", ")
             ));
         }
         if table.repair.has_statements() {
