@@ -26,6 +26,8 @@ use crate::{Restorer, StagedTable, TableRestore, TargetFacts, exists, limit_righ
 
 const CONTEXT: &str = "cannot inspect the objects related to the restored tables";
 
+const MOVED_KEYS: &str = include_str!("moved_keys.sql");
+
 /// The maximum number of missing foreign keys that are listed with their statements. The rest are
 /// only counted.
 const KEYS: usize = 50;
@@ -338,6 +340,18 @@ async fn next_steps(
              of other tables will still use it): BEGIN; ALTER TABLE {old} RENAME TO {aside}; ALTER TABLE {new} RENAME TO \
              {name};{sequences} COMMIT;"
         ));
+        let replaced = with_ending(&table.name, "_replaced");
+        let original = qualified(&table.schema, &table.name);
+        let copy = qualified(&table.to_schema, &table.to_name);
+        for row in session
+            .query(MOVED_KEYS, &[&original, &copy, &replaced])
+            .await?
+        {
+            let statements: &str = row.get("statements");
+            steps.push(format!(
+                "after that swap, move a foreign key too: {statements}"
+            ));
+        }
     }
     Ok(steps)
 }

@@ -81,6 +81,8 @@ struct Dependencies<'a> {
     needed: Vec<&'a Entry>,
     /// The entries that already exist.
     there: BTreeSet<EntryId>,
+    /// The tables that are restored under another name, beside a live table with their own.
+    copies: BTreeSet<Oid>,
 }
 
 impl TableRestore {
@@ -221,6 +223,19 @@ impl TableRestore {
         Ok(Some(Finding::changed(object, how)))
     }
 
+    /// Finds the tables that get another name, while a live table has their own.
+    async fn find_copies(&self, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
+        let mut copies = BTreeSet::new();
+        let relations = list_relations(session).await?;
+        for table in self.tables.iter() {
+            let is_renamed = table.schema != table.to_schema || table.name != table.to_name;
+            if is_renamed && relations.contains(&(table.schema.clone(), table.name.clone())) {
+                copies.insert(table.oid);
+            }
+        }
+        Ok(copies)
+    }
+
     /// Reports new table names that are already taken in the database.
     async fn taken_names(&self, session: &Session) -> Result<Vec<Finding>, Fault> {
         let mut taken: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
@@ -285,6 +300,7 @@ impl<'a> Dependencies<'a> {
             own: entries.filter(|entry| ids.contains(&entry.id)).collect(),
             needed: Vec::new(),
             there: BTreeSet::new(),
+            copies: restore.find_copies(session).await?,
         };
         let is_needed = |entry: &&Entry| {
             !is_relation(entry) && !found.is_of_column(entry) && reference(entry).is_some()
@@ -321,12 +337,30 @@ impl<'a> Dependencies<'a> {
         entry.kind() == Kind::Sequence && entry.needs.iter().any(is_chosen)
     }
 
+    /// Whether an entry is a foreign key from a copy to a live table. The application does not know the copy,
+    /// so the key would reject the application's deletes, or cascade them into the copy.
+    fn ties_copy_to_live_table(&self, entry: &Entry) -> bool {
+        let mut needs = entry.needs.iter().filter_map(|need| self.by_id.get(need));
+        entry.kind() == Kind::ForeignKey
+            && needs.any(|need| need.is_table() && self.copies.contains(&need.oid))
+            && self
+                .others(entry)
+                .iter()
+                .any(|other| self.there.contains(&other.id))
+    }
+
     /// Reports the foreign keys, policies and rules that refer to relations that neither exist nor
-    /// are restored. Also returns the entries to leave out.
+    /// are restored, and the foreign keys from copies to live tables. Also returns the entries to leave out.
     fn lost_references(&self) -> (Vec<Finding>, BTreeSet<EntryId>) {
         let mut findings = Vec::new();
         let mut left_out = BTreeSet::new();
         for entry in &self.own {
+            if self.ties_copy_to_live_table(entry) {
+                let why = "left out, so that the copy does not reject the application's deletes";
+                findings.push(Finding::changed(entry.display_name(), why));
+                left_out.insert(entry.id);
+                continue;
+            }
             let mut others = self.others(entry).into_iter();
             let Some(other) = others.find(|other| !self.there.contains(&other.id)) else {
                 continue;
@@ -441,9 +475,7 @@ async fn names(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> 
 
 /// Returns the entries that already exist in the database.
 async fn find_existing(session: &Session, entries: &[&Entry]) -> Result<BTreeSet<EntryId>, Fault> {
-    let sql = "SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace";
-    let relations = query_rows(session, CONTEXT, sql).await?.into_iter();
-    let relations: BTreeSet<_> = relations.map(|row| (row.text(0), row.text(1))).collect();
+    let relations = list_relations(session).await?;
     let mut there = BTreeSet::new();
     for entry in entries {
         let is_there = match (reference(entry), &entry.schema) {
@@ -459,6 +491,13 @@ async fn find_existing(session: &Session, entries: &[&Entry]) -> Result<BTreeSet
         }
     }
     Ok(there)
+}
+
+/// Lists the schema and name of each relation in the database.
+async fn list_relations(session: &Session) -> Result<BTreeSet<(String, String)>, Fault> {
+    let sql = "SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace";
+    let relations = query_rows(session, CONTEXT, sql).await?.into_iter();
+    Ok(relations.map(|row| (row.text(0), row.text(1))).collect())
 }
 
 #[cfg(test)]
