@@ -105,6 +105,8 @@ pub struct QueryArgs {
     #[arg(long)]
     pub spreadsheet_safe: bool,
     #[command(flatten)]
+    pub tables: TableChoice,
+    #[command(flatten)]
     pub state: StateArgs,
 }
 

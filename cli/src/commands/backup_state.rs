@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::{Contents, PrivateServer, ScratchDatabase};
 use holdfast_source::Notes;
-use holdfast_types::{Fault, JobOption};
+use holdfast_types::{Fault, JobOption, Timestamp};
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -68,6 +68,10 @@ pub(super) async fn with_state(
         };
         let done = Box::pin(work(&state)).await;
         state.print_notes();
+        if state.is_earlier_than_requested() && tables.table.is_empty() {
+            let advice = "note: with --table for each table that you need, other tables cannot make the time earlier";
+            context.output.warning(advice);
+        }
         state.export.close().await;
         match done {
             Err(_) if state.is_interrupted.get() => Ok(Exit::Interrupted),
@@ -143,6 +147,12 @@ impl BackupState<'_> {
     pub(super) fn as_of(&self) -> String {
         let time = *self.export.data_time.lock();
         time.map_or_else(|| self.requested_as_of.clone(), |time| time.to_string())
+    }
+
+    fn is_earlier_than_requested(&self) -> bool {
+        let requested: Option<Timestamp> = self.requested_as_of.parse().ok();
+        let time = *self.export.data_time.lock();
+        time.is_some() && time < requested
     }
 
     /// Clears the bar, and prints the notes so far. Problems come last, where they are noticed.

@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 use std::io::{self, IsTerminal};
 
 use super::backup_state::{BackupState, with_state};
-use crate::args::{OpenArgs, QueryArgs, QueryFormat, TableChoice};
+use crate::args::{OpenArgs, QueryArgs, QueryFormat};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::{ExportOutput, ResultStyle, SpooledResult};
@@ -40,7 +40,7 @@ pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<E
     let exit = with_state(
         context,
         "QUERY",
-        (&arguments.state, &TableChoice::default()),
+        (&arguments.state, &arguments.tables),
         querying,
     )
     .await?;

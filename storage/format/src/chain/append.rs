@@ -121,7 +121,10 @@ fn check_target(last: &Layer, target: &Target) -> Result<(), Fault> {
              source"
                 .into(),
         )
-        .hint(NEW_FULL)),
+        .hint(format!(
+            "name what the chain covers, which is {}, or take a new full backup",
+            previous.target
+        ))),
         (_, Target::Databases(databases)) => {
             match databases.iter().find(|name| !previous.holds_complete(name)) {
                 None => Ok(()),

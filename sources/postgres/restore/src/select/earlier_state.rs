@@ -6,7 +6,7 @@
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::quiet_period::QuietPeriod;
-use holdfast_types::{AsOf, Fault, Millis, TimeRequest, Timestamp, write_time_note};
+use holdfast_types::{AsOf, Fault, Millis, Target, TimeRequest, Timestamp, write_time_note};
 
 use super::SelectedDatabase;
 use super::log::{LogAddition, LogRestore};
@@ -187,7 +187,14 @@ impl LogRestore<'_> {
             _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
             TimeRequest::Latest => {
                 let lost = format!("{LATER_COMMITS} {requested}");
-                let help = "tables that the log covers can be restored further, by their names";
+                let help = match self.restore.target {
+                    Target::Tables(_) => {
+                        "`holdfast changes --table` lists the later transactions; restore as of after:ID, with the last one before the table's migration"
+                    }
+                    Target::Source | Target::Databases(_) => {
+                        "tables that the log covers can be restored further, by their names"
+                    }
+                };
                 Some(Finding::missing(lost, format!("restoring {why}")).help(help))
             }
             TimeRequest::Time | TimeRequest::Name => None,

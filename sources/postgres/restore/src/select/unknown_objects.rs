@@ -118,7 +118,7 @@ impl UnknownObjects {
             Some(until) => format!("restore AS OF {until}, the last time that covers them"),
             None => "restore the end of a backup".to_owned(),
         };
-        let hint = format!("{other}, or choose databases or tables without them");
+        let hint = format!("{other}, or choose databases or tables without them, as with --table");
         self.refuse(Some(as_of)).map_err(|fault| fault.hint(hint))
     }
 
