@@ -114,7 +114,13 @@ impl KeyVersions<'_> {
         if time <= scope.since || scope.until < time {
             return Ok(());
         }
-        let is_same = |last: &mut KeyVersion| last.transaction.commit == version.transaction.commit;
+        let commit = version.transaction.commit;
+        let is_earlier = |other: &KeyVersion| other.transaction.commit <= commit;
+        // Another table of the same name may have added later versions.
+        let mut later = self.kept.split_off(self.kept.partition_point(is_earlier));
+        let is_same = |last: &mut KeyVersion| {
+            last.transaction.commit == commit && last.layout.oid == version.layout.oid
+        };
         if let Some(earlier) = self.kept.pop_back_if(is_same) {
             if let (Some(row), Some(earlier), true) =
                 (&mut version.row, &earlier.row, version.continues)
@@ -124,6 +130,7 @@ impl KeyVersions<'_> {
             version.continues &= earlier.continues;
         }
         self.kept.push_back(version);
+        self.kept.append(&mut later);
         if self.kept.len() > self.query.limit as usize {
             self.is_cut = self.kept.pop_front().is_some();
         }
@@ -159,8 +166,11 @@ pub(crate) async fn find(
         .iter()
         .filter(|it| !it.commits.is_empty() && it.overlaps(scope.since, scope.until))
     {
-        let reading = history.read_window(window, table, &mut versions);
-        let is_whole = Box::pin(reading).await?;
+        let mut is_whole = true;
+        for namesake in list_namesakes(history, table) {
+            let reading = history.read_window(window, namesake, &mut versions);
+            is_whole &= Box::pin(reading).await?;
+        }
         if !is_whole {
             found.notes.push(format!("{} was created or altered between {} and {}, so versions of that time may be missing", table.display_name(), window.since, window.until));
         }
@@ -175,7 +185,8 @@ pub(crate) async fn find(
     for mut version in versions.kept {
         let layout = &Arc::clone(&version.layout);
         let is_valid = |(earlier, _): &(Arc<Layout>, _)| {
-            Arc::ptr_eq(earlier, layout) || found.notes.is_empty() && earlier.same_form(layout)
+            Arc::ptr_eq(earlier, layout)
+                || found.notes.is_empty() && earlier.oid == layout.oid && earlier.same_form(layout)
         };
         let before = match previous.take().filter(is_valid) {
             Some((_, row)) => EarlierRow::from(row),
@@ -270,6 +281,22 @@ fn find_table<'a, 'b>(
         }
         (Some((_, only)), true) => Ok(only),
     }
+}
+
+fn has_key_of(layout: &Layout, table: &Layout) -> bool {
+    let [own, other] = [layout, table].map(|own| own.key_columns().map(|column| column.type_oid));
+    layout.is_tracked() && own.eq(other)
+}
+
+/// Lists a table, and those that had its name and key before they were dropped or swapped out.
+fn list_namesakes<'a>(history: &'a DatabaseHistory<'_>, table: &Layout) -> Vec<&'a Layout> {
+    let namesakes: BTreeMap<Oid, &Layout> = history
+        .list_layouts()
+        .filter(|own| own.name == table.name && own.schema == table.schema)
+        .filter(|own| has_key_of(own, table))
+        .map(|own| (own.oid, own))
+        .collect();
+    namesakes.into_values().collect()
 }
 
 /// Returns the key, and whether the row is certainly stored under it.
@@ -490,11 +517,7 @@ impl DatabaseHistory<'_> {
         table: &Layout,
         versions: &mut KeyVersions<'_>,
     ) -> Result<bool, Fault> {
-        let list_types = |layout: &Layout| -> Vec<Oid> {
-            layout.key_columns().map(|column| column.type_oid).collect()
-        };
-        let has_key =
-            |layout: &Layout| layout.is_tracked() && list_types(layout) == list_types(table);
+        let has_key = |layout: &Layout| has_key_of(layout, table);
         if self.follow_layer(window, table.oid, ALWAYS.end).is_some() {
             let joined = JoinedHistory::of(self);
             let mut stretches = TableStretches::find(&joined, table.oid, &window.commits).await?;

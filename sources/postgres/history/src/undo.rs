@@ -38,6 +38,7 @@ mod own_keys;
 mod preparation;
 mod repairs;
 mod report;
+mod returned_columns;
 mod reversal;
 mod revived_rows;
 mod rights;
@@ -70,7 +71,7 @@ use self::dropped_columns::StaleState;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
 use self::merge_rules::AccidentPeriod;
-use self::revived_rows::ReturnedColumn;
+use self::returned_columns::ReturnedColumn;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 

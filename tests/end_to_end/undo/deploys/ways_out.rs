@@ -223,3 +223,60 @@ async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the
     deploy.undo(&migration, MERGE).assert_ok();
     assert_eq!(deploy.read_rows("items"), items);
 }
+
+#[tokio::test]
+async fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order() {
+    let deploy = Deploy::begin(ITEMS).await;
+    let first = deploy.commit("DELETE FROM items WHERE id = 1");
+    let second = deploy.commit("DELETE FROM items WHERE id = 2");
+    let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
+    deploy.add_point();
+
+    deploy.undo(&first, MERGE).assert_ok();
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("label"), "l1 l3");
+    deploy.undo(&second, MERGE).assert_ok();
+    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
+
+    // A repeated undo fills a value that is still missing, and keeps a later one.
+    deploy.commit("UPDATE items SET label = CASE id WHEN 2 THEN 'later' END WHERE id < 3");
+    deploy.undo(&first, MERGE).assert_ok();
+    assert_ends(&deploy.undo(&second, MERGE), 8, "another row has its key");
+    assert_eq!(deploy.read_items("label"), "l1 later l3");
+}
+
+#[tokio::test]
+async fn one_table_is_looked_at_without_trouble_from_the_others_or_for_them() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE likes (id int PRIMARY KEY, post int REFERENCES posts); INSERT INTO likes VALUES (1, 1)",
+    )
+    .await;
+    let shop = &deploy.shop;
+    deploy.freeze_follower();
+    deploy.commit("DELETE FROM posts_tags WHERE tag = 1");
+    let insertion = deploy.commit("INSERT INTO likes VALUES (2, 2)");
+    deploy.add_point();
+
+    let query = format!(
+        "holdfast query ./c --server $SERVER --as-of after:{insertion} 'SELECT sum(id) * 111 FROM likes'"
+    );
+    assert_ends(&shop.types(&query), 4, "--table");
+    assert_ends(&shop.types(&format!("{query} --table likes")), 0, "333");
+
+    let restored =
+        shop.types("holdfast restore ./c --to $SERVER/shop --table likes --as-of latest");
+    restored.assert_ok();
+    deploy.commit("DELETE FROM likes WHERE post = 1; DELETE FROM posts WHERE id = 1");
+    for line in restored.stderr.lines().filter(|line| line.contains("swap")) {
+        shop.sql(line.rsplit(": ").next().expect("statements"));
+    }
+    assert_eq!(
+        shop.sql("SELECT conrelid::regclass FROM pg_constraint WHERE conname = 'likes_post_fkey'"),
+        "likes"
+    );
+
+    deploy.commit("DROP TABLE likes_replaced");
+    deploy.add_point();
+    let versions = shop.types("holdfast changes ./c --table likes --key id=2");
+    assert_ends(&versions, 0, &format!(" {insertion} "));
+}

@@ -284,6 +284,7 @@ impl UndoTable {
             format!("{is_missing} NOT ({})", self.are_set_as("b."))
         };
         let was_deleted = has_other_change(OtherChange::DeletedSince);
+        let is_back = self.lacks_only_returned_values();
         let was_repaired = self.has_repaired_value();
         let is_other_row = if self.has_whole_rows {
             format!("{live} <> {after} OR b.holdfast_copies IS NULL")
@@ -302,7 +303,7 @@ impl UndoTable {
     WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
     WHEN {is_stale} AND ({merges} OR {live} = {after}) THEN '{STALE}'
     WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL OR {was_deleted} THEN 'it was deleted since' END
-    WHEN a.holdfast_copies IS NULL THEN '{KEY_TAKEN}'
+    WHEN a.holdfast_copies IS NULL THEN CASE WHEN NOT ({is_back}) THEN '{KEY_TAKEN}' END
     WHEN {was_repaired} THEN '{REPAIRED}'
     WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
     WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'

@@ -110,6 +110,8 @@ pub(super) struct ColumnRepair {
     /// The `NOT NULL` columns that lose a default by them.
     pub(super) required: Vec<String>,
     pub(super) next_values: Option<NextValues>,
+    /// Whether rows were deleted before the migration, so that the newest log may show their return.
+    pub(super) has_earlier_deletions: bool,
 }
 
 /// The key and the rewritten columns in the next whole state, for the rows that nobody has written until then.

@@ -28,8 +28,8 @@ use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
+use super::returned_columns::ReturnedColumn;
 use super::reversal::ReverseStep;
-use super::revived_rows::ReturnedColumn;
 use super::state_pairs::TablePair;
 use super::undone_changes::TableChanges;
 use crate::chains::JoinedHistory;
@@ -37,6 +37,7 @@ use crate::difference::{
     DifferenceBuilder, RowMarker, RowMarks, Side, TableDifference, TableState,
 };
 use crate::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
+use crate::stretches::TableStretch;
 use crate::windows::DatabaseHistory;
 
 /// Why a table is not undone.
@@ -163,6 +164,15 @@ impl TableChanges<'_> {
                 point_time: None,
                 has_one_stamp: true,
             },
+        })
+    }
+
+    /// Returns the table after the changes, if those are changes of rows.
+    fn find_last_layout(&self) -> Result<Option<&Layout>, Fault> {
+        Ok(match self {
+            Self::States(pair) => Some(&pair.relations()?[1].layout),
+            Self::Steps(steps) => steps.stretches.0.last().map(TableStretch::layout),
+            Self::Columns(_) | Self::Lost(_) | Self::Restored(_) => None,
         })
     }
 
@@ -310,6 +320,9 @@ impl UndoComparison<'_> {
             if is_added(column.column.attnum) {
                 column.stored_attnum = 0;
             }
+        }
+        if let Some(last) = changes.find_last_layout()? {
+            live.claim_returned_columns(self.history, last);
         }
         let mut labels = LabelChanges::default();
         let mut stamp = None;

@@ -56,6 +56,8 @@ pub(super) struct LiveColumn {
     pub(super) base_type: Option<String>,
     /// The number of the stored column whose values it takes, or zero.
     pub(super) stored_attnum: i16,
+    /// Whether the stored column was dropped, and this one was added again in its place.
+    pub(super) has_returned: bool,
     /// If the undo has yet to add or convert it, the expression for the value that it will have then.
     pub(super) future_value: Option<String>,
 }
@@ -75,6 +77,7 @@ impl LiveColumn {
             added_value: None,
             base_type: None,
             stored_attnum: former.attnum,
+            has_returned: false,
             future_value: Some(format!("NULL::{}", former.type_name)),
         }
     }
@@ -169,6 +172,7 @@ impl LiveTable {
                 added_value: row.get(10),
                 base_type: row.get(11),
                 stored_attnum: row.get(0),
+                has_returned: false,
                 future_value: None,
             });
         let sequences = session.query(SEQUENCES, &[&ancestors]).await?.into_iter();

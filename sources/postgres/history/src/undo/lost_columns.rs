@@ -27,7 +27,7 @@ use crate::labels::StampedLabels;
 use crate::lines::{ChangeSink, LineRequest, Reshaped};
 use crate::states::WholeTable;
 use crate::table_rows::{FilledSink, RowSink, read_all};
-use crate::trails::{RowTrails, TrailBuilder};
+use crate::trails::{KeyedRow, RowTrails, TrailBuilder};
 use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A table in which one migration has destroyed values.
@@ -147,6 +147,10 @@ impl<'a> LostColumns<'a> {
         columns.filter(|column| self.lost.contains(&column.attnum))
     }
 
+    pub(super) fn has_dropped_columns(&self) -> bool {
+        !self.course.course.list_dropped(self.commit).is_empty()
+    }
+
     /// Whether the table had a column before the migration, and that has not destroyed its values.
     pub(super) fn has_kept(&self, attnum: i16) -> bool {
         let mut spans = self.course.course.binding().columns.into_iter();
@@ -204,10 +208,12 @@ impl<'a> LostColumns<'a> {
     }
 
     /// Compares the rows before and after the migration. The later ones have nulls in the lost columns.
+    /// The `absent` rows were deleted at that time, and count as if they had been there.
     pub(super) async fn compare_rows(
         &self,
         projection: Projection,
         marker: Option<RowMarker>,
+        absent: Vec<KeyedRow>,
         mut builder: DifferenceBuilder,
     ) -> Result<TableDifference, Obstacle> {
         let kept = self.course.course.select_columns(|span| {
@@ -229,13 +235,17 @@ impl<'a> LostColumns<'a> {
                 };
                 builder.add(side, row, marks)
             };
+            let erase = |row: &Tuple| with_nulls.carry_row(&without_lost.carry_row(row)?);
+            for keyed in &absent {
+                add(Side::Before, &keyed.key, &keyed.row)?;
+                add(Side::After, &keyed.key, &erase(&keyed.row)?)?;
+            }
             before.pass_rows(&mut |keyed| {
                 add(Side::Before, &keyed.key, &keyed.row)?;
                 if after.is_some() {
                     return Ok(());
                 }
-                let row = with_nulls.carry_row(&without_lost.carry_row(&keyed.row)?)?;
-                add(Side::After, &keyed.key, &row)
+                add(Side::After, &keyed.key, &erase(&keyed.row)?)
             })?;
             if let Some(after) = &after {
                 after.pass_rows(&mut |keyed| {

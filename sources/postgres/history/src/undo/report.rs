@@ -37,7 +37,7 @@ pub(super) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
         });
         if !absent.is_empty() {
             plan.notes.push(format!(
-                "{} no longer has these columns: {}; a row that comes back now gets none of their values, also not from an undo of their drop; to get those, restore the table beside the live one as of before the deletion",
+                "{} no longer has these columns: {}; if you undo their drop later, repeat this undo afterwards",
                 live.name,
                 absent.join(", ")
             ));

@@ -1,14 +1,14 @@
-//! Connects the undo of a deletion with that of a dropped column.
+//! Lets the undo of a dropped column know the deleted rows that an earlier undo has put back.
 //!
-//! A row that was deleted after the drop comes back without that column's value. The undo of the deletion says
-//! so. The undo of the drop knows the row by all its other values, and does not take it for another one that has
-//! only the same key.
+//! Such a row came back without the column's value. The undo of the drop knows the row by its key and all its
+//! other values, and so does not take it for a new row.
 
+use holdfast_postgres_log::carry::RowCarrier;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::tuple::Tuple;
-use holdfast_types::{Fault, count_of};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
@@ -16,15 +16,14 @@ use twox_hash::XxHash3_64;
 use super::UndoTable;
 use super::cells::list_cells;
 use super::checks::has_other_change;
-use super::columns::ColumnMatch;
 use super::departures::Departures;
 use super::live_tables::LiveTable;
 use super::lost_columns::LostColumns;
 use super::report::ask;
 use crate::chains::JoinedHistory;
 use crate::difference::{OtherChange, RowMarker};
-use crate::stretches::TableStretches;
-use crate::trails::RowStep;
+use crate::stretches::{TableStretch, TableStretches};
+use crate::trails::{KeyedRow, RowStep};
 
 /// The number of deleted rows that are followed. Any further one stays a conflict.
 const MAX_KEYS: usize = 1_000_000;
@@ -40,12 +39,16 @@ enum Fate {
     Replaced,
 }
 
-/// The rows of a table that were deleted after a migration.
+/// The rows of a table that were deleted around a migration.
 #[derive(Default)]
 pub(super) struct RevivedRows {
     /// The numbers of the columns besides the key that the table has had all the time.
     compared: BTreeSet<i16>,
     fates: BTreeMap<Key, Fate>,
+    /// The commit of the migration.
+    migration: WalPosition,
+    /// The rows that were deleted before the migration and came back after it, each with its deletion's commit.
+    absent: BTreeMap<Key, WalPosition>,
 }
 
 impl RevivedRows {
@@ -54,10 +57,14 @@ impl RevivedRows {
         history: &JoinedHistory<'_>,
         lost: &LostColumns<'_>,
         live: &LiveTable,
+        departures: &Departures,
     ) -> Result<Self, Fault> {
         let later = lost.commit.plus(1)..WalPosition(u64::MAX);
         let stretches = TableStretches::find(history, lost.layout.oid, &later).await?;
-        let mut rows = Self::default();
+        let mut rows = Self {
+            migration: lost.commit,
+            ..Self::default()
+        };
         for column in &live.columns {
             let attnum = column.column.attnum;
             let is_key = lost.layout.key_columns().any(|key| key.attnum == attnum);
@@ -70,35 +77,91 @@ impl RevivedRows {
                 rows.compared.insert(attnum);
             }
         }
+        if lost.has_dropped_columns() {
+            for stretch in &find_earlier_stretches(history, lost).await?.0 {
+                rows.add_stretch(stretch, WalPosition::ZERO).await?;
+            }
+        }
+        if rows.fates.is_empty() && !departures.has_any(lost.layout.oid) {
+            return Ok(rows);
+        }
         let mut reached = later.start;
         for stretch in &stretches.0 {
-            if rows.compared.is_empty() || reached < stretch.commits.start {
+            if reached < stretch.commits.start || !rows.add_stretch(stretch, reached).await? {
                 break;
             }
-            let Ok(trails) = stretch
-                .read(Arc::new(move |commit| reached <= commit))
-                .await?
-            else {
-                break;
-            };
             reached = reached.max(stretch.commits.end);
-            let columns = stretch.layout().columns.clone();
-            let adding = move || {
+        }
+        Ok(rows)
+    }
+
+    /// Follows the rows through a stretch, from the commit `start` on. Returns whether the log has those rows.
+    async fn add_stretch(
+        &mut self,
+        stretch: &TableStretch<'_>,
+        start: WalPosition,
+    ) -> Result<bool, Fault> {
+        let reading = stretch.read(Arc::new(move |commit| start <= commit));
+        let Ok(trails) = reading.await? else {
+            return Ok(false);
+        };
+        let columns = stretch.layout().columns.clone();
+        let mut rows = std::mem::take(self);
+        let adding = move || {
+            trails.pass_steps(&mut |step| {
+                rows.add_step(step, &columns);
+                Ok(())
+            })?;
+            Ok::<_, Fault>(rows)
+        };
+        let env = stretch.history.chain.scratch_dirs.env();
+        *self = env.blocking(adding).await?;
+        Ok(true)
+    }
+
+    /// Whether a row was deleted before the migration, and the log does not show it coming back so far.
+    pub(super) fn has_earlier_deletions(&self) -> bool {
+        let is_earlier =
+            |fate: &Fate| matches!(fate, Fate::Deleted { commit, .. } if *commit < self.migration);
+        self.fates.values().any(is_earlier)
+    }
+
+    /// Reads the rows that were absent during the migration, as they were before their deletion.
+    pub(super) async fn read_absent(
+        &mut self,
+        history: &JoinedHistory<'_>,
+        lost: &LostColumns<'_>,
+    ) -> Result<Vec<KeyedRow>, Fault> {
+        let mut found = Vec::new();
+        if self.absent.is_empty() {
+            return Ok(found);
+        }
+        let absent = Arc::new(std::mem::take(&mut self.absent));
+        for stretch in &find_earlier_stretches(history, lost).await?.0 {
+            let deletions: BTreeSet<WalPosition> = absent.values().copied().collect();
+            let reading = stretch.read(Arc::new(move |commit| deletions.contains(&commit)));
+            let Ok(trails) = reading.await? else {
+                continue;
+            };
+            let carrier = RowCarrier::new(stretch.layout(), &lost.layout, &[]);
+            let absent = Arc::clone(&absent);
+            let collecting = move || {
+                let mut rows = BTreeMap::new();
                 trails.pass_steps(&mut |step| {
-                    rows.add_step(step, &columns);
+                    if let (Some(old), None) = (step.old, step.new)
+                        && absent.get(&old.key) == Some(&step.position.commit)
+                    {
+                        rows.insert(old.key, carrier.carry_row(&old.row)?);
+                    }
                     Ok(())
                 })?;
                 Ok::<_, Fault>(rows)
             };
-            rows = stretch
-                .history
-                .chain
-                .scratch_dirs
-                .env()
-                .blocking(adding)
-                .await?;
+            let env = stretch.history.chain.scratch_dirs.env();
+            let rows = env.blocking(collecting).await?;
+            found.extend(rows.into_iter().map(|(key, row)| KeyedRow { key, row }));
         }
-        Ok(rows)
+        Ok(found)
     }
 
     fn hash_row(&self, row: &Tuple, columns: &[Column]) -> u64 {
@@ -119,9 +182,18 @@ impl RevivedRows {
                 };
                 self.fates.insert(old.key, fate);
             }
+            (_, Some(new)) if step.position.commit < self.migration => {
+                self.fates.remove(&new.key);
+            }
             (None, Some(new)) => {
                 if let Some(Fate::Deleted { commit, hash }) = self.fates.get(&new.key).copied() {
-                    let is_same = hash == self.hash_row(&new.row, columns);
+                    // A row that the migration saw is a conflict, unless more than its key proves it the same.
+                    let was_absent = commit < self.migration;
+                    let is_same = hash == self.hash_row(&new.row, columns)
+                        && (was_absent || !self.compared.is_empty());
+                    if is_same && was_absent {
+                        self.absent.insert(new.key.clone(), commit);
+                    }
                     let fate = if is_same {
                         Fate::Revived(commit)
                     } else {
@@ -156,75 +228,38 @@ impl RevivedRows {
     }
 }
 
-/// A live column that has the name of a dropped one, and for which the rows that come back have no values.
-pub(super) struct ReturnedColumn {
-    pub(super) name: String,
-    /// Whether the drop precedes the undone changes.
-    was_dropped_first: bool,
-}
-
-impl ReturnedColumn {
-    /// `stored` is the table before the undone changes.
-    pub(super) fn list(
-        history: &JoinedHistory<'_>,
-        stored: &Layout,
-        live: &LiveTable,
-        matched: &ColumnMatch,
-    ) -> Vec<Self> {
-        let layers = history.histories().iter().flat_map(|chain| &chain.layers);
-        let dropped: BTreeSet<&String> = layers
-            .filter_map(|layer| Some(&layer.relation(stored.oid)?.layout))
-            .chain(
-                history
-                    .list_layouts()
-                    .filter(|layout| layout.oid == stored.oid),
-            )
-            .flat_map(|layout| &layout.columns)
-            .filter(|old| {
-                live.columns
-                    .iter()
-                    .all(|own| own.column.attnum != old.attnum)
-            })
-            .map(|old| &old.name)
-            .collect();
-        let written = live.columns.iter().filter(|own| !own.is_generated);
-        written
-            .map(|own| &own.column.name)
-            .filter(|name| {
-                live.is_original && dropped.contains(name) && matched.place_of(name).is_none()
-            })
-            .map(|name| Self {
-                name: name.clone(),
-                was_dropped_first: !matched.dropped.contains(name),
-            })
-            .collect()
+/// Finds the stretches that lead to the migration without a gap, and that have the types of its lost columns.
+async fn find_earlier_stretches<'a>(
+    history: &JoinedHistory<'a>,
+    lost: &LostColumns<'_>,
+) -> Result<TableStretches<'a>, Fault> {
+    let earlier = WalPosition::ZERO..lost.commit;
+    let mut all = TableStretches::find(history, lost.layout.oid, &earlier).await?;
+    let has_columns = |layout: &Layout| {
+        lost.layout.columns.iter().all(|column| {
+            let own = layout.column(column.attnum);
+            own.is_some_and(|(_, own)| own.type_oid == column.type_oid)
+        })
+    };
+    let mut leading = Vec::new();
+    let mut start = lost.commit;
+    while let Some(stretch) = all.0.pop() {
+        let layout = stretch.layout();
+        if stretch.commits.end != start || !layout.is_tracked() || !has_columns(layout) {
+            break;
+        }
+        start = stretch.commits.start;
+        leading.insert(0, stretch);
     }
+    Ok(TableStretches(leading))
 }
 
 impl UndoTable {
-    /// Describes the values that `count` rows lack when they come back.
-    pub(super) fn describe_missing_values(&self, count: u64) -> Vec<String> {
-        if count == 0 {
-            return Vec::new();
-        }
-        let describe = |column: &ReturnedColumn| {
-            let remedy = if column.was_dropped_first {
-                "afterwards, undo the migration that dropped it, also if you have done so before"
-            } else {
-                "restore the table beside the live one as of before the deletion, and copy the values"
-            };
-            format!(
-                "column {} of {} was dropped and added again, so this undo puts {} back without its old values: {remedy}",
-                column.name,
-                self.live.name,
-                count_of(count, "row")
-            )
-        };
-        self.returned_columns.iter().map(describe).collect()
-    }
-
-    /// Whether a row with destroyed values was deleted, and a live row that is not known to be it has its key.
+    /// Whether a row with destroyed values was deleted, and a live row that is not known to be it may have its key.
     pub(super) async fn has_retaken_keys(&self, session: &Session) -> Result<bool, Fault> {
+        if self.repair.has_earlier_deletions {
+            return Ok(true);
+        }
         if self.repair.is_empty() || !self.columns.has_key() {
             return Ok(false);
         }

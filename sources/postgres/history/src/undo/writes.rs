@@ -64,8 +64,9 @@ impl UndoTable {
 
     /// Whether an update may set any column.
     fn replaces_rows(&self, work: &UndoWork) -> bool {
-        let overwrites = work.on_conflict == OnConflict::Overwrite;
-        overwrites && self.difference.counts.deleted > 0 || self.pairs_keys(work)
+        let may_replace =
+            work.on_conflict == OnConflict::Overwrite || self.live.has_returned_columns();
+        may_replace && self.difference.counts.deleted > 0 || self.pairs_keys(work)
     }
 
     /// Whether an update sets a column, which is given by its index.

@@ -129,12 +129,16 @@ impl UndoComparison<'_> {
             .filter_map(|name| columns.place_of(name))
             .collect();
         let mut marker = self.make_marker(lost.layout.oid, &columns, None);
-        if live.is_original && self.departures.has_any(lost.layout.oid) {
-            let revived = Box::pin(RevivedRows::find(self.history, lost, live)).await?;
+        let mut absent = Vec::new();
+        if live.is_original {
+            let finding = RevivedRows::find(self.history, lost, live, &self.departures);
+            let mut revived = Box::pin(finding).await?;
+            repair.has_earlier_deletions = revived.has_earlier_deletions();
+            absent = Box::pin(revived.read_absent(self.history, lost)).await?;
             let departures = Arc::clone(&self.departures);
             marker = marker.map(|marker| revived.correct_marker(marker, &lost.layout, departures));
         }
-        let comparing = lost.compare_rows(columns.projection.clone(), marker, builder);
+        let comparing = lost.compare_rows(columns.projection.clone(), marker, absent, builder);
         let difference = Box::pin(comparing).await?;
         let rewritten: Vec<Column> = repair.list_rewritten().collect();
         if let Some(next) = &next
