@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_server::layout::{Column, Layout, Oid};
 use holdfast_postgres_server::session::Session;
-use holdfast_postgres_server::tuple::{Field, Tuple};
+use holdfast_postgres_server::tuple::{Field, Tuple, append_row, fields_of};
 use holdfast_source::TupleBlock;
 use holdfast_types::{Fault, fail_point};
 use serde::{Deserialize, Serialize};
@@ -107,6 +107,16 @@ enum ValueSource {
     Added(Option<Bytes>),
 }
 
+impl ValueSource {
+    /// Returns the bytes by which it lengthens a row.
+    fn count_new_bytes(&self) -> usize {
+        match self {
+            Self::Column(_) => 0,
+            Self::Added(value) => size_of::<i32>() + value.as_ref().map_or(0, Bytes::len),
+        }
+    }
+}
+
 impl RowCarrier {
     pub fn new(then: &Layout, now: &Layout, added: &[AddedValue]) -> Self {
         let source = |column: &Column| match then.column(column.attnum) {
@@ -121,10 +131,17 @@ impl RowCarrier {
 
     pub fn carry_row(&self, row: &Tuple) -> Result<Tuple, Fault> {
         let old: Vec<Field<'_>> = row.fields().collect();
-        Tuple::build(self.sources.iter().map(|source| match source {
+        Tuple::build(self.carry_fields(&old))
+    }
+
+    fn carry_fields<'a>(
+        &'a self,
+        old: &'a [Field<'a>],
+    ) -> impl ExactSizeIterator<Item = Field<'a>> {
+        self.sources.iter().map(|source| match source {
             ValueSource::Column(index) => old.get(*index).copied().unwrap_or(Field::Unchanged),
             ValueSource::Added(value) => value.as_deref().map_or(Field::Null, Field::Value),
-        }))
+        })
     }
 
     /// Carries a changed row. Its key stays.
@@ -144,14 +161,23 @@ impl RowCarrier {
     /// # Errors
     /// `Corrupted` if a row does not match the older layout.
     pub fn carry_block(&self, block: &TupleBlock) -> Result<TupleBlock, Fault> {
-        let mut bytes = BytesMut::with_capacity(block.bytes.len());
+        let added_bytes: usize = self.sources.iter().map(ValueSource::count_new_bytes).sum();
+        let mut bytes = BytesMut::with_capacity(block.bytes.len() + block.rows.len() * added_bytes);
         let mut rows = Vec::with_capacity(block.rows.len());
+        // Blocks are carried side by side, and an allocation for each row would make them wait for each other.
+        let mut fields = Vec::with_capacity(self.old_columns);
         for range in &block.rows {
             let old = block.bytes.get(range.clone());
             let old = old.ok_or_else(|| Fault::corrupted("a row lies outside its block"))?;
-            let old = Tuple::parse(block.bytes.slice_ref(old), self.old_columns)?;
+            fields.clear();
+            fields.extend(fields_of(old));
+            if fields.len() != self.old_columns {
+                return Err(Fault::corrupted(
+                    "a row does not have the columns of its table",
+                ));
+            }
             let start = bytes.len();
-            bytes.extend_from_slice(self.carry_row(&old)?.bytes());
+            append_row(&mut bytes, self.carry_fields(&fields))?;
             rows.push(start..bytes.len());
         }
         let bytes = bytes.freeze();

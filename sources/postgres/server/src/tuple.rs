@@ -65,24 +65,8 @@ impl Tuple {
     /// [`ErrorCode::Corrupted`](holdfast_types::ErrorCode::Corrupted) if a value's length or the number of columns exceeds the format's
     /// limits.
     pub fn build<'a>(fields: impl ExactSizeIterator<Item = Field<'a>>) -> Result<Self, Fault> {
-        if fields.len() > MAX_COLUMNS {
-            return Err(malformed("it has too many columns"));
-        }
-        let mut bytes = BytesMut::with_capacity(2 + fields.len() * 12);
-        let count = i16::try_from(fields.len()).unwrap_or(i16::MAX);
-        bytes.put_i16(count);
-        for field in fields {
-            match field {
-                Field::Null => bytes.put_i32(NULL),
-                Field::Unchanged => bytes.put_i32(UNCHANGED),
-                Field::Value(value) => {
-                    let length = i32::try_from(value.len())
-                        .map_err(|_| malformed("a value is longer than PostgreSQL allows"))?;
-                    bytes.put_i32(length);
-                    bytes.put_slice(value);
-                }
-            }
-        }
+        let mut bytes = BytesMut::with_capacity(2 + fields.len().min(MAX_COLUMNS) * 12);
+        append_row(&mut bytes, fields)?;
         Ok(Self(bytes.freeze()))
     }
 
@@ -160,6 +144,34 @@ pub fn fields_of(bytes: &[u8]) -> impl Iterator<Item = Field<'_>> {
             next_field(&mut rest)
         }
     })
+}
+
+/// Appends the encoding of a row, without allocating a [`Tuple`] for it.
+///
+/// # Errors
+/// As [`Tuple::build`].
+pub fn append_row<'a>(
+    bytes: &mut BytesMut,
+    fields: impl ExactSizeIterator<Item = Field<'a>>,
+) -> Result<(), Fault> {
+    if fields.len() > MAX_COLUMNS {
+        return Err(malformed("it has too many columns"));
+    }
+    let count = i16::try_from(fields.len()).unwrap_or(i16::MAX);
+    bytes.put_i16(count);
+    for field in fields {
+        match field {
+            Field::Null => bytes.put_i32(NULL),
+            Field::Unchanged => bytes.put_i32(UNCHANGED),
+            Field::Value(value) => {
+                let length = i32::try_from(value.len())
+                    .map_err(|_| malformed("a value is longer than PostgreSQL allows"))?;
+                bytes.put_i32(length);
+                bytes.put_slice(value);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Takes `N` bytes off the front.
