@@ -241,6 +241,7 @@ impl LogDrain<'_> {
         let round = DrainRound {
             member,
             backup: self.backup,
+            scope: self.scope,
             database,
             names,
             control,
@@ -259,6 +260,7 @@ impl LogDrain<'_> {
 struct DrainRound<'a> {
     member: &'a PostgresMember,
     backup: &'a LoggedBackup,
+    scope: DrainScope,
     database: Oid,
     names: HoldNames,
     control: Session,
@@ -328,12 +330,13 @@ impl DrainRound<'_> {
         let covered =
             covered_relations(&self.backup.target, database, &BTreeSet::new(), &relations);
         let omitted = OmittedObjects::of_backup(control, self.backup, database).await?;
+        // Only the last step copies tables without a key.
+        let is_last_step = self.scope == DrainScope::OwnDatabase;
         let layouts: Vec<_> = relations
             .into_iter()
             .map(|relation| Arc::new(relation.layout))
-            .filter(|layout| {
-                layout.is_tracked() && covered.contains(&layout.oid) && !omitted.has(layout.oid)
-            })
+            .filter(|layout| layout.is_tracked() || is_last_step && layout.is_multiset())
+            .filter(|layout| covered.contains(&layout.oid) && !omitted.has(layout.oid))
             .collect();
         let mut decoder = TextDecoder::new(&self.names.slot, &self.member.scratch_dirs);
         decoder.keep_tables(control, &layouts).await?;

@@ -207,6 +207,15 @@ async fn settle_database(
         is_cheap: false,
     };
     let mut early_reads = list_early_reads(&settling, planned).await?;
+    let growing = Box::pin(early_tables::copy_growing_tables(&settling, layer_writer));
+    match lookout.watch(work, growing).await {
+        Ok(copies) => early_reads.extend(copies),
+        Err(fault) => tracing::info!(%fault, "tables without a key are left to the final snapshot"),
+    }
+    if let Some(why) = settling.given_up.get() {
+        return Err(why.clone());
+    }
+    settling.unread().clear();
     let mut tries = 0;
     let mut missed = None;
     loop {

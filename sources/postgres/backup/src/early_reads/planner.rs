@@ -1,5 +1,6 @@
 //! Plans the early reads of one database.
 
+use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_log::hold::{self, WaitReporter};
 use holdfast_postgres_log::snapshot::{clock, log_end};
 use holdfast_postgres_schema::coverage::covered_relations;
@@ -23,6 +24,10 @@ use crate::{PostgresMember, stamps};
 
 /// The size of all files of the database. Unlike the size of a table, it needs no lock.
 const DATABASE_SIZE: &str = "SELECT pg_catalog.pg_database_size(pg_catalog.current_database())";
+
+/// Whether a table has hardly ever lost a row.
+const ONLY_GROWS: &str = "
+SELECT (n_tup_upd + n_tup_del) * 10000 <= n_tup_ins FROM pg_catalog.pg_stat_all_tables WHERE relid = $1";
 
 /// A table whose page ranges the log can correct.
 struct CurrentTable {
@@ -87,6 +92,28 @@ impl EarlyReadPlanner<'_> {
             .filter_map(|table| Some((table, find_missing(table)?)));
         let reads = reads.collect();
         self.cut_reads(reads).await
+    }
+
+    /// Lists the tables without a key that seem to get only insertions, unless they are small together.
+    pub(crate) async fn list_growing(&self) -> Result<Vec<(RelationSize, RelationStamp)>, Fault> {
+        let mut growing = Vec::new();
+        for CurrentTable { size, stamp } in self.read_tables().await? {
+            if !size.layout.is_multiset() || size.total_bytes <= self.member.limits.small_relation {
+                continue;
+            }
+            let rows = self
+                .session
+                .query(ONLY_GROWS, &[&size.layout.oid.0])
+                .await?;
+            if rows.first().is_some_and(|row| row.get(0)) {
+                growing.push((size, stamp.standing));
+            }
+        }
+        let bytes: u64 = growing.iter().map(|(size, _)| size.total_bytes).sum();
+        if bytes <= find_snapshot_limit(self.member) {
+            growing.clear();
+        }
+        Ok(growing)
     }
 
     fn predict(&self, table: &CurrentTable) -> Option<ReadPurpose> {

@@ -435,7 +435,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-async fn take_snapshot<'a>(
+pub(super) async fn take_snapshot<'a>(
     settling: &'a SettleContext<'a>,
     replica: &mut ReplicaSnapshot<'a>,
 ) -> Result<HeldSnapshot, Fault> {

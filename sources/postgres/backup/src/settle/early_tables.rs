@@ -3,6 +3,7 @@
 mod comparison;
 mod copy;
 mod gathering;
+mod growing;
 mod scan;
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use super::doubts::NameVersions;
 use super::final_snapshot::DatabaseSnapshot;
 use super::fixup::{FixUpLimits, fix_up};
 use super::scan_merge::SortedEntries;
+use super::whole_tables::CopiedPart;
 use crate::early_reads::read_blocks;
 use crate::late_ddl::ColumnTypes;
 use crate::plan::{LogPlan, ReadPurpose, RelationPlan};
@@ -31,6 +33,7 @@ use crate::plan::{LogPlan, ReadPurpose, RelationPlan};
 pub(super) use comparison::{compare_early_read, list_usable_comparisons};
 pub(super) use copy::write_early_copies;
 pub(super) use gathering::{list_early_reads, make_missing_reads};
+pub(super) use growing::copy_growing_tables;
 pub(super) use scan::merge_early_scan;
 
 /// The complete early reads of a database, by their tables.
@@ -43,13 +46,26 @@ pub(super) type EarlyTables = BTreeMap<Oid, EarlyTable>;
 pub(super) struct EarlyRead {
     pub(super) plan: RelationPlan,
     start: WalPosition,
-    folder: WorkFolder,
-    extents: Vec<Extent>,
+    rows: EarlyRows,
+}
+
+/// Where an early read has stored its rows.
+enum EarlyRows {
+    WorkFiles {
+        folder: WorkFolder,
+        extents: Vec<Extent>,
+    },
+    /// The log can only add to these rows.
+    Layer(CopiedPart),
 }
 
 impl EarlyRead {
+    /// Reads the work files.
     fn read_blocks(&self) -> BoxStream<'static, Result<Bytes, Fault>> {
-        read_blocks(&self.folder, self.extents.clone())
+        match &self.rows {
+            EarlyRows::WorkFiles { folder, extents } => read_blocks(folder, extents.clone()),
+            EarlyRows::Layer(_) => Box::pin(futures::stream::empty()),
+        }
     }
 
     /// Whether `logged` has all changes of the table from the read's start to the final snapshot.
@@ -73,7 +89,10 @@ impl EarlyRead {
         let excused = self.plan.standing.excuse_harmless_ddl(&stamp.standing);
         let may_hide_keys =
             stamp.standing.may_hide_key_updates(&excused) && history.tally(oid).has_plain_updates;
+        let tally = history.tally(oid);
+        let has_only_grown = tally.net_rows == tally.lines.cast_signed();
         self.plan.still_fits(layout, &stamp.standing)
+            && (has_only_grown || matches!(self.rows, EarlyRows::WorkFiles { .. }))
             && !may_hide_keys
             && truncation.is_none_or(|truncation| truncation.position.commit < self.start)
             && !logged.reshaped().contains_key(&oid)
@@ -100,6 +119,14 @@ struct LateRows {
 impl EarlyTable {
     pub(super) fn purpose(&self) -> ReadPurpose {
         self.read.plan.purpose
+    }
+
+    /// Returns the rows that are in the layer already.
+    pub(super) fn layer_copy(&self) -> Option<&CopiedPart> {
+        match &self.read.rows {
+            EarlyRows::Layer(copy) => Some(copy),
+            EarlyRows::WorkFiles { .. } => None,
+        }
     }
 
     fn layout(&self) -> &Layout {

@@ -1,4 +1,4 @@
-//! Copies relations in full under the final snapshot. Several parts, of one relation or of many,
+//! Copies relations in full under one snapshot. Several parts, of one relation or of many,
 //! are read at once.
 
 use bytes::Bytes;
@@ -24,14 +24,15 @@ use super::replica_snapshot::ReplicaSnapshot;
 use crate::late_ddl::{ColumnTypes, check_names};
 use crate::plan::ReadPurpose;
 use crate::read::RowWriter;
+use crate::spans::RelationSize;
 
 /// The number of additional concurrent parts. Only idle streams are used, so another job never
 /// prolongs the snapshot.
 const MORE_STREAMS: usize = 3;
 
 struct RelationPart {
-    /// The relation's index in the catalog, and the part's index in the relation.
-    place: (usize, usize),
+    /// The part's index in the relation.
+    number: usize,
     layout: Layout,
     range: Option<PageRange>,
     /// The approximate size in bytes, for progress reports.
@@ -42,18 +43,18 @@ impl RelationPart {
     fn name(&self) -> String {
         let name = self.layout.display_name();
         match self.range {
-            Some(_) => format!("{name}, part {}", self.place.1 + 1),
+            Some(_) => format!("{name}, part {}", self.number + 1),
             None => name,
         }
     }
 }
 
-/// The objects and totals of a copied part.
+/// The objects and totals of a copied part, or of all parts of a relation.
 #[derive(Default)]
-struct CopiedPart {
-    objects: Vec<String>,
-    sum: RowSum,
-    bytes: u64,
+pub(super) struct CopiedPart {
+    pub(super) objects: Vec<String>,
+    pub(super) sum: RowSum,
+    pub(super) bytes: u64,
 }
 
 /// A session that reads parts, with the writer that stores them.
@@ -82,13 +83,51 @@ pub(super) async fn copy_all<'a>(
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
-    let has_early_copy = |oid| {
-        early_tables
-            .get(&oid)
-            .is_some_and(|table| table.purpose() == ReadPurpose::Copy)
-    };
-    let mut pieces = pieces(catalog, view, &settling.bad_pages.lock());
-    pieces.retain(|piece| !has_early_copy(piece.layout.oid));
+    let mut bytes = 0;
+    let mut tables = Vec::new();
+    for entry in &catalog.relations {
+        // A relation with a sum was already copied as a small relation.
+        if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
+            continue;
+        }
+        let oid = entry.layout.oid;
+        if let Some(early) = early_tables.get(&oid)
+            && early.purpose() == ReadPurpose::Copy
+        {
+            bytes += early.layer_copy().map_or(0, |copy| copy.bytes);
+            continue;
+        }
+        let (heap_bytes, total_bytes) = view.sizes.get(&oid).copied().unwrap_or_default();
+        tables.push(RelationSize {
+            layout: entry.layout.clone(),
+            heap_bytes,
+            total_bytes,
+        });
+    }
+    let mut copies = copy_tables(settling, &tables, held, replica, layer_writer).await?;
+    for entry in &mut catalog.relations {
+        if let Some(copy) = copies.remove(&entry.layout.oid)
+            && let Content::Whole { objects } = &mut entry.content
+        {
+            objects.extend(copy.objects);
+            entry.rows = Some(copy.sum.rows.0);
+            entry.sum = Some(copy.sum);
+            bytes += copy.bytes;
+        }
+    }
+    Ok(bytes)
+}
+
+/// Copies tables into the layer, as `held` sees them.
+pub(super) async fn copy_tables<'a>(
+    settling: &'a SettleContext<'a>,
+    tables: &[RelationSize],
+    held: &mut HeldSnapshot,
+    replica: ReplicaSnapshot<'a>,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<BTreeMap<Oid, CopiedPart>, Fault> {
+    let page_bytes = settling.session.info().page_bytes;
+    let pieces = split_into_parts(tables, page_bytes, &settling.bad_pages.lock());
     let count = pieces.len();
     let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
     (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
@@ -111,7 +150,7 @@ pub(super) async fn copy_all<'a>(
     let mut copying = stream::iter(pieces)
         .map(|relation_part| pool.copy(relation_part))
         .buffer_unordered(at_once);
-    let mut copied: BTreeMap<(usize, usize), CopiedPart> = BTreeMap::new();
+    let mut copied: BTreeMap<(Oid, usize), CopiedPart> = BTreeMap::new();
     while let Some((place, part)) = copying.try_next().await? {
         copied.insert(place, part);
         settling.check_wal_budget().await?;
@@ -119,56 +158,41 @@ pub(super) async fn copy_all<'a>(
         *lock(&pool.snapshot) = held.access()?;
     }
     drop(copying);
-    let mut bytes = 0;
-    for (number, entry) in catalog.relations.iter_mut().enumerate() {
-        let (Content::Whole { objects }, None) = (&mut entry.content, entry.sum) else {
-            continue;
-        };
-        if has_early_copy(entry.layout.oid) {
-            continue;
-        }
-        let mut sum = RowSum::default();
-        for (_, part) in copied.range_mut((number, 0)..(number + 1, 0)) {
-            objects.append(&mut part.objects);
-            sum.merge(&part.sum);
-            bytes += part.bytes;
-        }
-        entry.rows = Some(sum.rows.0);
-        entry.sum = Some(sum);
+    let mut copies: BTreeMap<Oid, CopiedPart> = BTreeMap::new();
+    for ((table, _), part) in copied {
+        let copy = copies.entry(table).or_default();
+        copy.objects.extend(part.objects);
+        copy.sum.merge(&part.sum);
+        copy.bytes += part.bytes;
     }
-    Ok(bytes)
+    Ok(copies)
 }
 
 /// Splits the relations to copy into parts. If reading a relation failed before, the part that
 /// failed comes first. So do relations whose values may be names, which any rename can spoil.
-fn pieces(
-    catalog: &DatabaseCatalog,
-    view: &DatabaseSnapshot,
+fn split_into_parts(
+    tables: &[RelationSize],
+    page_bytes: u64,
     bad_pages: &BTreeMap<Oid, u32>,
 ) -> Vec<RelationPart> {
     let mut pieces = Vec::new();
-    for (number, entry) in catalog.relations.iter().enumerate() {
-        // A relation with a sum was already copied as a small relation.
-        if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
-            continue;
-        }
-        let layout = &entry.layout;
-        let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
+    for table in tables {
+        let layout = &table.layout;
         // Page ranges need the built-in heap, and cannot be combined with a table's own row filter.
         let has_pages = layout.handling != Handling::Whole(WholeReason::AccessMethod);
         let ranges = if has_pages && layout.filter.is_none() {
-            pages::plan(heap, total, view.page_bytes)
+            pages::plan(table.heap_bytes, table.total_bytes, page_bytes)
         } else {
             vec![PageRange::ALL]
         };
         let is_cut = ranges.len() > 1;
-        let bytes = total / ranges.len().max(1) as u64;
+        let bytes = table.total_bytes / ranges.len().max(1) as u64;
         let mut ranges: Vec<(usize, PageRange)> = ranges.into_iter().enumerate().collect();
         if let Some(page) = bad_pages.get(&layout.oid) {
             ranges.sort_by_key(|(_, range)| range.start.abs_diff(*page));
         }
-        pieces.extend(ranges.into_iter().map(|(part, range)| RelationPart {
-            place: (number, part),
+        pieces.extend(ranges.into_iter().map(|(number, range)| RelationPart {
+            number,
             layout: layout.clone(),
             range: is_cut.then_some(range),
             bytes,
@@ -180,13 +204,11 @@ fn pieces(
 
 impl CopyPool<'_> {
     /// Copies a part. The result is empty if the relation cannot be read.
-    async fn copy(
-        &self,
-        relation_part: RelationPart,
-    ) -> Result<((usize, usize), CopiedPart), Fault> {
+    async fn copy(&self, relation_part: RelationPart) -> Result<((Oid, usize), CopiedPart), Fault> {
+        let place = (relation_part.layout.oid, relation_part.number);
         let settling = self.settling;
         if settling.unread().contains_key(&relation_part.layout.oid) {
-            return Ok((relation_part.place, CopiedPart::default()));
+            return Ok((place, CopiedPart::default()));
         }
         let copy_stream = lock(&self.idle).pop();
         let mut copy_stream = copy_stream
@@ -239,7 +261,7 @@ impl CopyPool<'_> {
         };
         lock(&self.idle).push(copy_stream);
         steps.ended(&name, relation_part.bytes);
-        Ok((relation_part.place, copied))
+        Ok((place, copied))
     }
 
     async fn read(

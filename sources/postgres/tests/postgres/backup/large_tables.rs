@@ -282,3 +282,46 @@ async fn a_full_leaves_the_applications_pages_in_the_cache() {
         job.compare(&[&database]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_without_a_key_is_read_before_the_final_snapshot_and_again_if_it_loses_a_row() {
+    let (server, database) = start_logging_server();
+    server.psql(
+        &database,
+        "DROP TABLE t;
+         CREATE TABLE events AS SELECT n % 7 AS n, repeat('x', 100) AS body FROM generate_series(1, 1000) n;
+         CREATE TABLE links AS TABLE events; ALTER TABLE links REPLICA IDENTITY FULL;
+         CREATE TABLE tags AS TABLE events",
+    );
+    let slow = Limits {
+        snapshot_bytes: 0,
+        bytes_per_second: Some(100 << 10),
+        wal_budget: Some(96 << 20),
+        ..limits()
+    };
+    let mut job = Job::over(server, &server.dsn("postgres"), &database, 760, slow);
+    let count_copies = |table: &str| {
+        let is_copy = |line: &&str| line.contains("TO STDOUT") && line.contains(table);
+        server.log().lines().filter(is_copy).count()
+    };
+    let writing = async {
+        while count_copies("events") == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        // This call blocks the backup, which shares its task.
+        server.psql(
+            &database,
+            "INSERT INTO events SELECT * FROM events LIMIT 20;
+             DELETE FROM links WHERE n = 1; UPDATE tags SET n = 9 WHERE n = 1;
+             SELECT pg_logical_emit_message(true, '', repeat('x', 13 << 20))",
+        );
+    };
+    tokio::join!(back_up(&mut job, |_, _| {}), writing);
+
+    assert_eq!(["events", "links", "tags"].map(count_copies), [1, 2, 2]);
+    assert_eq!(find_entry(&job, "events").await.rows, Some(1020));
+    assert_restores(&job, &database).await;
+    server.psql(&database, "INSERT INTO events VALUES (1)");
+    back_up(&mut job, |_, _| {}).await;
+    assert_restores(&job, &database).await;
+}

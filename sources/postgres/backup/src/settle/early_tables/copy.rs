@@ -53,6 +53,10 @@ pub(in crate::settle) async fn write_early_copies(
         let forms = Arc::new(view.forms_of(layout));
         let columns = layout.columns.len();
         let mut sum = RowSum::default();
+        if let Some(copy) = table.layer_copy() {
+            objects.extend_from_slice(&copy.objects);
+            sum = copy.sum;
+        }
         let mut writer = RowWriter::begin(layer_writer, layout).await?;
         while let Some(rows) = blocks.try_next().await? {
             let forms = Arc::clone(&forms);

@@ -9,7 +9,7 @@ use holdfast_types::{Fault, Relation};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{EarlyRead, EarlyReads};
+use super::{EarlyRead, EarlyReads, EarlyRows};
 use crate::early_reads::planner::EarlyReadPlanner;
 use crate::early_reads::{TABLE_END, rows_folder};
 use crate::plan::{ReadPurpose, read_start, relation_plan};
@@ -43,8 +43,7 @@ pub(in crate::settle) async fn list_early_reads(
             let read = EarlyRead {
                 plan,
                 start: read_start(relation),
-                folder,
-                extents,
+                rows: EarlyRows::WorkFiles { folder, extents },
             };
             reads.insert(table, Arc::new(read));
         }
@@ -58,16 +57,8 @@ pub(in crate::settle) async fn make_missing_reads(
     settling: &SettleContext<'_>,
     done: &EarlyReads,
 ) -> Result<EarlyReads, Fault> {
-    let Some(log) = &settling.plan.log else {
+    let Some(planner) = make_planner(settling) else {
         return Ok(EarlyReads::new());
-    };
-    let planner = EarlyReadPlanner {
-        member: settling.member,
-        backup: settling.backup,
-        session: &settling.session,
-        plan: settling.plan,
-        log,
-        window: &settling.window,
     };
     let done: Vec<_> = done.values().map(|read| &read.plan).collect();
     let must_copy = settling.must_copy.lock().clone();
@@ -96,6 +87,18 @@ pub(in crate::settle) async fn make_missing_reads(
         .map(|planned| planned.relation)
         .collect();
     list_early_reads(settling, &relations).await
+}
+
+/// Returns `None` if the backup has no log that could correct an early read.
+pub(super) fn make_planner<'a>(settling: &'a SettleContext<'_>) -> Option<EarlyReadPlanner<'a>> {
+    Some(EarlyReadPlanner {
+        member: settling.member,
+        backup: settling.backup,
+        session: &settling.session,
+        plan: settling.plan,
+        log: settling.plan.log.as_ref()?,
+        window: &settling.window,
+    })
 }
 
 /// Reads on after transient errors while that gets somewhere. A new lease would start at the first page.
