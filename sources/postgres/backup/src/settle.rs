@@ -207,8 +207,13 @@ async fn settle_database(
         is_cheap: false,
     };
     let mut early_reads = list_early_reads(&settling, planned).await?;
-    let growing = Box::pin(early_tables::copy_growing_tables(&settling, layer_writer));
-    match lookout.watch(work, growing).await {
+    let growing = Box::pin(early_tables::copy_growing_tables(
+        &settling,
+        &lookout,
+        work,
+        layer_writer,
+    ));
+    match growing.await {
         Ok(copies) => early_reads.extend(copies),
         Err(fault) => tracing::info!(%fault, "tables without a key are left to the final snapshot"),
     }

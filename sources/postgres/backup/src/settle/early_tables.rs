@@ -56,7 +56,11 @@ enum EarlyRows {
         extents: Vec<Extent>,
     },
     /// The log can only add to these rows.
-    Layer(CopiedPart),
+    Layer {
+        copy: CopiedPart,
+        /// The copy has all commits before this position.
+        snapshot: WalPosition,
+    },
 }
 
 impl EarlyRead {
@@ -64,7 +68,7 @@ impl EarlyRead {
     fn read_blocks(&self) -> BoxStream<'static, Result<Bytes, Fault>> {
         match &self.rows {
             EarlyRows::WorkFiles { folder, extents } => read_blocks(folder, extents.clone()),
-            EarlyRows::Layer(_) => Box::pin(futures::stream::empty()),
+            EarlyRows::Layer { .. } => Box::pin(futures::stream::empty()),
         }
     }
 
@@ -124,8 +128,16 @@ impl EarlyTable {
     /// Returns the rows that are in the layer already.
     pub(super) fn layer_copy(&self) -> Option<&CopiedPart> {
         match &self.read.rows {
-            EarlyRows::Layer(copy) => Some(copy),
+            EarlyRows::Layer { copy, .. } => Some(copy),
             EarlyRows::WorkFiles { .. } => None,
+        }
+    }
+
+    /// Returns the position from which the late rows are missing in the read.
+    fn find_first_late_commit(&self) -> WalPosition {
+        match self.read.rows {
+            EarlyRows::Layer { snapshot, .. } => snapshot,
+            EarlyRows::WorkFiles { .. } => WalPosition::ZERO,
         }
     }
 

@@ -291,11 +291,11 @@ async fn a_table_without_a_key_is_read_before_the_final_snapshot_and_again_if_it
         "DROP TABLE t;
          CREATE TABLE events AS SELECT n % 7 AS n, repeat('x', 100) AS body FROM generate_series(1, 1000) n;
          CREATE TABLE links AS TABLE events; ALTER TABLE links REPLICA IDENTITY FULL;
-         CREATE TABLE tags AS TABLE events",
+         CREATE TABLE tags AS TABLE events; CREATE TABLE visits AS TABLE events",
     );
     let slow = Limits {
         snapshot_bytes: 0,
-        bytes_per_second: Some(100 << 10),
+        bytes_per_second: Some(64 << 10),
         wal_budget: Some(96 << 20),
         ..limits()
     };
@@ -311,14 +311,17 @@ async fn a_table_without_a_key_is_read_before_the_final_snapshot_and_again_if_it
         // This call blocks the backup, which shares its task.
         server.psql(
             &database,
-            "INSERT INTO events SELECT * FROM events LIMIT 20;
+            "INSERT INTO events SELECT * FROM events LIMIT 20; INSERT INTO visits VALUES (1);
              DELETE FROM links WHERE n = 1; UPDATE tags SET n = 9 WHERE n = 1;
              SELECT pg_logical_emit_message(true, '', repeat('x', 13 << 20))",
         );
     };
     tokio::join!(back_up(&mut job, |_, _| {}), writing);
 
-    assert_eq!(["events", "links", "tags"].map(count_copies), [1, 2, 2]);
+    assert_eq!(
+        ["events", "links", "tags", "visits"].map(count_copies),
+        [1, 2, 2, 1]
+    );
     assert_eq!(find_entry(&job, "events").await.rows, Some(1020));
     assert_restores(&job, &database).await;
     server.psql(&database, "INSERT INTO events VALUES (1)");

@@ -7,6 +7,7 @@ use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog};
 use holdfast_postgres_log::fold::Op;
 use holdfast_postgres_log::row_identity::{KeyBuffers, RowIdentity};
 use holdfast_postgres_server::copy::rows_of;
+use holdfast_postgres_server::layout::WalPosition;
 use holdfast_source::LayerWriter;
 use holdfast_types::{Fault, RowSum};
 use std::sync::Arc;
@@ -47,7 +48,7 @@ pub(in crate::settle) async fn write_early_copies(
         let own = table.clone();
         let late = env.blocking(move || own.open_late_rows()).await?;
         let mut blocks = stream_standing_rows(env, table, identity)
-            .chain(stream_late_rows(env, late))
+            .chain(stream_late_rows(env, late, table.find_first_late_commit()))
             .boxed();
 
         let forms = Arc::new(view.forms_of(layout));
@@ -104,14 +105,20 @@ fn stream_standing_rows(
     })
 }
 
-fn stream_late_rows(env: &Env, entries: SortedEntries) -> impl Stream<Item = Result<Bytes, Fault>> {
+fn stream_late_rows(
+    env: &Env,
+    entries: SortedEntries,
+    first_commit: WalPosition,
+) -> impl Stream<Item = Result<Bytes, Fault>> {
     stream::try_unfold(entries, move |mut entries| {
         env.blocking(move || {
             let mut rows = BytesMut::new();
             while rows.len() < BLOCK_BYTES
                 && let Some(entry) = entries.advance()?
             {
-                if let Op::Put { row, .. } = entry.op {
+                if let Op::Put { row, .. } = entry.op
+                    && first_commit <= entry.version.position.commit
+                {
                     rows.extend_from_slice(row.bytes());
                 }
             }

@@ -20,7 +20,7 @@ use crate::settle::SettleContext;
 const AT_ONCE: usize = 4;
 
 /// The time that a statement gets after a read has yielded to it.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns the complete early reads among planned relations.
 pub(in crate::settle) async fn list_early_reads(
