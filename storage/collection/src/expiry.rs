@@ -258,15 +258,56 @@ impl CollectionStore {
         if self.is_removed(full).await? {
             return Ok(ExpiryReport::default());
         }
+        // Only the removal makes room on a full disk. Until then, the job's own record stands in for the mark.
+        let is_marked = match self.mark_expired(mark).await {
+            Ok(()) => true,
+            Err(fault) if fault.code == ErrorCode::StorageFull => false,
+            Err(fault) => return Err(fault),
+        };
+        let mut report = self.remove_chain(full).await?;
+        if !is_marked {
+            self.mark_expired(mark).await?;
+        }
+        if self.has_manifest(&LayerPath::full(full)).await? {
+            return Ok(report);
+        }
+        if !report.is_complete() {
+            return Ok(report);
+        }
+        let record = Bytes::from(mark.removed(&report));
         match default_store
-            .put_once(&at, vec![Bytes::from(mark.encode())])
+            .put_once(&layout::removed(full), vec![record])
             .await
         {
             Ok(_) => {}
-            // Another job's mark also records that the chain has expired.
-            Err(fault) if fault.code == ErrorCode::AlreadyExists => self.check_stores(full).await?,
+            // An interrupted attempt or another job has already written the record.
+            Err(fault) if fault.code == ErrorCode::AlreadyExists => {}
             Err(fault) => return Err(fault),
         }
+        // The mark does not count as part of the chain.
+        let mut own = ExpiryReport::default();
+        default_store.remove_one(&at, &mut own).await?;
+        report.refused += own.refused;
+        report.refusal = report.refusal.or(own.refusal);
+        Ok(report)
+    }
+
+    async fn mark_expired(&self, mark: &ExpiryMark) -> Result<(), Fault> {
+        let at = layout::mark(&mark.full);
+        let body = vec![Bytes::from(mark.encode())];
+        match self.default_store().put_once(&at, body).await {
+            Ok(_) => Ok(()),
+            // Another job's mark also records that the chain has expired.
+            Err(fault) if fault.code == ErrorCode::AlreadyExists => {
+                self.check_stores(&mark.full).await
+            }
+            Err(fault) => Err(fault),
+        }
+    }
+
+    /// Removes the objects of a chain, as far as the stores permit.
+    async fn remove_chain(&self, full: &str) -> Result<ExpiryReport, Fault> {
+        let default_store = self.default_store();
         let mut report = ExpiryReport::default();
         // Remove the pointers to the chain first, so that none ever dangles.
         let latest = Path::from(layout::LATEST);
@@ -314,24 +355,6 @@ impl CollectionStore {
                 .remove_one(&layout::claim(path), &mut report)
                 .await?;
         }
-        if !report.is_complete() {
-            return Ok(report);
-        }
-        let record = Bytes::from(mark.removed(&report));
-        match default_store
-            .put_once(&layout::removed(full), vec![record])
-            .await
-        {
-            Ok(_) => {}
-            // An interrupted attempt or another job has already written the record.
-            Err(fault) if fault.code == ErrorCode::AlreadyExists => {}
-            Err(fault) => return Err(fault),
-        }
-        // The mark does not count as part of the chain.
-        let mut own = ExpiryReport::default();
-        default_store.remove_one(&at, &mut own).await?;
-        report.refused += own.refused;
-        report.refusal = report.refusal.or(own.refusal);
         Ok(report)
     }
 
@@ -341,6 +364,9 @@ impl CollectionStore {
         self.remove_below(&contents, layout::is_contents_record, report)
             .await?;
         self.remove_below(&layout::lacking_of(full), is_lack_record, report)
+            .await?;
+        let is_of_chain = |at: &Path| layout::read_record(at).is_some_and(|(own, _)| own == full);
+        self.remove_below(&Path::from(layout::DISMISSED), is_of_chain, report)
             .await?;
         let is_own = |at: &Path| FollowerMark::parse(at).is_some_and(|mark| mark.full == full);
         self.remove_below(&Path::from(layout::FOLLOWERS), is_own, report)
