@@ -18,11 +18,14 @@
 pub(crate) mod committer;
 pub(crate) mod dispatcher;
 pub(crate) mod effect_runner;
+mod follower_dismisser;
+mod follower_mover;
 mod hold_keeper;
 pub(crate) mod hold_watch;
 pub(crate) mod key_watch;
 pub(crate) mod leader;
 pub(crate) mod lease_keeper;
+mod lease_refresher;
 pub(crate) mod outage_watch;
 pub(crate) mod schedule_clock;
 pub(crate) mod starter;

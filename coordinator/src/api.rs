@@ -6,7 +6,7 @@ mod changes;
 mod check;
 mod cluster;
 mod collections;
-mod connections;
+pub(crate) mod connections;
 mod control_limits;
 mod control_service;
 mod coordinator;

@@ -134,6 +134,8 @@ fn describe(action: &Action) -> Option<String> {
         | Action::RecordTrends { .. }
         | Action::RegisterWorker { .. }
         | Action::ExpireWorker { .. }
+        | Action::NoteLoneFollowers { .. }
+        | Action::LoneFollowerStopped { .. }
         | Action::StartJob { .. }
         | Action::FailJob { .. }
         | Action::GrantLeases { .. }

@@ -103,6 +103,8 @@ pub struct CoordinatorConfig {
     /// How much longer than the lease duration a worker must be silent before it expires. This
     /// covers message latency and the drift between two monotonic clocks over one lease.
     pub lease_margin: Duration,
+    /// Whether followers go on while no coordinator answers. That is of no use if they share its process.
+    pub allows_lone_followers: bool,
     /// The timeout for one call to a collection.
     pub io_timeout: Duration,
     /// The first backoff of a failed effect. It doubles with each further failure, up to
@@ -137,6 +139,7 @@ impl CoordinatorConfig {
             reflection: true,
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
+            allows_lone_followers: true,
             io_timeout: Duration::from_secs(45),
             effect_backoff_first: Duration::from_millis(100),
             effect_backoff_most: Duration::from_secs(30),

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::state::Access;
 use crate::config::CoordinatorConfig;
 use crate::job_ids::JobIds;
+use crate::lag_history::LagHistory;
 use crate::leader_term::{CurrentTerm, LeaderTerm};
 use crate::peer_states::Peers;
 use crate::replica::Replica;
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub(crate) stores: Arc<dyn StoreProvider>,
     pub(crate) keys: KeyService,
     pub(crate) ids: JobIds,
+    pub(crate) lags: LagHistory,
     pub(crate) current_term: CurrentTerm,
     pub(crate) peers: Opaque<Peers>,
     pub(crate) access: Opaque<Access>,

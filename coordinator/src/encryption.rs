@@ -29,7 +29,14 @@ pub(crate) fn read_ring(given: Option<v1::EncryptionKeys>) -> Result<KeyRing, Fa
     KeyRing::read(Some(Secret::new(given.passphrase)), &kms, &given.kdf)
 }
 
-async fn in_time<T>(asking: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+async fn in_time<T>(
+    ring: &KeyRing,
+    asking: impl Future<Output = Result<T, Fault>>,
+) -> Result<T, Fault> {
+    // A passphrase needs only this machine, which may be busy.
+    if ring.kms_labels().is_empty() {
+        return asking.await;
+    }
     match tokio::time::timeout(KEY_REQUEST_TIMEOUT, asking).await {
         Ok(answer) => answer,
         Err(_) => Err(Fault::unavailable(format!(
@@ -50,7 +57,7 @@ pub(crate) async fn new_chain(
     if given.is_empty() {
         return Ok(None);
     }
-    let (key, info) = in_time(core.keys.create(full, given)).await?;
+    let (key, info) = in_time(given, core.keys.create(full, given)).await?;
     Ok(Some(ChainKey {
         info: info.encode()?.to_vec(),
         ..sealed(core, &key)
@@ -95,7 +102,7 @@ pub(crate) async fn open_chain(
             .hint("leave the key out, or take a full backup to start a new, encrypted chain"))
         };
     };
-    let key = in_time(core.keys.open(&info, given)).await?;
+    let key = in_time(given, core.keys.open(&info, given)).await?;
     Ok(OpenChain {
         key: Some(sealed(core, &key)),
         store: store.with_envelope(Envelope::Sealed(key)),
@@ -117,7 +124,7 @@ pub(crate) async fn open_keys(
         Fault::precondition(format!("the chain {full} is not encrypted"))
             .hint("take a full backup to start a new, encrypted chain")
     })?;
-    let key = in_time(core.keys.open(&info, given)).await?;
+    let key = in_time(given, core.keys.open(&info, given)).await?;
     let sealed = store.with_envelope(Envelope::Sealed(key.clone()));
     let path = LayerPath::full(full);
     core.bounded(what, sealed.load_layer(&path)).await?;
@@ -137,10 +144,10 @@ pub(crate) async fn for_schedule(
         return Ok(None);
     }
     let full = full_subdir(core.env.clock.now());
-    let (_, info) = in_time(core.keys.create(&full, &ring)).await?;
+    let (_, info) = in_time(&ring, core.keys.create(&full, &ring)).await?;
     // A KMS may allow a role to wrap but not unwrap, and then no incremental could follow.
     if !ring.has_passphrase() {
-        in_time(core.keys.open(&info, &ring)).await?;
+        in_time(&ring, core.keys.open(&info, &ring)).await?;
     }
     Ok(Some(ScheduleKeys {
         passphrase: ring.has_passphrase(),

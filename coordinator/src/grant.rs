@@ -1,11 +1,11 @@
 //! Builds the message that grants a lease to its worker.
 
-use holdfast_ledger::{Ledger, Setting, TaskKind, TaskView};
-use holdfast_node::ClusterKey;
+use holdfast_ledger::{Job, Ledger, Setting, TaskKind, TaskView};
 use holdfast_proto::{planned_to_wire, sealed_to_wire, to_json, v1};
-use holdfast_types::JobSpec;
+use holdfast_types::{Digest, JobKind, JobSpec};
 use std::sync::Arc;
 
+use crate::config::CoordinatorConfig;
 use crate::spec_cache::SpecCache;
 
 /// Builds the message that grants a leased task. Returns `None` if the ledger no longer has the job
@@ -13,13 +13,13 @@ use crate::spec_cache::SpecCache;
 pub(crate) fn task_grant(
     ledger: &Ledger,
     specs: &SpecCache,
-    key: &ClusterKey,
+    config: &CoordinatorConfig,
     task: &TaskView,
 ) -> Option<v1::TaskGrant> {
     let job = ledger.job(task.id.job)?;
     let cluster = ledger.cluster()?;
     let member = task.member.unwrap_or_default();
-    let spec = match specs.of(ledger, key, job) {
+    let spec = match specs.of(ledger, &config.cluster_key, job) {
         Ok(spec) => spec,
         Err(fault) => {
             tracing::error!(job = %task.id.job, %fault, "a lease cannot be granted");
@@ -84,8 +84,28 @@ pub(crate) fn task_grant(
             && ledger
                 .workers()
                 .any(|worker| is_before_test_decoding(&worker.version)),
+        may_go_on_alone: job.kind() == JobKind::Follow
+            && are_lone_followers_allowed(ledger, config),
+        access_digest: digest_access(ledger, job).0.to_vec().into(),
         work: Some(work),
     })
+}
+
+/// Whether every coordinator that may become the leader would dismiss a lone follower.
+pub(crate) fn are_lone_followers_allowed(ledger: &Ledger, config: &CoordinatorConfig) -> bool {
+    const LONE_FOLLOWERS_LEVEL: u32 = 4;
+    config.allows_lone_followers && ledger.command_level() >= LONE_FOLLOWERS_LEVEL
+}
+
+/// Returns a digest that changes with the addresses, secrets and limits that a job's workers get.
+pub(crate) fn digest_access(ledger: &Ledger, job: &Job) -> Digest {
+    let names = job.spec().access().connections.iter();
+    let connections = names.filter_map(|name| ledger.connection(name));
+    let changes: Vec<_> = connections
+        .map(|connection| connection.changed_at)
+        .collect();
+    let source = job.spec().source().and_then(|name| ledger.source(name));
+    Digest::of(&to_json(&(changes, source.map(|source| &source.members))))
 }
 
 fn is_before_test_decoding(release: &str) -> bool {

@@ -4,6 +4,7 @@ use holdfast_ledger::{Action, Ledger};
 use holdfast_types::{Fault, Incarnation, WorkerId};
 
 use crate::core::Core;
+use crate::grant::are_lone_followers_allowed;
 
 /// The maximum number of missing workers that are listed. The list would otherwise grow without
 /// bound if every process has a new name.
@@ -24,23 +25,43 @@ pub(crate) async fn note_missing(
     let Some(record) = record.filter(|record| record.incarnation == incarnation) else {
         return Ok(false);
     };
-    let mut changes = vec![
-        Action::ExpireWorker {
-            worker: worker.clone(),
-            incarnation,
-            clean,
-        },
-        Action::RegisterWorker {
-            worker: worker.clone(),
-            incarnation: Incarnation::NONE,
-            locality: record.locality,
-            slots: record.slots,
-            version: record.version,
-        },
-    ];
+    let mut changes = list_expiry_actions(core, worker, incarnation, clean);
+    changes.push(Action::RegisterWorker {
+        worker: worker.clone(),
+        incarnation: Incarnation::NONE,
+        locality: record.locality,
+        slots: record.slots,
+        version: record.version,
+    });
     changes.extend(surplus.map(removal));
     core.replica.propose(Action::Batch(changes)).await?;
     Ok(true)
+}
+
+/// Returns the actions that end a process's leases.
+pub(crate) fn list_expiry_actions(
+    core: &Core,
+    worker: &WorkerId,
+    incarnation: Incarnation,
+    clean: bool,
+) -> Vec<Action> {
+    let mut actions = Vec::new();
+    if !clean
+        && core
+            .replica
+            .read(|ledger| are_lone_followers_allowed(ledger, &core.config))
+    {
+        actions.push(Action::NoteLoneFollowers {
+            worker: worker.clone(),
+            incarnation,
+        });
+    }
+    actions.push(Action::ExpireWorker {
+        worker: worker.clone(),
+        incarnation,
+        clean,
+    });
+    actions
 }
 
 /// Returns the action that removes a worker from the list if it is missing.

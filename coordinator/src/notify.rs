@@ -2,7 +2,7 @@
 //! ledger, and records the difference. The ledger queues a message for each channel, and the leader
 //! delivers it. A message leaves its queue only after the receiver has accepted it.
 
-mod channels;
+pub(crate) mod channels;
 mod delivery;
 mod heartbeat;
 mod watch;

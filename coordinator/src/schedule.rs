@@ -4,6 +4,7 @@
 mod alter;
 mod backup_request;
 mod chain_end;
+pub(crate) mod comparison;
 mod control;
 pub(crate) mod create;
 mod keys;

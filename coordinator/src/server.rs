@@ -26,6 +26,7 @@ use crate::api::{ControlService, Coordinator, init_cluster, watch_peers};
 use crate::config::{Bootstrap, CoordinatorConfig};
 use crate::core::Core;
 use crate::job_ids::JobIds;
+use crate::lag_history::{LagHistory, sample_lags};
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
 use crate::replica::Replica;
@@ -86,6 +87,7 @@ impl Coordinator {
         let core = Arc::new(Core {
             replica: Replica::new(node, env.clone(), config.raft.election_min),
             ids: JobIds::new(config.raft.node),
+            lags: LagHistory::default(),
             current_term: CurrentTerm::default(),
             peers: Opaque::default(),
             access: Opaque::new(Access::new(&address, required_before)),
@@ -99,6 +101,7 @@ impl Coordinator {
         let api = Coordinator::new(Arc::clone(&core));
         let server = serve(&core, &api, listener);
         let leader = Leader::start(Arc::clone(&core));
+        tokio::spawn(sample_lags(Arc::clone(&core)));
         tokio::spawn(watch_peers(Arc::clone(&core)));
         tokio::spawn(plaintext::end_after_upgrade(Arc::clone(&core)));
         let handle = CoordinatorHandle {

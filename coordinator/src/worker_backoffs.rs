@@ -48,6 +48,15 @@ impl WorkerBackoffs {
         }
     }
 
+    /// Records that a store or a server has refused a worker, so that the next attempt prefers another worker. The
+    /// worker gets no backoff, because new credentials must take effect at once.
+    pub(crate) fn refused(&self, part: JobMember, worker: &WorkerId) {
+        let mut all = self.lock();
+        let workers = all.entry(part).or_default();
+        let backoff = workers.entry(worker.clone()).or_default();
+        backoff.in_a_row = backoff.in_a_row.saturating_add(1);
+    }
+
     /// Clears a worker's backoff after its task has made progress.
     pub(crate) fn went_on(&self, part: JobMember, worker: &WorkerId) {
         let mut all = self.lock();
@@ -94,6 +103,15 @@ mod tests {
 
     fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_refused_worker_ranks_behind_the_others_and_does_not_rest() {
+        let backoffs = WorkerBackoffs::default();
+        let worker = WorkerId::new("w").expect("a legal id");
+        backoffs.refused(PART, &worker);
+        let failures = backoffs.of(PART, at(1))[&worker];
+        assert_eq!((failures.in_a_row, failures.backs_off), (1, false));
     }
 
     #[test]

@@ -39,15 +39,59 @@ pub(crate) async fn ask_member(
         );
         return (String::new(), Err(fault));
     };
-    let question = term.checks.register(&worker);
+    let name = worker.to_string();
+    (
+        name,
+        ask_member_through(term, &(worker, incarnation), kind, member, what).await,
+    )
+}
+
+/// Like [`ask_member`], through a certain worker.
+pub(crate) async fn ask_member_through(
+    term: &LeaderTerm,
+    (worker, incarnation): &(WorkerId, Incarnation),
+    kind: SourceKind,
+    member: &MemberRecord,
+    what: CheckWhat,
+) -> CheckOutcome {
+    let question = term.checks.register(worker);
     let order = CheckOrder {
         question: question.id,
         kind,
         member: member.clone(),
         what,
     };
-    let outcome = send(term, question, (&order).into(), &worker, incarnation).await;
-    (worker.to_string(), outcome)
+    send(term, question, (&order).into(), worker, *incarnation).await
+}
+
+/// Lets one worker test a store, and waits for its response or the end of its stream.
+pub(crate) async fn order_store_check(
+    term: &LeaderTerm,
+    worker: &WorkerId,
+    incarnation: Incarnation,
+    order: v1::StoreCheckOrder,
+) -> Result<v1::StoreCheckDone, Fault> {
+    let gone = || {
+        Fault::unavailable(format!("worker {worker} disconnected before it answered"))
+            .hint("try again in a moment")
+    };
+    let mut question = term.store_checks.register(worker);
+    let order = v1::StoreCheckOrder {
+        question: question.id,
+        ..order
+    };
+    let body = v1::leader_message::Body::StoreCheckOrder(order);
+    if term.sessions.send(worker, incarnation, body).is_none() {
+        return Err(gone());
+    }
+    loop {
+        match tokio::time::timeout(WORKER_POLL_INTERVAL, &mut question.answer).await {
+            Ok(Ok(outcome)) => return outcome,
+            Ok(Err(_)) => return Err(gone()),
+            Err(_) if term.sessions.is_open(worker, incarnation) => {}
+            Err(_) => return Err(gone()),
+        }
+    }
 }
 
 /// Sends a request to a worker of a locality, and returns its report. `verb` says what a worker of an

@@ -15,6 +15,7 @@ mod keep;
 mod layers;
 mod leases;
 mod lifecycle;
+mod lone_followers;
 mod moves;
 mod notify;
 mod outages;
@@ -193,6 +194,13 @@ impl<'a> Apply<'a> {
             Action::Access(change) => self.change_access(change),
             Action::Notify(change) => self.change_notify(change),
             Action::RecordTrends { days } => Ok(self.record_trends(days)),
+            Action::NoteLoneFollowers {
+                worker,
+                incarnation,
+            } => Ok(self.note_lone_followers(worker, *incarnation)),
+            Action::LoneFollowerStopped { task, epoch } => {
+                Ok(self.forget_lone_follower(*task, *epoch))
+            }
             Action::Acknowledge { warning, until } => self.acknowledge(warning, *until),
         };
         result.unwrap_or_else(Outcome::Refused)

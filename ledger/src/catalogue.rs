@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_types::{
     ByteCount, DatabaseName, Digest, Hlc, JobId, LayerPath, MemberName, ParentLayer, RowCount,
-    SourceName, Target, Timestamp,
+    SourceName, Target, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,9 @@ pub struct LayerRecord {
         skip_serializing_if = "holdfast_types::added::is_default"
     )]
     pub comparisons: Vec<ComparedDatabase>,
+    /// The time until which it has every database. `None`: not recorded, or that is its end.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub complete_until: Option<Hlc>,
 }
 
 /// What a chain's comparisons of one database have found.

@@ -365,6 +365,20 @@ pub enum Action {
         /// When it counts again.
         until: Timestamp,
     },
+    /// Records that the followers of a silent worker may go on alone. It precedes that worker's expiry.
+    NoteLoneFollowers {
+        /// The worker.
+        worker: WorkerId,
+        /// Its process.
+        incarnation: Incarnation,
+    },
+    /// Records that a lone follower has been dismissed through its collection, and has had time to stop.
+    LoneFollowerStopped {
+        /// Its task.
+        task: TaskId,
+        /// The epoch of its lease.
+        epoch: Epoch,
+    },
 }
 
 impl Action {
@@ -395,6 +409,7 @@ impl Action {
             Self::Access(change) if change.names_role(Role::Undoer) => 2,
             _ if self.has_copy_or_calendar() => 2,
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
+            Self::NoteLoneFollowers { .. } | Self::LoneFollowerStopped { .. } => 4,
 
             // No user requests these.
             Self::Reports { .. }

@@ -1,10 +1,10 @@
 //! The state of a follow job, which collects a chain's log between its layers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
-    LayerPath, LogGap, Millis, ParentLayer, Timestamp, added, incremental_subdir,
+    BackupSpec, DatabaseName, Epoch, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
+    LayerPath, LogGap, Millis, ParentLayer, TaskId, Timestamp, added, incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,9 @@ pub(crate) struct FollowBody {
     pub(crate) last_layer: Option<JobId>,
     /// The number of such incrementals that closely preceded the last one.
     pub(crate) layers_in_a_row: u32,
+    /// The ended leases whose followers may go on alone, by task and epoch.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub(crate) lone_leases: BTreeSet<(u32, Epoch)>,
 }
 
 /// How far a database is protected.
@@ -59,6 +62,20 @@ impl Job {
         let members = self.follow().into_iter().flat_map(|body| &body.members);
         (0u32..).zip(members).flat_map(|(member, databases)| {
             databases.iter().map(move |(name, it)| (member, name, it))
+        })
+    }
+
+    /// Returns the ended leases whose followers may go on alone, until the leader dismisses them.
+    pub fn lone_followers(&self) -> impl Iterator<Item = (TaskId, Epoch)> {
+        let leases = self.follow().into_iter().flat_map(|body| &body.lone_leases);
+        leases.map(|&(index, epoch)| {
+            (
+                TaskId {
+                    job: self.id,
+                    index,
+                },
+                epoch,
+            )
         })
     }
 

@@ -266,7 +266,11 @@ impl ControlApi for Guard {
         &self,
         it: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault> {
-        let rule = Rule::read("CheckSource", Source(EITHER, it.name.clone()));
+        let need = match it.proposed {
+            Some(_) => ClusterAdmin,
+            None => Source(EITHER, it.name.clone()),
+        };
+        let rule = Rule::read("CheckSource", need);
         self.run(rule, self.inner.check_source(it)).await
     }
 
@@ -597,6 +601,12 @@ impl ControlApi for Guard {
     async fn remove_worker(&self, worker: &str) -> Result<(), Fault> {
         let rule = Rule::change("RemoveWorker", ClusterAdmin).with("worker", worker);
         self.run(rule, self.inner.remove_worker(worker)).await
+    }
+
+    async fn compare(&self, request: v1::CompareRequest) -> Result<v1::Comparison, Fault> {
+        // The answer confirms a guessed secret.
+        let rule = Rule::read("Compare", ClusterAdmin);
+        self.run(rule, self.inner.compare(request)).await
     }
 
     async fn list_trends(

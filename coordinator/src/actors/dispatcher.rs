@@ -308,7 +308,7 @@ fn send_task_grant(core: &Core, term: &LeaderTerm, assignment: &Assignment) {
         let task = ledger.task(assignment.task)?;
         let lease = task.lease.as_ref()?;
         let ours = lease.worker == assignment.worker && lease.incarnation == assignment.incarnation;
-        ours.then(|| task_grant(ledger, &term.specs, &core.config.cluster_key, &task))?
+        ours.then(|| task_grant(ledger, &term.specs, &core.config, &task))?
     });
     if let Some(message) = message {
         let _ = term.sessions.send(

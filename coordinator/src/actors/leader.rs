@@ -24,7 +24,10 @@ use crate::actors::hold_keeper::{HoldChange, HoldKeeper, MemberHold};
 use crate::actors::hold_watch::HoldWatch;
 use crate::actors::starter::Starter;
 use crate::actors::term_loop::TermLoop;
-use crate::actors::{key_watch, lease_keeper, outage_watch, schedule_clock, trend_clock};
+use crate::actors::{
+    follower_dismisser, follower_mover, key_watch, lease_keeper, lease_refresher, outage_watch,
+    schedule_clock, trend_clock,
+};
 use crate::api::ensure_identity;
 use crate::core::Core;
 use crate::job_log::JobLog;
@@ -141,6 +144,9 @@ impl LeaderTasks {
             _hold_watch: HoldWatch::start(watch_core, watch_term),
             _loops: vec![
                 lease_keeper::start(core, &term),
+                lease_refresher::start(core, &term),
+                follower_dismisser::start(core, &term),
+                follower_mover::start(core, &term),
                 outage_watch::start(core, &term),
                 sweeper::start_retention(core, &term),
                 schedule_clock::start(core, &term),

@@ -132,6 +132,11 @@ fn find(
     request: &v1::CheckSourceRequest,
 ) -> Result<(SourceKind, Vec<MemberRecord>), Fault> {
     let name: SourceName = request.name.parse()?;
+    if let Some(proposed) = &request.proposed {
+        let key = &core.config.cluster_key;
+        let source = crate::submit::read_source(proposed.clone(), None, key, core.env.clock.now())?;
+        return Ok((source.kind, source.members));
+    }
     let mut requested = BTreeSet::new();
     for member in &request.members {
         requested.insert(member.parse::<MemberName>()?);

@@ -27,30 +27,7 @@ pub(super) async fn put(
     core: &Core,
     request: v1::PutConnectionRequest,
 ) -> Result<v1::Connection, Fault> {
-    let name: ConnectionName = request.name.parse()?;
-    let text = request.uri.trim();
-    if text.len() > MAX_URI {
-        return Err(Fault::invalid(format!(
-            "the URI of connection {name} is longer than {MAX_URI} bytes"
-        )));
-    }
-    let uri = match text.parse()? {
-        Reference::Store(uri) => uri,
-        Reference::External(external) => {
-            return Err(Fault::invalid(format!(
-                "connection {name} cannot refer to another connection ({})",
-                external.connection
-            ))
-            .hint("give the URI of the store itself"));
-        }
-    };
-    let record = ConnectionRecord {
-        address: uri.to_string(),
-        shown: uri.redacted(),
-        sealed: core.config.cluster_key.seal_secret(name.as_str(), text),
-        changed_at: core.env.clock.now(),
-        name,
-    };
+    let record = read_connection(core, &request)?;
     let action = Action::PutConnection {
         connection: record.clone(),
         alter: request.alter,
@@ -265,32 +242,36 @@ async fn send_order(
     one: &WorkerProbe,
     order: v1::StoreCheckOrder,
 ) -> Result<v1::StoreCheckDone, Fault> {
-    let gone = || {
-        Fault::unavailable(format!(
-            "worker {} disconnected before it answered",
-            one.worker
-        ))
-        .hint("try again in a moment")
-    };
-    let mut question = term.store_checks.register(&one.worker);
-    let order = v1::StoreCheckOrder {
-        question: question.id,
-        ..order
-    };
-    let body = v1::leader_message::Body::StoreCheckOrder(order);
-    if term
-        .sessions
-        .send(&one.worker, one.incarnation, body)
-        .is_none()
-    {
-        return Err(gone());
+    crate::worker_requests::order_store_check(term, &one.worker, one.incarnation, order).await
+}
+
+/// Checks a request, and seals its URI.
+pub(crate) fn read_connection(
+    core: &Core,
+    request: &v1::PutConnectionRequest,
+) -> Result<ConnectionRecord, Fault> {
+    let name: ConnectionName = request.name.parse()?;
+    let text = request.uri.trim();
+    if text.len() > MAX_URI {
+        return Err(Fault::invalid(format!(
+            "the URI of connection {name} is longer than {MAX_URI} bytes"
+        )));
     }
-    loop {
-        match tokio::time::timeout(WORKER_POLL_INTERVAL, &mut question.answer).await {
-            Ok(Ok(outcome)) => return outcome,
-            Ok(Err(_)) => return Err(gone()),
-            Err(_) if term.sessions.is_open(&one.worker, one.incarnation) => {}
-            Err(_) => return Err(gone()),
+    let uri = match text.parse()? {
+        Reference::Store(uri) => uri,
+        Reference::External(external) => {
+            return Err(Fault::invalid(format!(
+                "connection {name} cannot refer to another connection ({})",
+                external.connection
+            ))
+            .hint("give the URI of the store itself"));
         }
-    }
+    };
+    Ok(ConnectionRecord {
+        address: uri.to_string(),
+        shown: uri.redacted(),
+        sealed: core.config.cluster_key.seal_secret(name.as_str(), text),
+        changed_at: core.env.clock.now(),
+        name,
+    })
 }

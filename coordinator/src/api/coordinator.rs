@@ -157,6 +157,10 @@ impl ControlApi for Coordinator {
         expiry::expire(&self.core, request).await
     }
 
+    async fn compare(&self, request: v1::CompareRequest) -> Result<v1::Comparison, Fault> {
+        crate::comparison::compare(&self.core, request).await
+    }
+
     async fn list_trends(
         &self,
         request: v1::ListTrendsRequest,

@@ -34,11 +34,16 @@ pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
     let is_logged = matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.kind.is_logged());
     // The lag of a job that has ended no longer grows.
     let now = job.finished_at().unwrap_or(now);
+    let workers: std::collections::BTreeMap<u32, String> = job
+        .leased_tasks()
+        .filter_map(|task| Some((task.member?, task.lease?.worker.to_string())))
+        .collect();
     job.followed()
         .map(|(member, name, database)| v1::FollowedDatabase {
             member: (members.get(member as usize))
                 .map(|member| member.name.to_string())
                 .unwrap_or_default(),
+            worker: workers.get(&member).cloned().unwrap_or_default(),
             database: name.clone(),
             restorable_until: database.until.to_string(),
             lag_seconds: seconds(now.since(database.until)),

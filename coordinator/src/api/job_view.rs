@@ -346,6 +346,9 @@ fn waiting_reasons(
         )
     });
     reasons.extend(lingering);
+    if job.state() == JobState::PauseRequested && job.lone_followers().next().is_some() {
+        reasons.push("a silent worker may still follow the log: waiting until it has been told to stop, through the store".to_owned());
+    }
     reasons.extend(stuck_lines(ledger, job, progress, context));
     reasons
 }

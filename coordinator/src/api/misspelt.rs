@@ -25,6 +25,7 @@ impl Coordinator {
             return Ok(());
         };
         let request = v1::CheckSourceRequest {
+            proposed: None,
             schedule: None,
             name: source.to_owned(),
             members: Vec::new(),

@@ -48,7 +48,7 @@ pub(super) fn sources(
         let (chain, ..) = place(layer);
         v1::Protection {
             target: Some(submit::wire_target(&layer.target)),
-            until: layer.end.wall.to_string(),
+            until: find_complete_until(ledger, layer).wall.to_string(),
             collection: layer.collection.clone(),
             incomplete_job: incomplete.map_or(0, |job| job.id().0),
             damaged_job: damaged.get(&chain).map_or(0, |job| job.0),
@@ -75,6 +75,19 @@ pub(super) fn sources(
         sources: sources.collect(),
         tells_protection: true,
     }
+}
+
+/// Returns the time until which a layer has every database. The layer's end is that of its last database.
+fn find_complete_until(ledger: &Ledger, layer: &LayerRecord) -> Hlc {
+    // A compacted layer has the time of the last layer that it merged.
+    let chain = ledger
+        .catalogue()
+        .chain(&layer.collection, &layer.path.full);
+    let alike = chain.iter().filter(|other| other.end == layer.end);
+    alike
+        .filter_map(|other| other.complete_until)
+        .min()
+        .unwrap_or(layer.end)
 }
 
 /// Describes the comparisons of a chain's newest layer. They include the differences that the last

@@ -73,6 +73,7 @@ pub(super) fn standby_view(
             Duration::from(context.now.since(it.plus(delay))).as_secs_f64()
         }),
         status,
+        reader: own.options.reader.clone().unwrap_or_default(),
         origin: own.origin().to_owned(),
         origin_member: (own.spec.members.first())
             .map(|member| member.from.to_string())

@@ -108,6 +108,7 @@ pub(super) async fn list(
     };
     Ok(v1::ListTrendsResponse {
         days: days.into_values().map(view).collect(),
+        minutes: core.lags.list(&source),
     })
 }
 

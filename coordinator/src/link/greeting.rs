@@ -156,11 +156,9 @@ async fn evict_previous_process(
         let gone = seen_here && !term.sessions.is_open(worker, other);
         let silent = now.saturating_sub(heard.unwrap_or(term.began)) > core.fence();
         if gone || silent {
-            let action = Action::ExpireWorker {
-                worker: worker.clone(),
-                incarnation: other,
-                clean: false,
-            };
+            let action = Action::Batch(crate::missing_worker::list_expiry_actions(
+                core, worker, other, false,
+            ));
             core.replica
                 .propose(action)
                 .await

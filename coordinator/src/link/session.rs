@@ -179,7 +179,7 @@ fn grant_again(core: &Core, present: &TermHandle, announced: &WorkerHello) {
                     epoch: task.epoch,
                 })
             })
-            .filter_map(|task| task_grant(ledger, &term.specs, &core.config.cluster_key, &task))
+            .filter_map(|task| task_grant(ledger, &term.specs, &core.config, &task))
             .collect()
     });
     for grant in unknown {
@@ -325,15 +325,15 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
 /// Records whether a worker's tasks for a member fail or make progress.
 fn record_task_outcome(core: &Core, term: &LeaderTerm, worker: &WorkerId, report: &LeaseReport) {
     let task = report.lease.task;
-    let has_failed = match &report.body {
-        LeaseReportBody::Failed { fault } => fault.is_retryable(),
+    let failure = match &report.body {
+        LeaseReportBody::Failed { fault } => Some(fault),
         LeaseReportBody::Plan { last: true, .. }
         | LeaseReportBody::Checkpoint { .. }
-        | LeaseReportBody::Done { .. } => false,
+        | LeaseReportBody::Done { .. } => None,
         _ => return,
     };
     let backoffs = &term.worker_backoffs;
-    if !has_failed && !backoffs.knows(task.job) {
+    if failure.is_none() && !backoffs.knows(task.job) {
         return;
     }
     let now = core.env.clock.monotonic();
@@ -342,10 +342,12 @@ fn record_task_outcome(core: &Core, term: &LeaderTerm, worker: &WorkerId, report
             return;
         };
         let part = (task.job, view.member);
-        if has_failed {
-            backoffs.failed(part, worker, now, ledger.settings())
-        } else {
-            backoffs.went_on(part, worker)
+        match failure {
+            Some(fault) if fault.is_retryable() => {
+                backoffs.failed(part, worker, now, ledger.settings())
+            }
+            Some(_) => backoffs.refused(part, worker),
+            None => backoffs.went_on(part, worker),
         }
     });
 }

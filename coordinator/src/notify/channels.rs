@@ -16,25 +16,9 @@ pub(crate) async fn put(
     core: &Core,
     request: v1::PutChannelRequest,
 ) -> Result<v1::NotificationChannel, Fault> {
-    let settings = ChannelSettings {
-        url: Secret::new(request.url),
-        secret: Secret::new(request.secret),
-        mail_from: request.mail_from,
-        mail_to: request.mail_to,
-        ca_certificates: request.ca_certificates,
-    };
-    let name: ChannelName = request.name.parse()?;
-    let kind = request.kind.parse()?;
-    let source = Some(request.source).filter(|source| !source.is_empty());
-    let key = &core.config.cluster_key;
-    let seal_name = ChannelDefinition::seal_name(&name);
-    let channel = ChannelDefinition {
-        name: name.clone(),
-        kind,
-        destination: Destination::new(kind, &settings)?.to_string(),
-        source: source.map(|source| source.parse()).transpose()?,
-        sealed: key.seal_secret(&seal_name, settings.encode().expose()),
-    };
+    let replace = request.replace;
+    let channel = read_channel(core, request)?;
+    let name = channel.name.clone();
     // The response if this node has not applied the change yet.
     let expected = ChannelRecord {
         definition: channel.clone(),
@@ -44,7 +28,6 @@ pub(crate) async fn put(
         failure: None,
         discarded: 0,
     };
-    let replace = request.replace;
     let change = NotifyChange::PutChannel { channel, replace };
     core.replica.make(Action::Notify(change)).await?;
     Ok(core.replica.read(|ledger| {
@@ -148,4 +131,30 @@ fn channel_view(channel: &ChannelRecord) -> v1::NotificationChannel {
 
 fn text(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Checks a request, and seals its settings.
+pub(crate) fn read_channel(
+    core: &Core,
+    request: v1::PutChannelRequest,
+) -> Result<ChannelDefinition, Fault> {
+    let settings = ChannelSettings {
+        url: Secret::new(request.url),
+        secret: Secret::new(request.secret),
+        mail_from: request.mail_from,
+        mail_to: request.mail_to,
+        ca_certificates: request.ca_certificates,
+    };
+    let name: ChannelName = request.name.parse()?;
+    let kind = request.kind.parse()?;
+    let source = Some(request.source).filter(|source| !source.is_empty());
+    let key = &core.config.cluster_key;
+    let seal_name = ChannelDefinition::seal_name(&name);
+    Ok(ChannelDefinition {
+        name,
+        kind,
+        destination: Destination::new(kind, &settings)?.to_string(),
+        source: source.map(|source| source.parse()).transpose()?,
+        sealed: key.seal_secret(&seal_name, settings.encode().expose()),
+    })
 }

@@ -22,20 +22,22 @@ const PAUSE_FACTOR: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 /// The most notifications that one command opens. The next round takes the rest.
 const MAX_OPENED: usize = 100;
+/// The time in which followers find a new leader, and report what they have stored.
+const FIRST_REPORTS: Duration = Duration::from_secs(30);
 
 /// The ending of the key under which a warning is sent again when it becomes critical.
 const CRITICAL: &str = "/critical";
 
 /// Starts the notification watch of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
-    TermLoop::start("notification watch", core, term, |core, _| async move {
+    TermLoop::start("notification watch", core, term, |core, term| async move {
         let api = Coordinator::new(Arc::clone(&core)).local();
         loop {
             let began = core.env.clock.monotonic();
             let has_channels = core.replica.read(|it| it.channels().next().is_some());
             if has_channels
                 && core.replica.is_upgraded()
-                && let Err(fault) = round(&core, &api).await
+                && let Err(fault) = round(&core, &api, began.saturating_sub(term.began)).await
             {
                 tracing::debug!(%fault, "notifications are not updated yet");
             }
@@ -59,7 +61,12 @@ pub(super) async fn ask_health(core: &Core, api: &Coordinator) -> Result<Health,
     health.unanswered.pop().map_or(Ok(health), Err)
 }
 
-async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
+/// Returns whether a lag may only be the silence of a follower that had no leader to report to.
+fn awaits_report(event: Event, lag: Duration, term_age: Duration) -> bool {
+    event == Event::LogLag && term_age < FIRST_REPORTS && lag > term_age
+}
+
+async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(), Fault> {
     let health = ask_health(core, api).await?;
     if health.status.leader != health.status.node {
         return Ok(());
@@ -94,6 +101,10 @@ async fn round(core: &Core, api: &Coordinator) -> Result<(), Fault> {
     let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());
     let mut keys = BTreeSet::from_iter(lasting.iter().map(|it| &it.key));
     let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));
+    let new = new.filter(|alert| {
+        let lag = now.since(alert.problem.since.unwrap_or(now));
+        !awaits_report(alert.event, lag.into(), term_age)
+    });
     let new = new.take(capacity.min(MAX_OPENED));
     let opened = Vec::from_iter(new.map(|alert| notification(core, alert, now)));
     if opened.is_empty() && ended.is_empty() {
@@ -126,5 +137,19 @@ fn notification(core: &Core, alert: &Alert, now: Timestamp) -> Notification {
         remedy: shortened(&problem.remedy),
         since: problem.since.map_or(now, |since| since.min(now)),
         resolved: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_waits_for_the_followers_before_it_sends_an_older_lag() {
+        let seconds = Duration::from_secs;
+        assert!(awaits_report(Event::LogLag, seconds(45), seconds(1)));
+        assert!(!awaits_report(Event::LogLag, seconds(75), seconds(31)));
+        assert!(!awaits_report(Event::LogLag, seconds(15), seconds(20)));
+        assert!(!awaits_report(Event::Failed, seconds(45), seconds(1)));
     }
 }

@@ -15,6 +15,7 @@ const US: &str = "region=us";
 fn check(members: &[&str]) -> v1::CheckSourceRequest {
     v1::CheckSourceRequest {
         schedule: None,
+        proposed: None,
         name: "bank".into(),
         members: members.iter().map(ToString::to_string).collect(),
         target: None,

@@ -135,6 +135,9 @@ macro_rules! control_calls {
                 /// Returns the next bytes of an export.
                 read_export(ReadExportRequest) -> ExportChunk: Read, long,
                     else "this cluster has no exports";
+                /// Checks a request that would add something, and compares it with what the cluster has.
+                compare(CompareRequest) -> Comparison: Read, long,
+                    else "this cluster cannot compare a request with its state";
                 /// Returns the daily figures of a source.
                 list_trends(ListTrendsRequest) -> ListTrendsResponse: Read, short,
                     else "this cluster keeps no daily figures";

@@ -167,10 +167,11 @@ impl Health {
         self.check_coordinators(&mut found);
         if self.status.leader != 0 {
             self.check_workers(&mut found);
+            // A follower is the first to notice a server or store that fails, and so names the cause.
+            self.check_followers(&mut found);
             self.check_protection(&mut found, now, max_age);
             self.check_schedules(&mut found);
             self.check_jobs(&mut found, now);
-            self.check_followers(&mut found);
             self.check_standbys(&mut found);
             self.check_large_changes(&mut found, now);
             self.check_holds(&mut found);

@@ -26,6 +26,9 @@ const FIRST_ROUND_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum backoff between two rounds.
 const MAX_ROUND_BACKOFF: Duration = Duration::from_secs(1);
 
+/// A coordinator that is only slow is waited for this many times as long as an election.
+const SLOW_PATIENCE_FACTOR: u32 = 2;
+
 /// Who a client is, and how long it tries.
 #[derive(Debug, Clone)]
 pub struct ClientOptions {
@@ -132,6 +135,8 @@ impl Endpoints {
         let channel_options = ChannelOptions {
             confidential: authorization.is_some(),
             connect_timeout: options.connect_timeout,
+            keep_alive_timeout: (options.connect_timeout * 2)
+                .max(ChannelOptions::default().keep_alive_timeout),
             call_timeout: None,
             ..ChannelOptions::default()
         };
@@ -197,6 +202,7 @@ impl Endpoints {
     {
         let started = self.env.clock.monotonic();
         let mut wait = FIRST_ROUND_BACKOFF;
+        let mut is_any_slow = false;
         loop {
             let first = self.preferred.load(Ordering::Relaxed);
             let mut last = None;
@@ -223,6 +229,7 @@ impl Endpoints {
                     )),
                 };
                 let connected = !is_connect_error(&status);
+                is_any_slow |= !connected && has_timed_out(&status);
                 self.reached.fetch_or(connected, Ordering::Relaxed);
                 let fault = self.explain(idempotency, &status, &endpoint.address, connected);
                 if !idempotency.may_retry(&fault, connected) {
@@ -231,7 +238,12 @@ impl Endpoints {
                 last = Some(fault);
             }
             let waited = self.env.clock.monotonic().saturating_sub(started);
-            if waited + wait > self.patience() {
+            let patience = if is_any_slow {
+                self.options.patience * SLOW_PATIENCE_FACTOR
+            } else {
+                self.patience()
+            };
+            if waited + wait > patience {
                 return Err(
                     last.unwrap_or_else(|| Fault::internal("no coordinator address to call"))
                 );
@@ -266,6 +278,10 @@ impl Endpoints {
         address: &str,
         connected: bool,
     ) -> Fault {
+        if !connected && has_timed_out(status) {
+            return Fault::unavailable(format!("coordinator {address} has not answered in time"))
+                .hint("its machine may be overloaded or off, or a firewall may drop the packets");
+        }
         if !connected {
             let fault = status_to_fault(status, CallKind::Repeatable);
             // The coordinator was reached, and the TLS handshake explains what is wrong.
@@ -316,6 +332,13 @@ fn is_connect_error(status: &Status) -> bool {
         cause = error.source();
     }
     false
+}
+
+fn has_timed_out(status: &Status) -> bool {
+    let causes = std::iter::successors(Error::source(status), |error| (*error).source());
+    causes
+        .filter_map(|error| error.downcast_ref::<std::io::Error>())
+        .any(|error| error.kind() == std::io::ErrorKind::TimedOut)
 }
 
 #[cfg(test)]

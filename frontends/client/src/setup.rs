@@ -200,7 +200,20 @@ impl Protection {
     /// # Errors
     /// A server cannot be checked.
     pub async fn review(&self, api: &dyn ControlApi) -> Result<Review, Fault> {
+        self.review_proposed(api, None).await
+    }
+
+    /// Like [`Self::review`]. A `proposed` source is checked without being registered.
+    ///
+    /// # Errors
+    /// A server cannot be checked.
+    pub async fn review_proposed(
+        &self,
+        api: &dyn ControlApi,
+        proposed: Option<v1::RegisterSourceRequest>,
+    ) -> Result<Review, Fault> {
         let request = v1::CheckSourceRequest {
+            proposed,
             name: self.source.clone(),
             schedule: Some(v1::ScheduleScope {
                 databases: self.databases.clone(),

@@ -157,6 +157,7 @@ impl Control for Fake {
         promote_standby(SubmitRestoreRequest) -> SubmitJobResponse,
         prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse,
         pin_backup(PinBackupRequest) -> PinBackupResponse,
+        compare(CompareRequest) -> Comparison,
         list_trends(ListTrendsRequest) -> ListTrendsResponse,
         acknowledge_warning(Acknowledgement) -> Acknowledgement,
         submit_copy(SubmitCopyRequest) -> SubmitJobResponse,

@@ -14,6 +14,9 @@ use crate::settings::Setting;
 /// The command level from which all coordinators record comparisons.
 const COMPARISONS_LEVEL: u32 = 3;
 
+/// The command level from which all coordinators record until when a layer has every database.
+const COMPLETENESS_LEVEL: u32 = 4;
+
 impl Apply<'_> {
     pub(super) fn part_written(
         &mut self,
@@ -66,10 +69,20 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let at = self.at;
         let records_comparisons = self.ledger.command_level() >= COMPARISONS_LEVEL;
+        let records_completeness = self.ledger.command_level() >= COMPLETENESS_LEVEL;
         let job = self.job_mut(id)?;
         let mut layer = layer(job, manifest, length, at);
         if let Some(layer) = layer.as_mut().filter(|_| records_comparisons) {
             layer.comparisons = list_comparisons(job);
+        }
+        if let Some(layer) = &mut layer
+            && records_completeness
+        {
+            let ends = job
+                .member_states
+                .iter()
+                .filter_map(|member| member.complete_until);
+            layer.complete_until = ends.min().filter(|until| *until < layer.end);
         }
         let backup = job.backup_mut().filter(|backup| backup.committing);
         let (Some(layer), Some(backup)) = (layer, backup) else {
@@ -126,6 +139,7 @@ fn layer(
         start: spec.parent.as_ref().map(|parent| parent.end),
         end: job.end(spec),
         history: spec.history,
+        complete_until: None,
         keeps_history: job.keeps_history(),
         job: job.id,
         manifest,

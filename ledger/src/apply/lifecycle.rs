@@ -60,7 +60,8 @@ impl Apply<'_> {
                 moved
             }
             JobState::PauseRequested
-                if job.is_quiet() || fail_point::is_active("pauses-at-once") =>
+                if job.is_quiet() && job.lone_followers().next().is_none()
+                    || fail_point::is_active("pauses-at-once") =>
             {
                 self.fired(id, JobEvent::Quiesced)
             }

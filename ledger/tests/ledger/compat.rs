@@ -181,6 +181,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("replacement", replacement_commands(), 2),
         ("cutover", cutover_commands(), 2),
         ("replica", replica_commands(), 2),
+        ("lone", crate::follow::lone_commands(), 2),
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
     ] {
@@ -247,9 +248,11 @@ fn the_fixture_holds_every_action() {
             Action::Notify(_) => 40,
             Action::RecordTrends { .. } => 41,
             Action::Acknowledge { .. } => 42,
+            Action::NoteLoneFollowers { .. } => 43,
+            Action::LoneFollowerStopped { .. } => 44,
         }
     }
-    let mut seen = [false; 43];
+    let mut seen = [false; 45];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -259,6 +262,7 @@ fn the_fixture_holds_every_action() {
         .chain(crate::restore_test::commands())
         .chain(crate::notify::commands())
         .chain(crate::trend::commands())
+        .chain(crate::follow::lone_commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -268,5 +272,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 43]);
+    assert_eq!(seen, [true; 45]);
 }

@@ -384,3 +384,40 @@ fn the_embedded_store_has_a_hold_only_while_it_is_followed() {
     world.run_to_end();
     assert!(!is_held(&world));
 }
+
+/// Returns the commands of a pause that waits for the followers of silent workers.
+pub(crate) fn lone_commands() -> Vec<Command> {
+    let FollowedChain {
+        mut world,
+        job,
+        tasks,
+        ..
+    } = FollowedChain::new();
+    world.control(job, ControlVerb::Pause);
+    let workers: Vec<_> = world.ledger.workers().cloned().collect();
+    for worker in workers
+        .into_iter()
+        .filter(|worker| worker.leases().count() > 0)
+    {
+        world.done(Action::NoteLoneFollowers {
+            worker: worker.id.clone(),
+            incarnation: worker.incarnation,
+        });
+        world.done(Action::ExpireWorker {
+            worker: worker.id,
+            incarnation: worker.incarnation,
+            clean: false,
+        });
+    }
+    for task in tasks {
+        assert_eq!(world.state(job), JobState::PauseRequested);
+        world.done(Action::LoneFollowerStopped {
+            task: task.id,
+            epoch: task.epoch,
+        });
+    }
+    assert_eq!(world.state(job), JobState::Paused);
+    // Without the last command, the fixture's snapshot has a lone follower.
+    world.log.pop();
+    world.log.into_iter().map(|(_, command)| command).collect()
+}

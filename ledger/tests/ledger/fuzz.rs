@@ -78,6 +78,18 @@ impl Fuzz {
                 incarnation: Incarnation(u64::from(b % 2)),
                 clean: b.is_multiple_of(12),
             },
+            1 if b % 16 == 1 => Action::NoteLoneFollowers {
+                worker: worker(a),
+                incarnation: Incarnation(u64::from(a % 2)),
+            },
+            1 if b % 16 == 3 => {
+                let (task, epoch) = self
+                    .ledger()
+                    .jobs()
+                    .flat_map(|job| job.lone_followers())
+                    .next()?;
+                Action::LoneFollowerStopped { task, epoch }
+            }
             2 if !crowded => self.submit(a, b),
             3 => Action::StartJob { job: self.job(a) },
             4 => Action::ControlJob {

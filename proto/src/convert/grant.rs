@@ -127,6 +127,8 @@ impl From<&Grant> for v1::TaskGrant {
             hold: grant.hold.map_or(0, |hold| hold.0),
             cluster_id: Bytes::copy_from_slice(&grant.cluster.0),
             needs_publication: false,
+            may_go_on_alone: false,
+            access_digest: Default::default(),
             work: Some(work),
         }
     }

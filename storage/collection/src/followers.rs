@@ -3,8 +3,9 @@
 //! A mark lapses at the time in its name. A follower writes the next one before that.
 
 use bytes::Bytes;
-use holdfast_types::{ErrorCode, Fault, JobId, LayerPath, Timestamp};
+use holdfast_types::{Epoch, ErrorCode, Fault, JobId, LayerPath, TaskId, Timestamp};
 use object_store::path::Path;
+use std::time::Duration;
 
 use crate::layout;
 use crate::store::CollectionStore;
@@ -44,7 +45,49 @@ impl FollowerMark {
     }
 }
 
+/// Tells a follower that has lost its coordinators that its lease has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FollowerDismissal {
+    /// The directory of the chain's full.
+    pub full: String,
+    /// The follower's task.
+    pub task: TaskId,
+    /// The epoch of its lease.
+    pub epoch: Epoch,
+}
+
+impl FollowerDismissal {
+    /// How long a follower may go on after it has looked for its dismissal. Workers and coordinators of all
+    /// releases must agree on this time.
+    pub const NOTICE: Duration = Duration::from_secs(6);
+
+    fn key(&self) -> Path {
+        let name = format!("{}-{}-{}", self.task.job, self.task.index, self.epoch.0);
+        layout::record(layout::DISMISSED, &self.full, &name)
+    }
+}
+
 impl CollectionStore {
+    /// Writes a dismissal, unless it exists.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn put_dismissal(&self, dismissal: &FollowerDismissal) -> Result<(), Fault> {
+        let body = vec![Bytes::from_static(b"holdfast-dismissal 1\n")];
+        self.default_store()
+            .put_once(&dismissal.key(), body)
+            .await?;
+        Ok(())
+    }
+
+    /// Returns whether a dismissal exists.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn has_dismissal(&self, dismissal: &FollowerDismissal) -> Result<bool, Fault> {
+        Ok(self.default_store().head(&dismissal.key()).await?.is_some())
+    }
+
     /// Lists the marks of all chains, including lapsed ones.
     ///
     /// # Errors

@@ -47,6 +47,8 @@ pub(crate) const LACKING: &str = "metadata/lacking";
 const CONTENTS: &str = "metadata/contents";
 /// The directory of the marks of followers.
 pub(crate) const FOLLOWERS: &str = "metadata/followers";
+/// The directory of the dismissals of followers.
+pub(crate) const DISMISSED: &str = "metadata/dismissed";
 /// The name suffix of a full's index entry.
 const FULL: &str = "full";
 /// The name suffix of an encrypted full's index entry.

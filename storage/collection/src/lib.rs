@@ -64,7 +64,7 @@ pub use claim::Claim;
 pub use copy::{ChainCopier, LogScan, LogToCopy, ObjectToCopy};
 pub use error::is_damage;
 pub use expiry::{ExpiryMark, ExpiryReport, UnfinishedLayer};
-pub use followers::FollowerMark;
+pub use followers::{FollowerDismissal, FollowerMark};
 pub use key_indexes::BlocksByFile;
 pub use listing::{ChainSelection, ChainSummary};
 pub use log::{DatabaseLog, HourCheck, LogUpload, PreparedObject, QuietLog, continues_pack};

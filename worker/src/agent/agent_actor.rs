@@ -1,6 +1,7 @@
 //! The agent's state and its timer-driven work.
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
+use bytes::Bytes;
 use holdfast_proto::v1::worker_message::Body;
 use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, v1};
 use holdfast_types::{ClusterId, ErrorCode, Fault};
@@ -47,6 +48,28 @@ pub(super) struct HeldLease {
     /// A final report that arrived while another was unacknowledged, because the task's reporter
     /// had died.
     pub(super) queued: Option<PendingReport>,
+    /// Whether the leader lets this follower go on while no coordinator answers.
+    pub(super) may_go_on_alone: bool,
+    /// The digest of the addresses, secrets and limits that the task has.
+    pub(super) access_digest: Bytes,
+}
+
+impl HeldLease {
+    fn outlasts_coordinators(&self) -> bool {
+        self.may_go_on_alone && !self.task.is_stopping()
+    }
+
+    /// Lets a follower go on without the commit of its report. Its next report covers the same log.
+    fn waive_report(&mut self) {
+        let is_of_log = |pending: &mut PendingReport| {
+            matches!(pending.report.body, LeaseReportBody::Collected(_))
+        };
+        if let Some(pending) = self.pending.take_if(is_of_log) {
+            // If the receiver is gone, the result is not needed.
+            let _ = pending.ack.send(Ack::Accepted { newest_layer: None });
+            self.pending = self.queued.take();
+        }
+    }
 }
 
 /// The actor that holds a worker's leases and its session with the leader.
@@ -129,6 +152,18 @@ impl Agent {
         }
     }
 
+    /// Drops the leases whose tasks cannot go on without coordinators.
+    fn drop_dependent_leases(&mut self) {
+        let dependent = self
+            .held
+            .iter()
+            .filter(|(_, held)| !held.outlasts_coordinators());
+        let leases: Vec<Lease> = dependent.map(|(lease, _)| *lease).collect();
+        for lease in leases {
+            self.drop_lease(lease, None);
+        }
+    }
+
     fn drop_all(&mut self) {
         while let Some((lease, _)) = self.held.first_key_value() {
             let lease = *lease;
@@ -196,20 +231,31 @@ impl Agent {
         }
         self.reap_ended_tasks();
         self.keep_session(now);
+        self.attend_lone_followers();
     }
 
-    /// Stops all tasks, because no leader has responded for a whole lease period.
+    fn attend_lone_followers(&mut self) {
+        for held in self.held.values_mut() {
+            let is_alone = self.session.is_none() && held.outlasts_coordinators();
+            held.task.set_alone(is_alone);
+            if is_alone {
+                held.waive_report();
+            }
+        }
+    }
+
+    /// Stops all tasks but the followers, because no leader has responded for a whole lease period.
     fn fence(&mut self) {
         if !self.held.is_empty() {
             warn!(
                 leases = self.held.len(),
-                "no message from a leader for a full lease period, stopping all tasks"
+                "no message from a leader for a full lease period, stopping all tasks but the followers"
             );
             self.shared.stats.update().fenced += 1;
         }
         self.leases.fenced();
         self.refresh_gate();
-        self.drop_all();
+        self.drop_dependent_leases();
         self.cut_session();
     }
 
@@ -270,6 +316,10 @@ impl Agent {
             None => {
                 info!(leases = self.held.len(), "shutting down");
                 self.held.values().for_each(|held| held.task.stop());
+                if self.leases.deadline().is_none() {
+                    // No leader would take the leases of the lone followers back.
+                    self.drop_all();
+                }
                 let until = now.saturating_add(SHUTDOWN_GRACE);
                 self.leaving_until = Some(until);
                 until
@@ -432,6 +482,9 @@ impl Handler<SubmitReport> for Agent {
         let wire = v1::TaskReport::from(&pending.report);
         held.pending = Some(pending);
         self.send(Body::Report(wire));
+        if self.session.is_none() {
+            self.attend_lone_followers();
+        }
     }
 }
 

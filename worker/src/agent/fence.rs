@@ -21,6 +21,8 @@ pub(crate) struct Gate {
     clock: Arc<dyn Clock>,
     /// The monotonic time in microseconds until which the gate is open. 0 means closed.
     until: Arc<AtomicU64>,
+    /// The same for a gate that opens this one too.
+    inherited: Option<Arc<AtomicU64>>,
 }
 
 impl Gate {
@@ -29,6 +31,15 @@ impl Gate {
         Self {
             clock,
             until: Arc::default(),
+            inherited: None,
+        }
+    }
+
+    /// Returns a gate that is open while this one is, and that one task can keep open for itself.
+    pub(crate) fn derive(&self) -> Self {
+        Self {
+            inherited: Some(Arc::clone(&self.until)),
+            ..Self::new(Arc::clone(&self.clock))
         }
     }
 
@@ -42,7 +53,9 @@ impl Gate {
 
     /// Returns whether the gate is open.
     pub(crate) fn is_open(&self) -> bool {
-        self.clock.monotonic().as_micros() < u128::from(self.until.load(Ordering::SeqCst))
+        let now = self.clock.monotonic().as_micros();
+        let mut limits = self.inherited.iter().chain([&self.until]);
+        limits.any(|until| now < u128::from(until.load(Ordering::SeqCst)))
     }
 
     /// Fails if the gate is closed. It reads the clock instead of relying on the agent's last

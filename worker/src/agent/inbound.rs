@@ -105,10 +105,16 @@ impl Agent {
 
     fn granted(&mut self, wire: v1::TaskGrant, context: &Context<Self>) {
         let lease = Lease::new(wire.job, wire.task, wire.epoch);
-        if self.held.contains_key(&lease) {
-            debug!(%lease, "ignoring a duplicate grant");
+        if let Some(held) = self.held.get_mut(&lease) {
+            held.may_go_on_alone = wire.may_go_on_alone;
+            if held.access_digest != wire.access_digest {
+                info!(%lease, "an address, secret or limit has changed, starting the task again");
+                held.task.stop();
+            }
             return;
         }
+        let may_go_on_alone = wire.may_go_on_alone;
+        let access_digest = wire.access_digest.clone();
         let older: Vec<Lease> = self
             .held
             .keys()
@@ -139,6 +145,8 @@ impl Agent {
             task: TaskHandle::start(task_context, permit),
             pending: None,
             queued: None,
+            may_go_on_alone,
+            access_digest,
         };
         self.held.insert(lease, held);
         self.shared.stats.update().leases = self.held.len();

@@ -75,7 +75,14 @@ fn failed(question: u64, fault: &Fault) -> v1::StoreCheckDone {
 
 async fn check(shared: &Core, order: &v1::StoreCheckOrder) -> Result<v1::StoreCheckDone, Fault> {
     let access: CollectionAccess = from_json(&order.access, "store_check.access")?;
-    let store = shared.open_collection(&order.collection, &access).await?;
+    let mut store = shared.open_collection(&order.collection, &access).await?;
+    if !order.locality.is_empty() {
+        let place = order
+            .locality
+            .parse()
+            .map_err(|error| Fault::invalid(format!("{error}")))?;
+        store = store.for_locality(&place)?;
+    }
     let done = v1::StoreCheckDone {
         question: order.question,
         ..v1::StoreCheckDone::default()

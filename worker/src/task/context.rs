@@ -11,7 +11,7 @@ use holdfast_types::{
     fail_point,
 };
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -19,7 +19,7 @@ use super::activity::Activity;
 use super::halt::Halt;
 use super::reporter::Reporter;
 use super::stage::{Stage, StageHandle};
-use crate::agent::{Ack, Agent};
+use crate::agent::{Ack, Agent, Gate};
 use crate::bounds::{
     Deadline, LOGGED_DEADLINE, MAX_WORKER_PART_BYTES, MIN_WORKER_PART_BYTES, STOP_DRAIN,
     STORE_DEADLINE,
@@ -36,6 +36,10 @@ pub(crate) struct TaskContext {
     pub(crate) stop: CancellationToken,
     /// Cancelled when the task loses its lease.
     pub(crate) abort: CancellationToken,
+    /// The worker's gate, which a lone follower keeps open for itself.
+    pub(crate) gate: Gate,
+    /// Whether the task is a follower that goes on while no coordinator answers.
+    pub(crate) is_alone: Arc<AtomicBool>,
     pub(crate) activity: Activity,
     /// Seals this task's span bounds. The ledger compares them, so the key must not change.
     pub(crate) bound_key: ClusterKey,
@@ -52,6 +56,8 @@ impl TaskContext {
         let activity = Activity::new(Arc::clone(&shared.env.clock));
         Self {
             bound_key: shared.config.cluster_key.pinned(),
+            gate: shared.gate.derive(),
+            is_alone: Arc::default(),
             shared,
             grant: Arc::new(grant),
             agent,
@@ -177,7 +183,7 @@ impl TaskContext {
         if self.stop.is_cancelled() {
             return Err(Halt::Stopped);
         }
-        self.shared.gate.check()?;
+        self.gate.check()?;
         self.activity.doing(doing);
         Ok(())
     }

@@ -10,6 +10,7 @@ mod chain_guard;
 mod data_writer;
 mod database;
 mod gap_times;
+mod lone;
 mod pack_builder;
 mod point_budget;
 mod points;
@@ -20,6 +21,8 @@ mod ticks;
 mod upload_queue;
 mod uploader;
 mod versions;
+
+pub(in crate::task) use lone::run;
 
 use futures::future::{FusedFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
@@ -99,11 +102,12 @@ struct MemberFollower<'a> {
     draining: AtomicU32,
 }
 
-/// Runs the task of a follow job.
-pub(in crate::task) async fn run(
+/// Follows the member until an error. `sequence` has the number of the lease's next object.
+async fn follow_member(
     context: &TaskContext,
     spec: &BackupSpec,
     member: u32,
+    sequence: Arc<AtomicU32>,
 ) -> Result<(), Halt> {
     let (HoldUse::Chain(hold), Some(period)) = (&spec.hold, spec.job_options.recovery_point) else {
         let message = "a follow job names no hold or no recovery point";
@@ -131,7 +135,7 @@ pub(in crate::task) async fn run(
         newest_layer: watch::Sender::default(),
         quiet: QuietPacks::default(),
         reporter: tokio::sync::Mutex::new(context.reporter()),
-        sequence: Arc::default(),
+        sequence,
         failing: Mutex::default(),
         draining: AtomicU32::new(0),
     };
@@ -283,7 +287,8 @@ impl MemberFollower<'_> {
         let until = own.complete_until.unwrap_or(manifest.end);
         let layers = JobLayers::of_layers(self.store.clone(), vec![layer]);
         Ok(BaseLayer {
-            reader: JobLayerReader::without_task(&self.context.shared, layers, name),
+            reader: JobLayerReader::without_task(&self.context.shared, layers, name)
+                .with_gate(self.context.gate.clone()),
             path: path.clone(),
             end,
             member,

@@ -6,6 +6,7 @@ use holdfast_env::LeaseScope;
 use holdfast_proto::{LeaseReportBody, Work};
 use holdfast_types::{ErrorCode, Fault, JobSpec};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info, warn};
@@ -25,6 +26,7 @@ pub(crate) struct TaskHandle {
     stop: CancellationToken,
     abort: DropGuard,
     activity: Activity,
+    is_alone: Arc<AtomicBool>,
     /// The id of the cluster key that it seals with. A follower seals nothing, and must not keep
     /// an old key in use for as long as it runs.
     pub(crate) key: Option<String>,
@@ -37,6 +39,7 @@ impl TaskHandle {
             stop: task_context.stop.clone(),
             abort: task_context.abort.clone().drop_guard(),
             activity: task_context.activity.clone(),
+            is_alone: Arc::clone(&task_context.is_alone),
             key: (!matches!(task_context.grant.spec, JobSpec::Follow(_)))
                 .then(|| task_context.bound_key.id()),
             address: TaskActor {
@@ -54,6 +57,15 @@ impl TaskHandle {
     /// Detaches a task that has sent its final report, so that it exits by itself.
     pub(crate) fn detach_task(self) {
         self.abort.disarm();
+    }
+
+    /// Tells a follower whether it must go on without coordinators.
+    pub(crate) fn set_alone(&self, is_alone: bool) {
+        self.is_alone.store(is_alone, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
     }
 
     pub(crate) fn is_alive(&self) -> bool {

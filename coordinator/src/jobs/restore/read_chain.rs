@@ -217,7 +217,26 @@ impl ChainFinder<'_> {
         if let Some(place) = read.iter().position(|it| it.choose_point().is_ok()) {
             return Ok(read.swap_remove(place));
         }
-        closed.map_or_else(|| refuse(read, position), Err)
+        if let Some(fault) = closed {
+            return Err(fault);
+        }
+        // Between two chains, the end of the older one's log is much nearer than its last backup.
+        let log_end = match older
+            .iter()
+            .find(|summary| begins_before(summary, position))
+        {
+            Some(summary) => self.find_log_end(&summary.full).await?,
+            None => None,
+        };
+        let began = read.first().and_then(|newest| newest.chain.layers().next());
+        let is_before_newest = position.time() < began.map(|full| full.manifest.end.wall);
+        let log_end = log_end.filter(|end| is_before_newest && Some(*end) < position.time());
+        refuse(read, position).map_err(|mut fault| {
+            if let Some(end) = log_end {
+                fault.message += &format!("; the log of the chain before that time reaches {end}");
+            }
+            fault
+        })
     }
 
     /// Finds the latest restorable time. The log of an older chain may reach further than the

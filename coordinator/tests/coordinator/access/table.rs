@@ -153,6 +153,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         RemoveWorker: Admin, api.remove_worker("none");
         SetSetting: Admin, api.set_setting("max_jobs", 9);
         ListTrends: VIEWER, api.list_trends(v1::ListTrendsRequest { source: "bank".to_owned() });
+        Compare: Admin, api.compare(empty());
         AcknowledgeWarning: Admin, api.acknowledge_warning(empty());
     }
 }

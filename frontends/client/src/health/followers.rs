@@ -4,6 +4,7 @@ use holdfast_proto::v1;
 use holdfast_types::{JobKind, JobState, LogGap, Millis, Timestamp, printable};
 use std::collections::BTreeSet;
 
+use super::processes::place;
 use super::{Health, Level, Problems, for_whom, time};
 use crate::schedule_to_run;
 
@@ -34,7 +35,9 @@ fn lacks_point(database: &v1::FollowedDatabase) -> bool {
 
 /// Reports the objects that a job's log and points cannot restore, by the oldest gap.
 fn check_gaps(job: &v1::Job, found: &mut Problems) {
-    let databases = job.followed.iter().filter(|database| lacks_point(database));
+    let databases = job.followed.iter();
+    // A database that is not followed at all has a problem of its own, which names the cause.
+    let databases = databases.filter(|database| lacks_point(database) && database.error.is_empty());
     let all = (databases.clone())
         .flat_map(|database| database.gaps.iter().map(move |gap| (database, gap)));
     let Some((database, gap)) = all.min_by_key(|(_, gap)| time(&gap.restorable_until)) else {
@@ -58,7 +61,7 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
         "" => "a backup closes the gap of a schema change; a table without a primary key needs one"
             .to_owned(),
         why => format!(
-            "no recent complete point makes up for it: {}",
+            "{}; so no recent complete point makes up for it",
             printable(why)
         ),
     };
@@ -119,7 +122,21 @@ fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
 impl Health {
     /// Returns why some databases of a follow job lag.
     fn explain_lag(&self, job: &v1::Job, lagging: &[&v1::FollowedDatabase]) -> String {
-        let mut workers = self.status.workers.iter();
+        let source = self.sources.iter().find(|source| source.name == job.source);
+        let could_follow = |worker: &v1::Worker, database: &v1::FollowedDatabase| {
+            if !database.worker.is_empty() {
+                return database.worker == worker.id;
+            }
+            let mut members = source.iter().flat_map(|source| &source.members);
+            let member = members.find(|member| member.name == database.member);
+            member.is_none_or(|member| place(&worker.locality).contains(&place(&member.locality)))
+        };
+        let workers = self.status.workers.iter();
+        let mut workers = workers.filter(|worker| {
+            lagging
+                .iter()
+                .any(|database| could_follow(worker, database))
+        });
         if job.state == JobState::Paused.as_str() {
             "the job is paused".to_owned()
         } else if let Some(wait) = job.waits.first() {

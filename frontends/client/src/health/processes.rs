@@ -149,6 +149,6 @@ impl Health {
     }
 }
 
-fn place(text: &str) -> Locality {
+pub(super) fn place(text: &str) -> Locality {
     text.parse().unwrap_or_default()
 }

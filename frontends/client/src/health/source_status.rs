@@ -108,7 +108,18 @@ impl Health {
                     .status_of(source, self, &common, now)
             })
             .collect();
-        sources.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
+        sources.sort_by_cached_key(|source| {
+            let has_schedule = self
+                .schedules
+                .iter()
+                .any(|schedule| schedule.source == source.name);
+            // Nobody has asked for backups of a spare server, so it comes after those that fail.
+            let rank = match source.state {
+                SourceState::NoBackup if !has_schedule => SourceState::Unscheduled,
+                state => state,
+            };
+            (rank, source.state, source.name.clone())
+        });
         let mut cluster = self.problems(now, None);
         cluster.retain(|problem| {
             !sources

@@ -123,6 +123,7 @@ impl Execution<'_> {
         let kind = source.kind.parse::<SourceKind>();
         if kind.is_ok_and(|kind| kind.descriptor().has_preflight) {
             let check = v1::CheckSourceRequest {
+                proposed: None,
                 schedule: None,
                 name: source.name.clone(),
                 members: Vec::new(),

@@ -172,6 +172,7 @@ impl Execution<'_> {
         mut rows: Rows,
     ) -> Result<Rows, SqlError> {
         let request = v1::CheckSourceRequest {
+            proposed: None,
             schedule: None,
             name: name.to_owned(),
             members: members.to_vec(),

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! Each round has three steps, in this order: the segment becomes durable, the coordinators commit
-//! its end, and the member may discard its log. The hold is therefore never ahead of either.
+//! its end, and the member may discard its log. The hold is therefore never ahead of the collection.
+//! A [lone follower](super::lone) leaves out the second step.
 //!
 //! # Concurrency
 //! The reader in this file queues the segments, and an uploader stores and reports them. The reader

@@ -77,6 +77,11 @@ impl JobLayerReader {
         }
     }
 
+    /// Makes the reader obey a task's own gate.
+    pub(crate) fn with_gate(self, gate: Gate) -> Self {
+        Self { gate, ..self }
+    }
+
     /// Returns a reader of other layers of the chain, and of the log after them.
     pub(crate) fn move_to(&self, layers: Arc<JobLayers>, run: Option<ListedRun>) -> Self {
         Self {
