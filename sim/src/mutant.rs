@@ -72,12 +72,14 @@ pub(crate) enum Mutant {
     MisplacesData,
     /// Production code uses a new request key each time it submits a scheduled run.
     FiresTwice,
-    /// Production code lets a member release its log before the segment is durable and committed.
+    /// Production code lets a member release its log before the segment is durable.
     ReleasesLogEarly,
     /// Production code lets an incremental read only the slot, although the log was collected.
     IgnoresCollectedLog,
     /// Production code lets a chain expire without a look at the chains that stay.
     RemovesUnproven,
+    /// Production code lets a follower without coordinators go on after its dismissal.
+    IgnoresDismissal,
 }
 
 impl Mutant {
@@ -104,6 +106,7 @@ impl Mutant {
             | Self::StandbySkipsStep
             | Self::LostSegments
             | Self::ReleasesLogEarly
+            | Self::IgnoresDismissal
             | Self::IgnoresCollectedLog => true,
             Self::LyingDisk
             | Self::ForgetfulStore
@@ -125,6 +128,7 @@ impl Mutant {
     pub(crate) fn scenario(self) -> Option<Scenario> {
         match self {
             Self::AcceptsStale => Some(Scenario::Zombie),
+            Self::IgnoresDismissal => Some(Scenario::LoneFollowers),
             Self::MisplacesData => Some(Scenario::Localities),
             Self::RemovesUnproven => Some(Scenario::Expiry),
             Self::FiresTwice => Some(Scenario::Schedules),

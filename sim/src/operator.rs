@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::oracle::{Oracle, STAYS, chain_of, is_terminal, judge};
 use crate::outcome::Failure;
 use crate::places::{COLLECTION, COPIES, LOG_COLLECTION, LOG_SOURCE, LOG_SPARE, SOURCE, SPARE};
-use crate::scenario::Scenario;
+use crate::scenario::{LONE_PAUSE, Scenario};
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
 
@@ -41,6 +41,7 @@ impl Operator {
     pub(crate) async fn work(&self, seed: u64) -> Result<(), Failure> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut number = 0;
+        let began = tokio::time::Instant::now();
         while self.progress.stage() == Stage::Chaos {
             number += 1;
             let pause = self.config.operator_pause.as_millis() as u64;
@@ -62,7 +63,12 @@ impl Operator {
                 // A chain cannot be compacted while a job writes to it.
                 continue;
             }
+            let isolates = script == Some(Scenario::LoneFollowers);
             let result = match dice {
+                _ if isolates && began.elapsed() > LONE_PAUSE => self.pause_followers().await,
+                // The followers must run undisturbed until then.
+                _ if isolates && (unfinished > 0 || self.has_follower()) => continue,
+                _ if isolates => self.backup(&mut rng, number).await,
                 0..40 if unfinished < MAX_UNFINISHED_JOBS => self.backup(&mut rng, number).await,
                 // These scripts need a compaction or an expiry.
                 40..90 if merges => self.compact(number).await,
@@ -143,7 +149,8 @@ impl Operator {
         let merges = self.config.scenario == Some(Scenario::Compaction);
         let only_log = self.config.scenario.is_some_and(Scenario::has_followers);
         let is_log = only_log || (self.config.log_source && !merges && rng.random_bool(0.5));
-        let follows = self.config.follows && rng.random_bool(if is_log { 0.7 } else { 0.3 });
+        let follows = self.config.scenario == Some(Scenario::LoneFollowers)
+            || self.config.follows && rng.random_bool(if is_log { 0.7 } else { 0.3 });
         let recovery_point = v1::JobOption {
             name: "recovery_point".to_owned(),
             values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
@@ -282,6 +289,25 @@ impl Operator {
                 "user",
                 format_args!("{} expiry is job {}", self.name, answer.job),
             );
+        }
+        Ok(())
+    }
+
+    fn has_follower(&self) -> bool {
+        self.oracle.jobs().iter().any(|job| job.kind == "FOLLOW")
+    }
+
+    async fn pause_followers(&self) -> Result<(), Fault> {
+        for job in self.oracle.jobs() {
+            if job.kind == "FOLLOW" && job.state == "running" {
+                let request = v1::ControlJobRequest {
+                    job: job.id,
+                    verb: "pause".to_owned(),
+                    ..v1::ControlJobRequest::default()
+                };
+                self.client.control_job(request).await?;
+                self.progress.mark("pauses");
+            }
         }
         Ok(())
     }

@@ -8,8 +8,7 @@ use crate::model::ModelServer;
 use crate::outcome::Failure;
 use crate::store::SimStore;
 
-const RELEASED: &str =
-    "a follower releases a member's log only up to a position that is durable and committed";
+const RELEASED: &str = "a follower releases a member's log only up to a position that is durable";
 
 /// The committed reports about one member.
 #[derive(Debug, Clone, Copy)]
@@ -18,8 +17,6 @@ struct MemberPromise {
     from: Timestamp,
     /// The latest restorable time, according to the same report.
     until: Timestamp,
-    /// The greatest reported position.
-    end: u64,
 }
 
 /// The committed reports about one chain.
@@ -37,11 +34,28 @@ struct ChainPromise {
 #[derive(Debug, Default)]
 pub(crate) struct LogPromises {
     chains: BTreeMap<HoldId, ChainPromise>,
+    /// The `<full>/<member>` under which the segments of each followed slot are stored.
+    owners: BTreeMap<(HoldId, String), String>,
     /// The first report whose segment was not in the store.
     premature: Option<String>,
 }
 
 impl LogPromises {
+    /// Records where followers store their segments. A follower may never get a report through.
+    pub(crate) fn note_followers(&mut self, ledger: &Ledger) {
+        for job in ledger.jobs() {
+            if let JobSpec::Follow(spec) = job.spec().as_ref()
+                && let HoldUse::Chain(hold) = spec.hold
+            {
+                for (index, member) in spec.members.iter().enumerate() {
+                    self.owners
+                        .entry((hold, member.member.name.to_string()))
+                        .or_insert_with(|| format!("{}/{index}", spec.path.full));
+                }
+            }
+        }
+    }
+
     /// Records a report that the ledger has accepted.
     pub(crate) fn note(&mut self, report: &Report, ledger: &Ledger, sim_store: &SimStore) {
         let (ReportBody::Collected(log), Some(job)) = (&report.body, ledger.job(report.task.job))
@@ -67,14 +81,9 @@ impl LogPromises {
         chain.collection.clone_from(&spec.collection);
         chain.full.clone_from(full);
         chain.member_count = spec.members.len();
-        let before = chain
-            .members
-            .get(&member.member.name)
-            .map_or(0, |it| it.end);
         let promise = MemberPromise {
             from: log.base.wall,
             until: log.until,
-            end: log.end.max(before),
         };
         chain.members.insert(member.member.name.clone(), promise);
         let points = chain.points.entry(member.member.name.to_string());
@@ -92,22 +101,22 @@ impl LogPromises {
         own.map(|chain| chain.points.clone()).unwrap_or_default()
     }
 
-    /// Checks that no follower has moved a member's slot past a committed and durable position.
-    pub(crate) fn check(&self, member: &str, server: &ModelServer) -> Result<(), Failure> {
+    /// Checks that no follower has moved a member's slot past the segments in the store.
+    pub(crate) fn check(
+        &self,
+        member: &str,
+        server: &ModelServer,
+        sim_store: &SimStore,
+    ) -> Result<(), Failure> {
         if let Some(seen) = &self.premature {
             return Err(Failure::safety("H5", RELEASED, seen.clone()));
         }
         for (hold, slot) in server.slots() {
-            let mut members = self
-                .chains
-                .get(&hold)
-                .into_iter()
-                .flat_map(|it| &it.members);
-            let own = members.find(|(name, _)| name.as_str() == member);
-            let committed = own.map_or(0, |(_, promise)| promise.end);
-            if slot.followed.0 > committed {
+            let owner = self.owners.get(&(hold, member.to_owned()));
+            let stored = owner.map_or(0, |owner| sim_store.find_end_of_log(owner));
+            if slot.followed.0 > stored {
                 let at = slot.followed.0;
-                let seen = format!("hold {hold} of {member} is at {at}, past {committed}");
+                let seen = format!("hold {hold} of {member} is at {at}, past {stored}");
                 return Err(Failure::safety("H5", RELEASED, seen));
             }
         }

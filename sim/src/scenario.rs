@@ -85,11 +85,36 @@ pub(crate) enum Scenario {
     /// The faults of `follow` hit a standby, while chains begin and expire. It takes each step once, and is
     /// promoted.
     Standby,
+    /// All coordinators are down for four leases, and the followers go on. Then the workers are cut off from
+    /// coordinators that work, and the followers are paused.
+    LoneFollowers,
 }
+
+/// When the operators of `lone-followers` pause the followers.
+pub(crate) const LONE_PAUSE: Duration = Duration::from_secs(40);
 
 /// Returns an offset into the chaos stage.
 fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
+}
+
+/// Returns the actions of `lone-followers`.
+fn isolate_followers(config: &Config, coordinators: &[String]) -> Vec<(Duration, FaultAction)> {
+    let mut acts = Vec::new();
+    for host in coordinators {
+        acts.push((at(20), FaultAction::Crash(host.clone())));
+        acts.push((at(32), FaultAction::Bounce(host.clone())));
+        for region in &config.regions {
+            for zone in &config.zones {
+                let worker = worker(region, zone);
+                for (from, to) in [(&worker, host), (host, &worker)] {
+                    acts.push((at(39), FaultAction::Cut(from.clone(), to.clone())));
+                    acts.push((at(58), FaultAction::Mend(from.clone(), to.clone())));
+                }
+            }
+        }
+    }
+    acts
 }
 
 impl Scenario {
@@ -104,7 +129,7 @@ impl Scenario {
     pub(crate) fn has_followers(self) -> bool {
         matches!(
             self,
-            Self::Follow | Self::Spool | Self::Points | Self::Standby
+            Self::Follow | Self::Spool | Self::Points | Self::Standby | Self::LoneFollowers
         )
     }
 
@@ -163,7 +188,7 @@ impl Scenario {
         if self == Self::Standby {
             config.members.truncate(1);
         }
-        if matches!(self, Self::Points | Self::Standby) {
+        if matches!(self, Self::Points | Self::Standby | Self::LoneFollowers) {
             config.log_source = true;
             // With more commits, nearly every snapshot would be far behind the log.
             config.commit_interval = Duration::from_millis(100);
@@ -171,6 +196,9 @@ impl Scenario {
         if self == Self::Spool {
             // A follower must be running before the outage.
             config.chaos = config.chaos.max(at(40));
+        }
+        if self == Self::LoneFollowers {
+            config.chaos = config.chaos.max(at(60));
         }
         if self == Self::PauseStorm {
             config.pauses_only = true;
@@ -237,6 +265,7 @@ impl Scenario {
                     acts.push((at(second), FaultAction::Store(faults)));
                 }
             }
+            Self::LoneFollowers => acts = isolate_followers(config, &coordinators),
             Self::LostSlots => {
                 let members = 0..config.members.len();
                 acts.extend(members.map(|member| (at(15), FaultAction::DropSlots(member))));
@@ -389,6 +418,11 @@ impl Scenario {
             Self::Spool => {
                 met("spools uploaded")?;
                 met("spool full")?;
+                met("reported commits restored")
+            }
+            Self::LoneFollowers => {
+                met("segments without coordinators")?;
+                met("pauses")?;
                 met("reported commits restored")
             }
             Self::Points => met("complete points compared"),

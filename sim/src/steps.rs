@@ -4,7 +4,7 @@
 
 use holdfast_ledger::invariants::{Violation, Witness};
 use holdfast_ledger::{Action, Command, Job, Ledger, LogPosition, Outcome, Report, ReportOutcome};
-use holdfast_types::JobState;
+use holdfast_types::{JobSpec, JobState};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,6 +63,7 @@ impl StepChecker {
         let found = shared.witness.check_step(&command.action, outcome, after);
         let first = found.into_iter().next();
         shared.violation = shared.violation.take().or(first);
+        shared.promises.note_followers(after);
         if let (Action::Reports { reports }, Outcome::Reports(outcomes)) =
             (&command.action, outcome)
         {
@@ -77,6 +78,7 @@ impl StepChecker {
         {
             shared.runs += 1;
         }
+        shared.sim_store.note_command();
         shared.sim_store.rest(resting(after));
         shared.index = position.index;
         shared.judged += 1;
@@ -116,21 +118,23 @@ impl StepChecker {
     }
 }
 
-/// Returns the data directories of paused backups.
+/// Returns the data directories of paused backups, and the logs of paused followers.
 fn resting(ledger: &Ledger) -> BTreeSet<String> {
     let paused = ledger.jobs().filter(|job| job.state() == JobState::Paused);
-    let directories = |job: &Job| match job.spec().as_backup() {
-        Some(spec) => {
-            let others = spec.access.localities.iter().map(|store| &store.address);
-            let stores = std::iter::once(&spec.collection).chain(others);
-            stores
-                .map(|address| {
-                    let place = address.split("://").last().unwrap_or_default();
-                    format!("{place}/{}/data/", spec.path)
-                })
-                .collect()
-        }
-        None => Vec::new(),
+    let directories = |job: &Job| {
+        let (spec, directory) = match job.spec().as_ref() {
+            JobSpec::Backup(spec) => (spec, format!("{}/data", spec.path)),
+            JobSpec::Follow(spec) => (spec, format!("log/{}", spec.path.full)),
+            _ => return Vec::new(),
+        };
+        let others = spec.access.localities.iter().map(|store| &store.address);
+        let stores = std::iter::once(&spec.collection).chain(others);
+        stores
+            .map(|address| {
+                let place = address.split("://").last().unwrap_or_default();
+                format!("{place}/{directory}/")
+            })
+            .collect()
     };
     paused.flat_map(directories).collect()
 }

@@ -75,6 +75,10 @@ struct StoreState {
     resting: BTreeSet<String>,
     /// Objects that were written for a paused job.
     late: Vec<String>,
+    /// When the coordinators applied their last command.
+    last_command: Duration,
+    /// The number of segments that were written long after that.
+    lone_segments: u64,
     /// The time at which each data object was first stored, by name.
     put_at: BTreeMap<String, Duration>,
     /// The time at which each data object was first sent.
@@ -114,6 +118,8 @@ impl SimStore {
             strays: Vec::new(),
             resting: BTreeSet::new(),
             late: Vec::new(),
+            last_command: Duration::ZERO,
+            lone_segments: 0,
             put_at: BTreeMap::new(),
             begun: BTreeMap::new(),
             manifests: BTreeSet::new(),
@@ -163,6 +169,16 @@ impl SimStore {
     /// until the job resumes.
     pub(crate) fn rest(&self, resting: BTreeSet<String>) {
         self.lock().resting = resting;
+    }
+
+    /// Records that the coordinators have applied a command.
+    pub(crate) fn note_command(&self) {
+        self.lock().last_command = trace::now();
+    }
+
+    /// Returns the number of segments that followers wrote while no coordinator worked.
+    pub(crate) fn lone_segments(&self) -> u64 {
+        self.lock().lone_segments
     }
 
     /// Returns the objects that were written for a paused job.
@@ -230,6 +246,14 @@ impl SimStore {
     /// Returns whether a segment with this end was written for `<full>/<member>`.
     pub(crate) fn has_segment(&self, owner: &str, end: u64) -> bool {
         self.lock().segments.contains(&(owner.to_owned(), end))
+    }
+
+    /// Returns the greatest end of the segments that were written for `<full>/<member>`.
+    pub(crate) fn find_end_of_log(&self, owner: &str) -> u64 {
+        let own = (owner.to_owned(), 0)..=(owner.to_owned(), u64::MAX);
+        let shared = self.lock();
+        let last = shared.segments.range(own).next_back();
+        last.map_or(0, |(_, end)| *end)
     }
 
     /// Returns the numbers of applied puts and deletions.

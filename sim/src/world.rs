@@ -109,6 +109,10 @@ pub(crate) fn run(config: &Config) -> Result<RunReport, Failure> {
     marks.insert("commands judged", world.steps.judged());
     marks.insert("objects put", puts);
     marks.insert("objects deleted", deletions);
+    marks.insert(
+        "segments without coordinators",
+        world.sim_store.lone_segments(),
+    );
     marks.insert("scheduled runs", world.steps.runs_submitted());
     marks.insert("data in stores of localities", world.sim_store.local_puts());
     let moves = world.servers.values().map(ModelServer::moves).sum();
@@ -386,7 +390,8 @@ impl World<'_> {
         }
         for region in &self.config.members {
             if let Some(server) = self.servers.get(&server_address(LOG_SOURCE, region)) {
-                self.steps.promises(|all| all.check(region, server))?;
+                self.steps
+                    .promises(|all| all.check(region, server, &self.sim_store))?;
             }
         }
         if let Some(key) = self.sim_store.late().into_iter().next() {

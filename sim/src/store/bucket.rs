@@ -20,6 +20,9 @@ use crate::places::is_stray;
 use crate::trace;
 
 const NAME: &str = "simulated store";
+/// After this long without a command, every lease of a simulated cluster has ended.
+const UNCOORDINATED: std::time::Duration = std::time::Duration::from_secs(8);
+
 /// The fraction of objects that a mutant affects.
 const MUTATION: f64 = 0.05;
 /// The suffix of a manifest's key.
@@ -137,13 +140,19 @@ impl Bucket {
         if has_rows && is_stray(&shared.tiers, &self.place, &self.host) {
             shared.strays.push(format!("{key} by {}", self.host));
         }
+        let is_segment = segments.is_some();
+        if is_segment && trace::now().saturating_sub(shared.last_command) > UNCOORDINATED {
+            shared.lone_segments += 1;
+        }
         shared.segments.extend(segments.into_iter().flatten());
         if key.ends_with(MANIFEST) {
             shared.manifests.insert(key.clone());
         }
         let begun = shared.begun.get(location.as_ref());
         let is_abandoned = begun.is_some_and(|begun| trace::now() - *begun >= STOP_DRAIN);
-        if !is_abandoned && shared.resting.iter().any(|path| key.starts_with(path)) {
+        let is_of_worker = is_segment || key.contains("/data/");
+        if is_of_worker && !is_abandoned && shared.resting.iter().any(|path| key.starts_with(path))
+        {
             shared.late.push(key.clone());
         }
         match shared.history.insert(key.clone(), content) {

@@ -68,7 +68,7 @@ impl FaultPlan for HostFaults {
             };
         }
         let mut shared = self.sim_store.lock();
-        if operation == StoreOp::Put && path.contains("/data/") {
+        if operation == StoreOp::Put && (path.contains("/data/") || path.contains("log/")) {
             let now = trace::now();
             shared.begun.entry(path.to_owned()).or_insert(now);
         }

@@ -151,6 +151,12 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     simulate(steps, root, "sim regressions", &regressions)?;
     let seeds = format!("run --seeds {SEEDS} --jobs {JOBS}");
     simulate(steps, root, "sim seeds", &seeds)?;
+    simulate(
+        steps,
+        root,
+        "sim lone followers",
+        "run --seeds 1..=1 --scenario lone-followers",
+    )?;
     let end_to_end = suites::select([END_TO_END]);
     steps.run("end to end", || {
         suites::run(root, &end_to_end, Length::Short)
