@@ -23,6 +23,8 @@ use crate::ui::{self, Tone};
 const MAX_JOBS: usize = 20;
 /// The sources whose history is drawn. The size of any other links to its charts.
 const MAX_HISTORIES: usize = 8;
+/// The sources on one page. The worst come first, so the first page is the one to watch.
+const PAGE_SOURCES: usize = 8;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/", get(show))
@@ -32,7 +34,10 @@ async fn show(cx: Context) -> Reply {
     let health = Health::ask(cx.api.as_ref(), v1::ListJobsRequest::default()).await?;
     let found = health.by_source(cx.now);
     let is_complete = health.status.leader != 0 && health.unanswered.is_empty();
-    let (rows, pager) = ui::paged(&cx, &found.sources);
+    let mut matching = found.sources.clone();
+    matching.retain(|source| ui::matches(&cx, &[], &[&source.name]));
+    let is_fleet = found.sources.len() > PAGE_SOURCES;
+    let (rows, pager) = ui::paged_by(&cx, &matching, PAGE_SOURCES);
     // The state of the sources matters more than their history, so a failure only leaves that out.
     let past_jobs = if is_complete {
         list_remembered_jobs(&cx).await.ok()
@@ -43,13 +48,17 @@ async fn show(cx: Context) -> Reply {
         Some(jobs) => render_histories(&cx, &health, rows, jobs).await,
         None => html! {},
     };
-    let content = html! {
+    let head = html! {
         (ui::heading("Overview", summary(&found.sources, is_complete), html! {
             @if cx.is_admin() && !rows.is_empty() { a.button href="/setup" { "Protect a server" } }
         }))
         @for problem in &found.cluster { (status::callout(&cx, problem)) }
+    };
+    let content = html! {
         @if !rows.is_empty() {
             section.card.sources { h2 { "Sources" } (sources(&cx, &health, rows, past_jobs.as_deref())) (pager) }
+        } @else if !found.sources.is_empty() {
+            (ui::card("Sources", ui::empty("No source has that name", html! {})))
         } @else if is_complete {
             (ui::card("Sources", no_sources(&cx)))
         }
@@ -60,11 +69,13 @@ async fn show(cx: Context) -> Reply {
             (ui::card("Running now", running(&cx, jobs, &found.sources)))
         }
     };
-    Ok(cx.page(
-        NavigationEntry::Overview,
-        "Overview",
-        ui::live("overview", content),
-    ))
+    // A refresh must not replace the field in which somebody types.
+    let page = if is_fleet {
+        html! { (ui::live("summary", head)) (ui::filters(&cx, "Search sources", &[])) (ui::live("overview", content)) }
+    } else {
+        ui::live("overview", html! { (head) (content) })
+    };
+    Ok(cx.page(NavigationEntry::Overview, "Overview", page))
 }
 
 /// Draws the history of the first sources that have a backup.
@@ -177,7 +188,11 @@ pub(crate) fn no_sources(cx: &Context) -> Markup {
 }
 
 fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
-    let jobs: Vec<&v1::Job> = all.iter().filter(|job| !job.has_ended()).collect();
+    let mut jobs: Vec<&v1::Job> = all.iter().filter(|job| !job.has_ended()).collect();
+    if sources.len() > PAGE_SOURCES {
+        // Each source has a follower, and the list of sources already says how that is doing.
+        jobs.retain(|job| job.followed.is_empty());
+    }
     if jobs.is_empty() {
         let next = sources
             .iter()

@@ -2,6 +2,7 @@
 
 pub(crate) mod acknowledgements;
 pub(crate) mod history;
+pub(crate) mod lag_chart;
 mod remedy;
 pub(crate) mod servers;
 pub(crate) mod status;

@@ -15,7 +15,7 @@ pub(crate) use forms::{
     select,
 };
 pub(crate) use links::{href, job_link, segment, source_link};
-pub(crate) use lists::{Filter, filters, matches, paged};
+pub(crate) use lists::{Filter, filters, matches, paged, paged_by};
 pub(crate) use messages::{collection_name, details, gist, message, without_ids};
 pub(crate) use values::{
     Tone, count, distance, duration, meter, nothing, sentence, size, status, text,

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use crate::chart::BarPlace;
 use crate::context::Context;
 use crate::source::history::{Interval, RunKind, SourcePast};
+use crate::source::lag_chart::render_lag;
 use crate::source::trends::{name_interval, render_stored};
 use crate::ui;
 
@@ -37,6 +38,7 @@ pub(super) fn render(cx: &Context, source: &str, history: &SourcePast) -> Markup
                 div.runs { @for (kind, label) in ROWS { (render_row(cx, history, kind, label)) } }
                 (history.period.render_axis(cx))
             }
+            (render_lag(cx, &history.minutes))
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The processes of the cluster: workers and coordinators.
 
-use holdfast_client::v1;
+use holdfast_client::{Health, v1};
 use maud::{Markup, html};
+use std::collections::BTreeSet;
 
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -9,7 +10,9 @@ use crate::reply::Reply;
 use crate::ui::{self, Filter, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
-    let status = cx.api.cluster_status().await?;
+    let Health { status, jobs, .. } =
+        Health::ask(cx.api.as_ref(), v1::ListJobsRequest::default()).await?;
+    let jobs = jobs.unwrap_or_default();
     let menus = [
         Filter::new(
             "state",
@@ -27,7 +30,9 @@ pub(super) async fn list(cx: Context) -> Reply {
             ("state", worker_state(worker).1),
             ("locality", &worker.locality),
         ];
-        ui::matches(&cx, &fields, &[&worker.id, &worker.version])
+        let mut texts = vec![worker.id.as_str(), &worker.version];
+        texts.extend(list_followed(&jobs, worker));
+        ui::matches(&cx, &fields, &texts)
     };
     let workers: Vec<&v1::Worker> = status.workers.iter().filter(is_match).collect();
     let (workers, pager) = ui::paged(&cx, &workers);
@@ -38,6 +43,7 @@ pub(super) async fn list(cx: Context) -> Reply {
                 td.wrap { (worker.id) }
                 td { (state(&cx, tone, label, &worker.missing_since)) }
                 td.wide-only { (ui::text(&worker.locality)) }
+                td.wrap.wide-only { @for source in list_followed(&jobs, worker) { (ui::source_link(source)) " " } }
                 td.num { (worker.leases) " of " (worker.slots) }
                 td.num.wide-only { (worker.version) }
             }
@@ -47,6 +53,7 @@ pub(super) async fn list(cx: Context) -> Reply {
         "Worker",
         "State",
         "Locality|wide-only",
+        "Follows|wide-only",
         "Slots in use|num",
         "Release|num wide-only",
     ];
@@ -68,6 +75,19 @@ pub(super) async fn list(cx: Context) -> Reply {
         (ui::equivalent("SHOW WORKERS; SHOW COORDINATORS;", "holdfast status"))
     };
     Ok(cx.page(NavigationEntry::Workers, "Workers", content))
+}
+
+/// Lists the sources whose logs a worker follows.
+fn list_followed<'a>(jobs: &'a [v1::Job], worker: &v1::Worker) -> BTreeSet<&'a str> {
+    let is_own = |job: &&v1::Job| {
+        job.followed
+            .iter()
+            .any(|database| database.worker == worker.id)
+    };
+    jobs.iter()
+        .filter(is_own)
+        .map(|job| job.source.as_str())
+        .collect()
 }
 
 fn worker_state(worker: &v1::Worker) -> (Tone, &'static str) {

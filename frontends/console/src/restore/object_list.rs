@@ -119,6 +119,7 @@ pub(super) async fn lacking(
         return Vec::new();
     }
     let request = v1::CheckSourceRequest {
+        proposed: None,
         schedule: None,
         name: source.to_owned(),
         members: Vec::new(),

@@ -96,6 +96,7 @@ pub(crate) struct SourcePast {
     pub(crate) runs: Vec<Run>,
     /// Oldest first.
     pub(crate) days: Vec<v1::TrendDay>,
+    pub(crate) minutes: Vec<v1::LagMinute>,
     pub(crate) stored: StoredSize,
     pub(crate) logs: CollectedLogs,
 }
@@ -119,8 +120,9 @@ impl SourcePast {
         let request = v1::ListTrendsRequest {
             source: source.name.clone(),
         };
-        let days = cx.api.list_trends(request).await?.days;
-        Ok(Self::new(source, &health.schedules, jobs, days, cx.now))
+        let v1::ListTrendsResponse { days, minutes } = cx.api.list_trends(request).await?;
+        let past = Self::new(source, &health.schedules, jobs, days, cx.now);
+        Ok(past.map(|past| Self { minutes, ..past }))
     }
 
     fn new(
@@ -144,6 +146,7 @@ impl SourcePast {
             stored: logs.add_to(source),
             runs,
             days,
+            minutes: Vec::new(),
             logs,
         };
         // The jobs explain the size of the past only while no chain has expired.

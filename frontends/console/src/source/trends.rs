@@ -5,6 +5,7 @@ use holdfast_types::Timestamp;
 use maud::{Markup, html};
 
 use super::history::{Interval, RunKind, SourcePast, period_of};
+use super::lag_chart::render_lag;
 use super::storage::list_remembered_jobs;
 use super::{fetch_health, find, render_page};
 use crate::chart::{Bar, BarChart, BarPart, Period, Unit, render_key};
@@ -35,6 +36,9 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
 
 fn render_charts(cx: &Context, history: &SourcePast) -> Markup {
     html! {
+        @if !history.minutes.is_empty() {
+            (ui::card("Lag", render_lag(cx, &history.minutes)))
+        }
         section.card {
             h2 { "Stored" }
             div.chart { (render_stored(cx, history)) (history.period.render_axis(cx)) }

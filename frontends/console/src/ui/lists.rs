@@ -75,14 +75,19 @@ pub(crate) fn matches(cx: &Context, fields: &[(&str, &str)], texts: &[&str]) -> 
 
 /// Returns the rows of the requested page, and the links to its neighbours.
 pub(crate) fn paged<'a, T>(cx: &Context, rows: &'a [T]) -> (&'a [T], Markup) {
-    let pages = rows.len().div_ceil(PAGE_ROWS).max(1);
+    paged_by(cx, rows, PAGE_ROWS)
+}
+
+/// Like [`paged`], with another number of rows on a page.
+pub(crate) fn paged_by<'a, T>(cx: &Context, rows: &'a [T], page_rows: usize) -> (&'a [T], Markup) {
+    let pages = rows.len().div_ceil(page_rows).max(1);
     let page = cx
         .param("page")
         .parse::<usize>()
         .unwrap_or(1)
         .clamp(1, pages);
-    let start = (page - 1) * PAGE_ROWS;
-    let end = rows.len().min(page * PAGE_ROWS);
+    let start = (page - 1) * page_rows;
+    let end = rows.len().min(page * page_rows);
     let link = |page: usize| {
         let page = page.to_string();
         let others = cx.browser.params.pairs().filter(|(key, _)| *key != "page");

@@ -66,9 +66,24 @@ pub(crate) fn without_ids(text: &str) -> String {
     words.join(" ")
 }
 
-/// Returns the causes of a long message as far as they fit, and no request that a library quotes.
+/// Returns the beginning and the cause of a long message, and no request that a library quotes.
 fn cut(text: &str) -> String {
     if text.len() <= SHORT {
+        return text.to_owned();
+    }
+    // The last part of a chain of errors is its cause.
+    if let Some((head, cause)) = text.rsplit_once(": ")
+        && cause.len() <= SHORT
+        && cause.contains(' ')
+        && !cause.contains('%')
+    {
+        return format!("{}: {cause}", cut_end(head));
+    }
+    cut_end(text)
+}
+
+fn cut_end(text: &str) -> String {
+    if text.len() <= SHORT && !text.contains('%') {
         return text.to_owned();
     }
     let ends = text
@@ -112,6 +127,16 @@ mod tests {
         );
         assert!(shown.contains("1885898773042827265"));
         assert_eq!(message("no table 7").into_string(), "No table 7");
+    }
+
+    #[test]
+    fn a_long_message_keeps_its_cause() {
+        let long = format!(
+            "{}password authentication failed",
+            "cannot follow the database: ".repeat(9)
+        );
+        let shown = cut(&long);
+        assert!(shown.len() < long.len() && shown.ends_with(": password authentication failed"));
     }
 
     #[test]
