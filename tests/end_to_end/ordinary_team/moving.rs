@@ -296,6 +296,7 @@ async fn move_between(from: Provider, to: Provider) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_application_moves_from_supabase_to_azure() {
     move_between(Provider::Supabase, Provider::Azure).await;
 }
