@@ -59,7 +59,7 @@ pub use node::{
 };
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
-pub use protect::{ProtectArgs, UnprotectArgs};
+pub use protect::{ApplyArgs, ProtectArgs, UnprotectArgs};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
 pub use standby::{CutoverArgs, StandbyArgs, StandbyCommand};
 pub use store::StoreArgs;
@@ -125,6 +125,12 @@ pub enum Command {
     /// End a protection, and keep its backups
     #[command(after_help = help::UNPROTECT)]
     Unprotect(UnprotectArgs),
+    /// Make the cluster match a file that declares a fleet
+    #[command(after_help = help::APPLY)]
+    Apply(ApplyArgs),
+    /// Print the cluster's servers, schedules and users as a file for `apply`
+    #[command(after_help = help::FLEET)]
+    Fleet,
     /// Back up a PostgreSQL server, or a registered source
     #[command(after_help = help::BACKUP)]
     Backup(BackupArgs),

@@ -2,8 +2,10 @@
 
 mod about;
 mod access;
+mod apply;
 mod backup;
 mod backups;
+mod repeated_add;
 
 mod backup_state;
 mod cert;
@@ -40,6 +42,9 @@ mod unprotect;
 mod user;
 mod verify;
 
+pub(crate) use protect::run_incremental;
+pub(crate) use unprotect::remove_source;
+
 use holdfast_client::{Zone, v1};
 use holdfast_collection::{Reference, Scheme};
 use holdfast_postgres_local::server_address::ProcessEnvironment;
@@ -73,6 +78,8 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::User(command) => user::run(context, command).await,
         Command::Hold(command) => hold::run(context, command).await,
         Command::Protect(arguments) => Box::pin(protect::run(context, *arguments)).await,
+        Command::Apply(arguments) => Box::pin(apply::run(context, arguments)).await,
+        Command::Fleet => apply::print_fleet(context).await,
         Command::Unprotect(arguments) => Box::pin(unprotect::run(context, arguments)).await,
         Command::Backup(arguments) => backup::run(context, arguments).await,
         Command::Restore(arguments) => restore::run(context, arguments).await,

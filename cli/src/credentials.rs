@@ -233,6 +233,8 @@ impl Connector {
         }
         let options = ClientOptions {
             credentials: self.credentials.clone(),
+            // A busy machine may need seconds for a handshake.
+            connect_timeout: std::time::Duration::from_secs(3),
             ..ClientOptions::default()
         };
         GrpcClient::new(self.env.clone(), coordinators, options)

@@ -13,6 +13,7 @@ mod credentials;
 pub mod demo;
 pub mod exit;
 mod export;
+mod fleet;
 pub mod follow;
 mod keys;
 pub mod local_cluster;

@@ -86,6 +86,11 @@ const SETTINGS_AND_ACCESS: &[Case] = &[
     ("connection add vault file://$PWD/first", 0, "/first"),
     (
         "connection add vault file://$PWD/first",
+        0,
+        "nothing was changed",
+    ),
+    (
+        "connection add vault file://$PWD/other",
         4,
         "exists already",
     ),

@@ -20,6 +20,7 @@ mod exactness;
 mod export;
 mod faults;
 mod first_backup;
+mod fleet;
 mod health;
 mod mishaps;
 mod notifications;

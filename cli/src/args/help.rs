@@ -22,6 +22,7 @@ const GROUPS: [(&str, &[&str]); 2] = [
         &[
             "protect",
             "unprotect",
+            "apply",
             "backup",
             "restore",
             "standby",
@@ -47,7 +48,6 @@ const GROUPS: [(&str, &[&str]); 2] = [
             "source",
             "schedule",
             "job",
-            "hold",
             "connection",
             "sql",
         ],
@@ -70,7 +70,9 @@ const ACCESS: [&str; 9] = [
 /// The commands for the processes of a cluster. They share a line too.
 const PROCESSES: [&str; 6] = ["config", "init", "cert", "member", "worker", "setting"];
 /// So do those that few need.
-const OTHER: [&str; 7] = [
+const OTHER: [&str; 9] = [
+    "fleet",
+    "hold",
     "demo",
     "mvcc",
     "sim",
@@ -103,6 +105,27 @@ Examples:
   holdfast protect postgres://backup@db1/shop INTO 's3://bucket/shop?AUTH=implicit'
   holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run
   holdfast protect --service";
+
+pub(super) const APPLY: &str = "\
+Each server gets what `protect` would give it, unless the file says otherwise:
+
+  [defaults]
+  into = \"s3://backups/{name}\"
+  password = { file = \"secrets/{name}\" }
+  passphrase = { env = \"BACKUP_PASSPHRASE\" }
+
+  [servers.shop]
+  address = \"postgres://backup@db1.example.com/shop\"
+
+Examples:
+  holdfast apply fleet.toml
+  holdfast apply fleet.toml --check --prune";
+
+pub(super) const FLEET: &str = "\
+The output has no secrets. It names a file for each of them.
+
+Examples:
+  holdfast fleet";
 
 pub(super) const UNPROTECT: &str = "\
 This removes the source with its schedules, jobs, slots and channels. If it was the last source of
@@ -375,7 +398,7 @@ mod tests {
         let texts = [
             START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
             ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
-            COPY, UNPROTECT, KEYS, JOB, HOLD, STANDBY,
+            COPY, UNPROTECT, KEYS, JOB, HOLD, STANDBY, APPLY, FLEET,
         ];
         for line in texts.iter().flat_map(|text| text.lines()) {
             let line = line.trim();

@@ -283,6 +283,12 @@ pub enum HoldCommand {
 /// Arguments of `holdfast health`.
 #[derive(Debug, Args)]
 pub struct HealthArgs {
+    /// Only these sources, or those whose names contain these texts
+    #[arg(value_name = "SOURCE")]
+    pub sources: Vec<String>,
+    /// List every problem, source and database of a large fleet
+    #[arg(long)]
+    pub all: bool,
     /// Also report sources whose newest backup is older than this (30d, 36h, 90min)
     #[arg(long, value_name = "AGE", value_parser = times::age)]
     pub max_age: Option<Millis>,

@@ -1,4 +1,4 @@
-//! Arguments of `protect` and `unprotect`.
+//! Arguments of `protect`, `apply` and `unprotect`.
 
 use clap::{Args, ValueHint};
 
@@ -86,6 +86,29 @@ pub struct ProtectArgs {
     pub no_encryption: bool,
     #[command(flatten)]
     pub keys: KeyArgs,
+}
+
+/// Arguments of `apply`.
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// The fleet file, in TOML
+    #[arg(value_hint = ValueHint::FilePath)]
+    pub file: String,
+    /// Only show the difference
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Only show the difference, and exit with 8 if there is one
+    #[arg(long, conflicts_with = "dry_run")]
+    pub check: bool,
+    /// First make a cluster of the coordinators in --coordinator, if all of them are new
+    #[arg(long, conflicts_with_all = ["dry_run", "check"])]
+    pub init: bool,
+    /// Also remove what the file does not have. Backups always stay
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not ask
+    #[arg(long, short = 'y')]
+    pub yes: bool,
 }
 
 /// Arguments of `unprotect`.

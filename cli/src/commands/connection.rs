@@ -63,7 +63,18 @@ async fn put(
         uri,
         alter,
     };
-    let view = ConnectionsView::from(vec![api.put_connection(request).await?]);
+    let connections = match api.put_connection(request.clone()).await {
+        Ok(connection) => vec![connection],
+        Err(refusal) => {
+            let compared = v1::CompareRequest {
+                connection: Some(request.clone()),
+                ..v1::CompareRequest::default()
+            };
+            super::repeated_add::accept_if_same(context, api, refusal, compared).await?;
+            api.list_connections(&request.name).await?.connections
+        }
+    };
+    let view = ConnectionsView::from(connections);
     context.output.result(&view, || view.text());
     Ok(())
 }

@@ -14,7 +14,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
         return acknowledge(context, &api, warning, until).await;
     }
     let asked = Health::ask(&api, v1::ListJobsRequest::default()).await;
-    let health = match asked {
+    let mut health = match asked {
         Ok(health) => health,
         Err(fault) if arguments.nagios => {
             // A plugin reports on stdout, and an unreachable cluster is critical.
@@ -25,7 +25,12 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
         Err(fault) => return Err(fault),
     };
     let now = context.env.clock.now();
-    let problems = health.problems(now, arguments.max_age);
+    let mut problems = health.problems(now, arguments.max_age);
+    if !arguments.sources.is_empty() && !health.sources.is_empty() {
+        keep_sources(&mut health, &arguments.sources)?;
+        let own = health.problems(now, arguments.max_age);
+        problems.retain(|problem| own.contains(problem));
+    }
     let worst = problems.iter().map(|problem| problem.level).max();
     let mut view = HealthView::new(&health.sources, problems, now);
     view.add_acknowledged(health.acknowledged(now));
@@ -34,7 +39,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
         if arguments.nagios {
             view.line()
         } else {
-            view.text(arguments.ids)
+            view.text(arguments.ids, arguments.all)
         }
     });
     Ok(match (arguments.nagios, worst) {
@@ -42,6 +47,43 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
         (false, None) => Exit::Ok,
         (false, Some(_)) => Exit::Problems,
     })
+}
+
+/// Leaves out the sources that no text names, with all that belongs to them.
+fn keep_sources(health: &mut Health, texts: &[String]) -> Result<(), Fault> {
+    let mut kept = Vec::new();
+    for text in texts {
+        let names = health.sources.iter().map(|source| source.name.clone());
+        let mut matches: Vec<String> = names
+            .filter(|name| name.contains(text.trim_matches('*')))
+            .collect();
+        if matches.is_empty() {
+            return Err(
+                Fault::not_found(format!("no source has {text} in its name"))
+                    .hint("list them with `holdfast source list`"),
+            );
+        }
+        if matches.contains(text) {
+            matches = vec![text.clone()];
+        }
+        kept.extend(matches);
+    }
+    health.sources.retain(|source| kept.contains(&source.name));
+    health
+        .schedules
+        .retain(|schedule| kept.contains(&schedule.source));
+    health
+        .status
+        .holds
+        .retain(|hold| kept.contains(&hold.source));
+    health
+        .status
+        .foreign_slots
+        .retain(|slot| kept.contains(&slot.source));
+    if let Some(jobs) = &mut health.jobs {
+        jobs.retain(|job| kept.contains(&job.source));
+    }
+    Ok(())
 }
 
 async fn acknowledge(

@@ -15,7 +15,21 @@ pub(super) async fn run(context: &Context, command: NotifyCommand) -> Result<Exi
     let output = &context.output;
     match command {
         NotifyCommand::Add(arguments) => {
-            let channel = api.put_channel(request(context, *arguments).await?).await?;
+            let request = request(context, *arguments).await?;
+            let channel = match api.put_channel(request.clone()).await {
+                Ok(channel) => channel,
+                Err(refusal) => {
+                    let compared = v1::CompareRequest {
+                        channel: Some(request.clone()),
+                        ..v1::CompareRequest::default()
+                    };
+                    super::repeated_add::accept_if_same(context, &api, refusal, compared).await?;
+                    let mut channels = api.list_channels().await?.channels.into_iter();
+                    channels
+                        .find(|channel| channel.name == request.name)
+                        .unwrap_or_default()
+                }
+            };
             let name = &channel.name;
             let destination = &channel.destination;
             output.result(&channel, || {

@@ -9,6 +9,8 @@ mod replica;
 mod report;
 mod standby;
 
+pub(crate) use earlier_run::run_incremental;
+
 use holdfast_client::setup::{keep_store, test_store};
 use holdfast_client::{ControlApi, SourceState, v1};
 use holdfast_types::Fault;

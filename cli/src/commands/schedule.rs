@@ -31,12 +31,20 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let keys = arguments.keys.clone();
             let kdf = arguments.kdf.clone();
             let encryption = keys::read_keys(context, &keys, kdf.as_deref(), true).await?;
-            let made = api
-                .create_schedule(v1::CreateScheduleRequest {
-                    encryption,
-                    ..create(context, *arguments)?
-                })
-                .await?;
+            let request = v1::CreateScheduleRequest {
+                encryption,
+                ..create(context, *arguments)?
+            };
+            let schedules = super::repeated_add::find_same_schedule(&api, &request).await?;
+            let label = label.or_else(|| Some(schedules.first()?.label.clone()));
+            let made = if schedules.is_empty() {
+                api.create_schedule(request).await?
+            } else {
+                v1::CreateScheduleResponse {
+                    schedules,
+                    existed: true,
+                }
+            };
             if made.existed {
                 let label = label.unwrap_or_default();
                 context.output.note(format!(

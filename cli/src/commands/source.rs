@@ -21,7 +21,21 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
     match command {
         SourceCommand::Add(arguments) => {
             let members = read_source_members(context, &arguments)?;
-            let source = api.register_source(request(arguments, &members)?).await?;
+            let request = request(arguments, &members)?;
+            let source = match api.register_source(request.clone()).await {
+                Ok(source) => source,
+                Err(refusal) => {
+                    let compared = v1::CompareRequest {
+                        source: Some(request.clone()),
+                        ..v1::CompareRequest::default()
+                    };
+                    super::repeated_add::accept_if_same(context, &api, refusal, compared).await?;
+                    let mut sources = api.list_sources().await?.sources.into_iter();
+                    sources
+                        .find(|source| source.name == request.name)
+                        .unwrap_or_default()
+                }
+            };
             report_setting_origins(context, &members);
             show(context, source);
         }
@@ -83,6 +97,7 @@ async fn check(
     members: Vec<String>,
 ) -> Result<Exit, Fault> {
     let request = v1::CheckSourceRequest {
+        proposed: None,
         schedule: None,
         name: name.clone(),
         members,

@@ -85,7 +85,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
             Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
         );
     }
-    let is_clean = Box::pin(remove(context, &api, &arguments)).await?;
+    let is_clean = Box::pin(remove_source(context, &api, name, arguments.server_is_lost)).await?;
     if !is_clean {
         left.push("the server's replication slots and publications whose names begin with holdfast_: drop them if it comes back".to_owned());
     }
@@ -108,12 +108,12 @@ fn list(heading: &str, items: &[String]) -> String {
 }
 
 /// Removes all that the cluster has of a source. Returns whether its server has dropped the slots.
-async fn remove(
+pub(crate) async fn remove_source(
     context: &Context,
     api: &dyn ControlApi,
-    arguments: &UnprotectArgs,
+    name: &str,
+    is_lost: bool,
 ) -> Result<bool, Fault> {
-    let name = &arguments.name;
     let clock = &context.env.clock;
     let deadline = clock.monotonic() + TIMEOUT;
     let lost_at = clock.monotonic() + TIMEOUT_IF_LOST;
@@ -122,7 +122,7 @@ async fn remove(
         let holdings = Holdings::fetch(api, name).await?;
         holdings.stop(api).await?;
         let is_clean = holdings.holds.is_empty();
-        let is_given_up = arguments.server_is_lost && clock.monotonic() > lost_at;
+        let is_given_up = is_lost && clock.monotonic() > lost_at;
         if holdings.schedules.is_empty() && holdings.jobs.is_empty() && (is_clean || is_given_up) {
             match api.drop_source(name).await {
                 // A worker has not let go of a cancelled job yet.

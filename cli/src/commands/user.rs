@@ -56,12 +56,26 @@ async fn put(
         alter,
         no_password: arguments.no_password,
     };
+    let mut plain = request.clone();
     if !arguments.no_password {
         let password = password::read(context, arguments.password_file.as_deref()).await?;
-        // The password never leaves this process. The coordinators receive only its verifier.
+        plain.password = String::from(&*password);
+        // The coordinators receive only the verifier, unless they must compare an existing user's password.
         request.password = verifier_of(&password, context.env.entropy.as_ref())?.to_string();
     }
-    let view = UsersView::from(vec![api.put_user(request).await?]);
+    let users = match api.put_user(request.clone()).await {
+        Ok(user) => vec![user],
+        Err(refusal) => {
+            let compared = v1::CompareRequest {
+                user: Some(plain),
+                ..v1::CompareRequest::default()
+            };
+            super::repeated_add::accept_if_same(context, api, refusal, compared).await?;
+            let users = api.list_users().await?.users.into_iter();
+            users.filter(|user| user.name == request.name).collect()
+        }
+    };
+    let view = UsersView::from(users);
     context.output.result(&view, || view.text());
     Ok(())
 }

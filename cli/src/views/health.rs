@@ -10,8 +10,27 @@ use crate::output::Table;
 /// The number of statements that the text advises.
 const ADVICE_SHOWN: usize = 3;
 
+/// A longer list is cut to its first [`SHORT_LIST`] items, so that a large fleet fits on one screen.
+const MAX_WHOLE_LIST: usize = 10;
+const SHORT_LIST: usize = 6;
+
+/// Returns the items to show, and the line that counts the others.
+fn shorten<'a, T>(items: &'a [T], lists_all: bool, noun: &str) -> (&'a [T], String) {
+    if lists_all || items.len() <= MAX_WHOLE_LIST {
+        return (items, String::new());
+    }
+    let (shown, others) = items.split_at(SHORT_LIST);
+    (
+        shown,
+        format!(
+            "and {} more {noun}s: name a source, or add --all\n",
+            others.len()
+        ),
+    )
+}
+
 /// The latest time to which a source, or a part of it, can be restored.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(super) struct ProtectionView {
     source: String,
     /// If this and `tables` are both empty, the entry covers the whole source.
@@ -222,16 +241,7 @@ impl HealthView {
         Self::new(&[], vec![problem], Timestamp::default())
     }
 
-    pub(crate) fn text(&self, has_ids: bool) -> String {
-        let table = ProtectionView::table(&self.sources);
-        let mut sources = if table.is_empty() {
-            String::new()
-        } else {
-            format!("{table}\n\n")
-        };
-        if !self.comparisons.is_empty() {
-            sources = format!("{sources}{}\n\n", ComparisonView::table(&self.comparisons));
-        }
+    pub(crate) fn text(&self, has_ids: bool, lists_all: bool) -> String {
         let acknowledged = self
             .acknowledged
             .iter()
@@ -248,13 +258,37 @@ impl HealthView {
             }
             return table.to_string();
         }
-        sources += &self.describe_advice();
-        sources.extend(acknowledged.map(|(problem, level)| format!("{level}: {}\n", problem.what)));
-        match (self.healthy, self.sources.as_slice()) {
-            (true, []) => "no source is registered, and nothing needs attention".to_owned(),
-            (true, _) => format!("{sources}all is well"),
-            (false, _) => format!("{sources}{}", ProblemView::list(&self.problems)),
+        if self.healthy && self.sources.is_empty() {
+            return "no source is registered, and nothing needs attention".to_owned();
         }
+        let mut text = String::new();
+        if !self.healthy {
+            let (shown, more) = shorten(&self.problems, lists_all, "problem");
+            text += &format!("{}{more}\n", ProblemView::list(shown));
+        }
+        if !self.sources.is_empty() {
+            let mut sources = self.sources.clone();
+            if sources.len() > MAX_WHOLE_LIST {
+                // A source without a backup is among the problems, or needs no backup.
+                sources.sort_by_key(|source| {
+                    (
+                        source.protected_until.is_none(),
+                        source.protected_until.clone(),
+                    )
+                });
+            }
+            let (shown, more) = shorten(&sources, lists_all, "source");
+            text += &format!("{}\n{more}\n", ProtectionView::table(shown));
+        }
+        if !self.comparisons.is_empty() && (lists_all || self.comparisons.len() <= SHORT_LIST) {
+            text += &format!("{}\n\n", ComparisonView::table(&self.comparisons));
+        }
+        text += &self.describe_advice();
+        text.extend(acknowledged.map(|(problem, level)| format!("{level}: {}\n", problem.what)));
+        if self.healthy {
+            text += "all is well";
+        }
+        text.trim_end().to_owned()
     }
 
     fn describe_advice(&self) -> String {
@@ -330,15 +364,14 @@ mod tests {
         };
         let ill = HealthView::new(&sources, vec![problem], now());
         assert_eq!(
-            ill.text(false),
+            ill.text(false, false),
             "\
-SOURCE  SCOPE  PROTECTED UNTIL       AGE     COLLECTION
-bank    all    2026-12-23T11:00:00Z  60 min  file:///b
-shop    all    no backup             -       -
-
 warning: worker w | 1 is missing, since 2026-12-23T11:30:00Z
   holdfast worker remove w
-"
+
+SOURCE  SCOPE  PROTECTED UNTIL       AGE     COLLECTION
+bank    all    2026-12-23T11:00:00Z  60 min  file:///b
+shop    all    no backup             -       -"
         );
         assert_eq!(
             ill.line(),
@@ -346,12 +379,32 @@ warning: worker w | 1 is missing, since 2026-12-23T11:30:00Z
         );
         let well = HealthView::new(&sources, Vec::new(), now());
         assert!(
-            well.text(false).ends_with("\n\nall is well"),
+            well.text(false, false).ends_with("\n\nall is well"),
             "{}",
-            well.text(false)
+            well.text(false, false)
         );
         assert_eq!(well.line(), "HOLDFAST OK - all is well");
-        let empty = HealthView::new(&[], Vec::new(), now()).text(false);
+        let empty = HealthView::new(&[], Vec::new(), now()).text(false, false);
         assert!(empty.starts_with("no source is registered"), "{empty}");
+    }
+
+    #[test]
+    fn a_hundred_sources_fit_on_one_screen_with_the_oldest_first() {
+        let sources: Vec<_> = (0..100)
+            .map(|number| v1::Source {
+                name: format!("db{number}"),
+                protection: vec![v1::Protection {
+                    until: format!("2026-12-{}T11:00:00Z", if number == 77 { 20 } else { 23 }),
+                    ..v1::Protection::default()
+                }],
+                ..v1::Source::default()
+            })
+            .collect();
+        let view = HealthView::new(&sources, Vec::new(), now());
+        let text = view.text(false, false);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines.len() < 24 && lines[1].starts_with("db77 "), "{text}");
+        assert!(text.contains("and 94 more sources"), "{text}");
+        assert!(view.text(false, true).lines().count() > 100);
     }
 }

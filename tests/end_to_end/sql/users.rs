@@ -126,7 +126,9 @@ fn users_log_in_over_tls_and_leave_no_password_behind() {
         "--password-file",
         &files.path("password"),
     ]);
-    assert_eq!(again.code, 4, "{}", again.stderr);
+    assert_eq!(again.code, 0, "{}", again.stderr);
+    let other = place.holdfast(&["user", "add", "ann", "--no-password"]);
+    assert_eq!(other.code, 4, "{}", other.stderr);
     let listed = place.holdfast(&["--json", "user", "list"]);
     assert_eq!(listed.json()["users"][0]["name"], "ann");
 

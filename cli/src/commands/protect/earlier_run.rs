@@ -286,7 +286,10 @@ pub(super) async fn change(
 }
 
 /// Starts an incremental, because a follower takes its options from its chain's newest backup.
-async fn run_incremental(api: &dyn ControlApi, pair: &[v1::Schedule]) -> Result<(), Fault> {
+pub(crate) async fn run_incremental(
+    api: &dyn ControlApi,
+    pair: &[v1::Schedule],
+) -> Result<(), Fault> {
     let is_incremental = |schedule: &&v1::Schedule| schedule.layer() == ScheduledLayer::Incremental;
     let Some(schedule) = pair
         .iter()

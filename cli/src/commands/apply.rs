@@ -1,0 +1,134 @@
+//! `holdfast apply` and `holdfast fleet`.
+
+use holdfast_client::ControlApi;
+use holdfast_types::{Fault, count_of};
+use serde_json::json;
+
+use crate::args::ApplyArgs;
+use crate::context::Context;
+use crate::exit::Exit;
+use crate::fleet::{Change, Declaration, FleetPlan, Step, form_cluster, write_fleet_file};
+use crate::output::printable_lines;
+
+pub(super) async fn run(context: &Context, arguments: ApplyArgs) -> Result<Exit, Fault> {
+    let fleet = match Box::pin(Declaration::read(&context.env, &arguments.file)).await {
+        Ok(fleet) => fleet,
+        Err(faults) => return Ok(refuse(context, &faults)),
+    };
+    let api = context.client()?;
+    if arguments.init {
+        Box::pin(form_cluster(context, &api, &fleet)).await?;
+    }
+    let plan = Box::pin(FleetPlan::make(&api, &fleet, arguments.prune)).await?;
+    if !plan.faults.is_empty() {
+        return Ok(refuse(context, &plan.faults));
+    }
+    let document = json!({ "steps": plan.steps, "undeclared": plan.undeclared });
+    context
+        .output
+        .result(&document, || describe_plan(&plan, &arguments.file));
+    if plan.steps.is_empty() || arguments.dry_run {
+        return Ok(Exit::Ok);
+    }
+    if arguments.check {
+        return Ok(Exit::Problems);
+    }
+    if !arguments.yes && !context.confirm("Apply these changes?".to_owned()).await {
+        return Err(
+            Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
+        );
+    }
+    Box::pin(take_steps(context, &api, &plan.steps)).await
+}
+
+pub(super) async fn print_fleet(context: &Context) -> Result<Exit, Fault> {
+    let text = write_fleet_file(&context.client()?).await?;
+    context
+        .output
+        .result(&json!({ "file": text }), || text.clone());
+    Ok(Exit::Ok)
+}
+
+fn refuse(context: &Context, faults: &[Fault]) -> Exit {
+    for fault in faults {
+        context.output.error(fault);
+    }
+    context.output.note("nothing was changed");
+    faults.first().map_or(Exit::Failed, Exit::of)
+}
+
+fn describe_plan(plan: &FleetPlan, file: &str) -> String {
+    let mut lines = Vec::new();
+    for step in &plan.steps {
+        let sign = match step.change {
+            Change::Add => '+',
+            Change::Update => '~',
+            Change::Remove => '-',
+        };
+        lines.push(format!("{sign} {} {}", step.kind, step.name));
+        lines.extend(step.details.iter().map(|detail| format!("    {detail}")));
+    }
+    if plan.steps.is_empty() {
+        lines.push(format!("the cluster has all that {file} declares"));
+    }
+    if !plan.undeclared.is_empty() {
+        lines.push("These are not in the file, and stay unless you add --prune:".to_owned());
+        lines.extend(
+            plan.undeclared
+                .iter()
+                .map(|step| format!("  {} {}", step.kind, step.name)),
+        );
+    }
+    printable_lines(&lines.join("\n"))
+}
+
+/// New stores and servers come first, and are taken back if the cluster then refuses a schedule. After that point,
+/// a step that fails does not stop the others.
+async fn take_steps(
+    context: &Context,
+    api: &dyn ControlApi,
+    steps: &[Step],
+) -> Result<Exit, Fault> {
+    let mut reversals = Vec::new();
+    let mut rest = Vec::new();
+    let preparing = async {
+        for step in steps {
+            if let Some(reversal) = step.reverse() {
+                step.take(context, api).await?;
+                reversals.push(reversal);
+            } else {
+                rest.push(step);
+            }
+        }
+        for step in &rest {
+            step.rehearse(api).await?;
+        }
+        Ok::<_, Fault>(())
+    };
+    if let Err(fault) = Box::pin(preparing).await {
+        context.output.error(&fault);
+        for reversal in reversals.iter().rev() {
+            reversal.take(context, api).await?;
+        }
+        context.output.note("nothing was changed");
+        return Ok(Exit::of(&fault));
+    }
+    let mut failures = 0;
+    for step in rest {
+        if let Err(fault) = step.take(context, api).await {
+            context.output.error(&fault);
+            failures += 1;
+        }
+    }
+    let changes = count_of(steps.len() as u64, "change");
+    if failures > 0 {
+        context.output.warning(&format!(
+            "{failures} of {changes} failed; the next run makes only those"
+        ));
+        return Ok(Exit::Failed);
+    }
+    context.output.note(format!(
+        "{changes} made; `holdfast health` shows how the fleet is doing"
+    ));
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,209 @@
+//! Declares a schedule: what `protect` would create, with the entry's settings in place of its defaults.
+
+use holdfast_client::setup::Protection;
+use holdfast_client::v1;
+use holdfast_postgres_local::Dsn;
+use holdfast_postgres_local::server_address::MAINTENANCE;
+use holdfast_types::Fault;
+use toml::Value;
+
+use super::{Declaration, read_store_uri, require};
+use crate::fleet::entries::{CopyEntry, List, ScheduleEntry};
+use crate::fleet::secrets::{SecretForm, SecretReader, refuse_secret_parameters};
+
+#[derive(Clone)]
+pub(in crate::fleet) struct DeclaredSchedule {
+    pub(in crate::fleet) request: v1::CreateScheduleRequest,
+    /// What the checks of its server need to know.
+    pub(in crate::fleet) protection: Protection,
+}
+
+impl DeclaredSchedule {
+    /// Lists the stores of its collection and of its copy.
+    pub(in crate::fleet) fn list_stores(&self) -> impl Iterator<Item = &String> {
+        let request = &self.request;
+        let of_copy = request
+            .copy
+            .iter()
+            .flat_map(|copy| copy.to.iter().chain(&copy.more_to));
+        [&request.into]
+            .into_iter()
+            .chain(&request.more_into)
+            .chain(of_copy)
+    }
+}
+
+/// Returns the database that an address names, as `protect` reads it. No database stands for all.
+pub(in crate::fleet) fn list_default_databases(members: &[v1::Member]) -> Vec<String> {
+    let named = members.first().filter(|member| {
+        let address = member.address.split('?').next().unwrap_or_default();
+        address.trim_end_matches('/').matches('/').count() > 2
+    });
+    let database = named.and_then(|member| Some(member.address.parse::<Dsn>().ok()?.database));
+    database
+        .into_iter()
+        .filter(|name| name != MAINTENANCE)
+        .collect()
+}
+
+impl Declaration {
+    pub(super) async fn declare_schedule(
+        &self,
+        label: &str,
+        entry: ScheduleEntry,
+        secrets: &mut SecretReader<'_>,
+    ) -> Result<DeclaredSchedule, Fault> {
+        let protection = self.choose_protection(&entry)?;
+        let encryption = read_keys(&entry, secrets).await?;
+        let (into, more_into) = self.read_collection(entry.into, "into")?;
+        let usual = protection.request(&into);
+        let calendar = usual.keep_calendar.unwrap_or_default();
+        let mut options = usual.options.clone().unwrap_or_default();
+        for (name, value) in entry.options.unwrap_or_default() {
+            let values = list_option_values(value);
+            options.given.push(v1::JobOption { name, values });
+        }
+        let request = v1::CreateScheduleRequest {
+            label: label.to_owned(),
+            target: Some(v1::Target {
+                databases: protection.databases.clone(),
+                tables: List::into_items(entry.tables),
+            }),
+            more_into,
+            encryption,
+            recurring: entry.recurring.unwrap_or(usual.recurring),
+            full_backup: entry.full_backup.unwrap_or(usual.full_backup),
+            time_zone: entry.time_zone.unwrap_or_default(),
+            keep_fulls: entry.keep_fulls.unwrap_or(usual.keep_fulls),
+            keep_calendar: Some(complete_calendar(v1::Calendar {
+                daily: entry.keep_daily,
+                weekly: entry.keep_weekly,
+                monthly: entry.keep_monthly.or(calendar.monthly),
+                yearly: entry.keep_yearly,
+                shed: entry.shed.or(calendar.shed),
+            })),
+            revision_history: entry.revision_history.unwrap_or_default(),
+            execution_locality: entry.execution_locality.unwrap_or_default(),
+            on_execution_failure: entry.on_execution_failure.unwrap_or_default(),
+            on_previous_running: entry.on_previous_running.unwrap_or_default(),
+            ignore_existing_backups: entry.ignore_existing_backups.unwrap_or_default(),
+            copy: entry.copy.map(|copy| self.declare_copy(copy)).transpose()?,
+            options: Some(options),
+            ..usual
+        };
+        Ok(DeclaredSchedule {
+            request,
+            protection,
+        })
+    }
+
+    fn choose_protection(&self, entry: &ScheduleEntry) -> Result<Protection, Fault> {
+        let server = self.find_server(require(entry.server.as_ref(), "server")?)?;
+        let mut protection = Protection::of(&server.name);
+        protection.databases = match (&entry.databases, &entry.tables) {
+            (None, None) => list_default_databases(&server.members),
+            (databases, _) => List::into_items(databases.clone()),
+        };
+        match entry.recovery_point.as_deref() {
+            None => {}
+            Some("none") => protection.recovery_point = None,
+            Some(time) => protection.recovery_point = Some(time.to_owned()),
+        }
+        if let Some(age) = &entry.keep {
+            protection.set_keep(age);
+        }
+        match entry.prove.as_deref() {
+            None => {}
+            Some("never") => protection.restore_test = None,
+            Some(cadence) => protection.restore_test = Some(cadence.to_owned()),
+        }
+        if protection.restore_test.is_some() && entry.prove_into.is_some() {
+            protection.restore_test_into = Some(self.check_server(entry.prove_into.clone())?);
+        }
+        Ok(protection)
+    }
+
+    /// Returns the default store, and those of localities.
+    fn read_collection(
+        &self,
+        stores: Option<List<String>>,
+        setting: &str,
+    ) -> Result<(String, Vec<String>), Fault> {
+        let mut uris = Vec::new();
+        for store in List::into_items(stores) {
+            refuse_secret_parameters(&store)?;
+            self.resolve_store(&store)?;
+            uris.push(read_store_uri(&store)?);
+        }
+        let mut uris = uris.into_iter();
+        Ok((require(uris.next(), setting)?, uris.collect()))
+    }
+
+    fn declare_copy(&self, entry: CopyEntry) -> Result<v1::CopyOptions, Fault> {
+        let (to, more_to) = self.read_collection(entry.to, "copy.to")?;
+        Ok(v1::CopyOptions {
+            to: Some(to),
+            more_to,
+            keep: Some(entry.keep.unwrap_or_default()),
+            keep_fulls: Some(entry.keep_fulls.unwrap_or_default()),
+            keep_calendar: Some(complete_calendar(v1::Calendar {
+                daily: entry.keep_daily,
+                weekly: entry.keep_weekly,
+                monthly: entry.keep_monthly,
+                yearly: entry.keep_yearly,
+                shed: entry.shed,
+            })),
+            merge_localities: Some(entry.merge_localities.unwrap_or_default()),
+            tested: Some(entry.tested.unwrap_or_default()),
+        })
+    }
+}
+
+/// Sets every rule, because an update keeps the rules that it does not name.
+fn complete_calendar(calendar: v1::Calendar) -> v1::Calendar {
+    let counts = [
+        calendar.daily(),
+        calendar.weekly(),
+        calendar.monthly(),
+        calendar.yearly(),
+    ];
+    let [daily, weekly, monthly, yearly] = counts.map(Some);
+    v1::Calendar {
+        daily,
+        weekly,
+        monthly,
+        yearly,
+        shed: Some(calendar.shed() && counts != [0; 4]),
+    }
+}
+
+fn list_option_values(value: Value) -> Vec<String> {
+    match value {
+        Value::String(text) => vec![text],
+        Value::Array(items) => items.into_iter().flat_map(list_option_values).collect(),
+        other => vec![other.to_string()],
+    }
+}
+
+async fn read_keys(
+    entry: &ScheduleEntry,
+    secrets: &mut SecretReader<'_>,
+) -> Result<Option<v1::EncryptionKeys>, Fault> {
+    if entry.encrypted == Some(false) {
+        return Ok(None);
+    }
+    let mut keys = v1::EncryptionKeys {
+        passphrase: secrets
+            .read(entry.passphrase.as_ref(), SecretForm::Passphrase)
+            .await?,
+        ..v1::EncryptionKeys::default()
+    };
+    for uri in List::into_items(entry.kms.clone()) {
+        keys.kms.push(secrets.read_text(&uri).await?);
+    }
+    if keys.passphrase.is_empty() && keys.kms.is_empty() {
+        return Err(Fault::invalid("the backups have no key")
+            .hint(r#"add passphrase = { file = "PATH" }, or kms, or encrypted = false"#));
+    }
+    Ok(Some(keys))
+}

@@ -1,0 +1,318 @@
+//! The steps that make a cluster match a fleet file.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_proto::wire_to_fault;
+use holdfast_types::{ErrorCode, Fault, ScheduledLayer};
+use serde::Serialize;
+use std::time::Duration;
+
+use super::declaration::DeclaredStandby;
+use crate::commands::{remove_source, run_incremental};
+use crate::context::Context;
+
+/// The interval at which a new standby looks for its first backup.
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the job of a new standby is looked at, before it is left to itself.
+const START_POLLS: u32 = 60;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Change {
+    Add,
+    Update,
+    Remove,
+}
+
+/// One difference between the file and the cluster.
+#[derive(Serialize)]
+pub(crate) struct Step {
+    pub(crate) change: Change,
+    pub(crate) kind: &'static str,
+    pub(crate) name: String,
+    pub(crate) details: Vec<String>,
+    #[serde(skip)]
+    pub(super) call: Call,
+}
+
+/// What a step asks of the cluster.
+#[derive(Clone)]
+pub(super) enum Call {
+    PutStore(v1::PutConnectionRequest),
+    AddServer(v1::RegisterSourceRequest),
+    UpdateServer(v1::RegisterSourceRequest),
+    AddSchedule {
+        request: Box<v1::CreateScheduleRequest>,
+        /// The pair that has the label so far.
+        replaced: Vec<u64>,
+    },
+    UpdateSchedule(Box<v1::AlterScheduleRequest>),
+    AddStandby(Box<DeclaredStandby>),
+    PutAlarm(v1::PutChannelRequest),
+    PutUser(v1::PutUserRequest),
+    Grant(v1::RoleRequest),
+    Revoke(v1::RoleRequest),
+    RemoveUser,
+    RemoveAlarm,
+    RemoveStandby(u64),
+    RemoveSchedule(Vec<u64>),
+    RemoveHold(u64),
+    RemoveServer,
+    RemoveStore,
+}
+
+pub(crate) fn describe_difference(difference: &v1::Difference) -> String {
+    let v1::Difference {
+        setting,
+        present,
+        wanted,
+    } = difference;
+    if present.is_empty() && wanted.is_empty() {
+        return format!("{setting}: another secret");
+    }
+    let unset = match setting.as_str() {
+        "databases" | "tables" => "all",
+        _ => "none",
+    };
+    let [present, wanted] =
+        [present, wanted].map(|value| if value.is_empty() { unset } else { value });
+    format!("{setting}: {present} → {wanted}")
+}
+
+impl Step {
+    pub(super) fn new(change: Change, name: &str, call: Call) -> Self {
+        let kind = match call {
+            Call::PutStore(_) | Call::RemoveStore => "store",
+            Call::AddServer(_) | Call::UpdateServer(_) | Call::RemoveServer => "server",
+            Call::AddSchedule { .. } | Call::UpdateSchedule(_) | Call::RemoveSchedule(_) => {
+                "schedule"
+            }
+            Call::AddStandby(_) | Call::RemoveStandby(_) => "standby",
+            Call::RemoveHold(_) => "slots",
+            Call::PutAlarm(_) | Call::RemoveAlarm => "alarm",
+            Call::PutUser(_) | Call::RemoveUser => "user",
+            Call::Grant(_) | Call::Revoke(_) => "role",
+        };
+        let mut details = Vec::new();
+        if matches!(call, Call::RemoveServer) {
+            details.push(
+                "its protection ends at once; to rename a server, first apply without --prune"
+                    .to_owned(),
+            );
+        }
+        Self {
+            change,
+            kind,
+            name: name.to_owned(),
+            details,
+            call,
+        }
+    }
+
+    /// Returns `None` if the cluster has the thing as it is declared.
+    pub(super) fn of_comparison(
+        name: &str,
+        comparison: &v1::Comparison,
+        call: Call,
+    ) -> Option<Self> {
+        let change = match (comparison.exists, comparison.differences.as_slice()) {
+            (false, _) => Change::Add,
+            (true, []) => return None,
+            (true, _) => Change::Update,
+        };
+        Some(Self {
+            details: comparison
+                .differences
+                .iter()
+                .map(describe_difference)
+                .collect(),
+            ..Self::new(change, name, call)
+        })
+    }
+
+    /// Returns the step that takes this one back, if this one adds something that does nothing by itself.
+    pub(crate) fn reverse(&self) -> Option<Self> {
+        let call = match &self.call {
+            Call::PutStore(store) if !store.alter => Call::RemoveStore,
+            Call::AddServer(_) => Call::RemoveServer,
+            _ => return None,
+        };
+        Some(Self::new(Change::Remove, &self.name, call))
+    }
+
+    /// Lets the cluster check a new schedule, once it has the server and the store.
+    pub(crate) async fn rehearse(&self, api: &dyn ControlApi) -> Result<(), Fault> {
+        let Call::AddSchedule { request, .. } = &self.call else {
+            return Ok(());
+        };
+        let rehearsal = v1::CreateScheduleRequest {
+            dry_run: true,
+            if_not_exists: false,
+            ..*request.clone()
+        };
+        api.create_schedule(rehearsal)
+            .await
+            .map(drop)
+            .map_err(|fault| self.blame(fault))
+    }
+
+    pub(crate) async fn take(&self, context: &Context, api: &dyn ControlApi) -> Result<(), Fault> {
+        let name = &self.name;
+        let outcome = match self.call.clone() {
+            Call::PutStore(store) => api.put_connection(store).await.map(drop),
+            Call::AddServer(server) => api.register_source(server).await.map(drop),
+            Call::UpdateServer(server) => api.update_source(server).await.map(drop),
+            Call::AddSchedule { request, replaced } => add_schedule(api, *request, &replaced).await,
+            Call::UpdateSchedule(update) => update_schedule(api, *update).await,
+            Call::AddStandby(standby) => add_standby(context, api, *standby).await,
+            Call::PutAlarm(alarm) => api.put_channel(alarm).await.map(drop),
+            Call::PutUser(user) => api.put_user(user).await.map(drop),
+            Call::Grant(role) => api.grant_role(role).await.map(drop),
+            Call::Revoke(role) => api.revoke_role(role).await.map(drop),
+            Call::RemoveUser => api.drop_user(name).await,
+            Call::RemoveAlarm => api.drop_channel(name).await,
+            Call::RemoveStandby(job) => remove_standby(api, job).await,
+            Call::RemoveSchedule(pair) => drop_schedules(api, &pair).await,
+            Call::RemoveServer => Box::pin(remove_source(context, api, name, false))
+                .await
+                .map(drop),
+            Call::RemoveHold(hold) => api
+                .drop_hold(v1::DropHoldRequest { hold, force: false })
+                .await
+                .map(drop),
+            Call::RemoveStore => api.drop_connection(name).await,
+        };
+        outcome.map_err(|fault| self.blame(fault))
+    }
+
+    fn blame(&self, fault: Fault) -> Fault {
+        fault.context(format_args!("{} {}", self.kind, self.name))
+    }
+}
+
+/// Lets the operators and restorers of a source use its collection.
+async fn allow_collection(api: &dyn ControlApi, pair: &[v1::Schedule]) -> Result<(), Fault> {
+    let Some(schedule) = pair.first() else {
+        return Ok(());
+    };
+    for store in schedule.locality_stores.values().chain([&schedule.into]) {
+        let allowed = v1::AllowedStore {
+            prefix: store.clone(),
+            source: schedule.source.clone(),
+        };
+        api.allow_store(allowed).await?;
+    }
+    Ok(())
+}
+
+async fn add_schedule(
+    api: &dyn ControlApi,
+    request: v1::CreateScheduleRequest,
+    replaced: &[u64],
+) -> Result<(), Fault> {
+    drop_schedules(api, replaced).await?;
+    allow_collection(api, &api.create_schedule(request).await?.schedules).await
+}
+
+async fn update_schedule(
+    api: &dyn ControlApi,
+    update: v1::AlterScheduleRequest,
+) -> Result<(), Fault> {
+    let has_moved = update.into.is_some();
+    let has_options = update.options.is_some();
+    let full = update.schedule;
+    let pair = api.alter_schedule(update).await?.schedules;
+    if has_moved {
+        allow_collection(api, &pair).await?;
+        control_schedule(api, full, "run").await?;
+    } else if has_options {
+        run_incremental(api, &pair).await?;
+    }
+    Ok(())
+}
+
+async fn control_schedule(api: &dyn ControlApi, schedule: u64, verb: &str) -> Result<(), Fault> {
+    let verb = verb.to_owned();
+    api.control_schedule(v1::ControlScheduleRequest { schedule, verb })
+        .await
+        .map(drop)
+}
+
+async fn drop_schedules(api: &dyn ControlApi, pair: &[u64]) -> Result<(), Fault> {
+    for schedule in pair {
+        match control_schedule(api, *schedule, "drop").await {
+            // It has gone with its partner.
+            Err(fault) if fault.code == ErrorCode::NotFound => {}
+            other => other?,
+        }
+    }
+    Ok(())
+}
+
+async fn add_standby(
+    context: &Context,
+    api: &dyn ControlApi,
+    standby: DeclaredStandby,
+) -> Result<(), Fault> {
+    let label = &standby.schedule;
+    let mut has_waited = false;
+    let schedule = loop {
+        let mut schedules = api.list_schedules().await?.schedules.into_iter();
+        let full = schedules.find(|own| own.label == *label && own.layer() == ScheduledLayer::Full);
+        let full = full.ok_or_else(|| Fault::not_found(format!("there is no schedule {label}")))?;
+        if !full.newest_backup.is_empty() {
+            break full;
+        }
+        if full.is_paused() || full.state_kind == "failed" {
+            return Err(Fault::precondition(format!(
+                "{label} has no backup: {}",
+                full.state
+            )));
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            context.output.note(format!("a standby waits for the first backup of {label}; after Ctrl-C, the next run adds the standby"));
+        }
+        tokio::time::sleep(BACKUP_POLL_INTERVAL).await;
+    };
+    let keys = schedule.keys.map(|_| v1::EncryptionKeys {
+        schedule: schedule.id,
+        ..v1::EncryptionKeys::default()
+    });
+    let request = v1::CreateStandbyRequest {
+        restore: Some(v1::SubmitRestoreRequest {
+            encryption: keys,
+            ..standby.restore
+        }),
+        delay: standby.delay,
+        reader: standby.reader,
+        ..v1::CreateStandbyRequest::default()
+    };
+    wait_for_start(api, api.create_standby(request).await?.job).await
+}
+
+/// Waits until the server has accepted a new standby. Its rows may then take hours.
+async fn wait_for_start(api: &dyn ControlApi, job: u64) -> Result<(), Fault> {
+    for _ in 0..START_POLLS {
+        let job = api.get_job(job).await?;
+        if let Some(error) = job.error {
+            return Err(wire_to_fault(error));
+        }
+        let is_built = job
+            .standby
+            .as_ref()
+            .is_some_and(|standby| standby.status.is_some());
+        if is_built || job.rows > 0 || job.has_ended() {
+            break;
+        }
+        tokio::time::sleep(BACKUP_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn remove_standby(api: &dyn ControlApi, job: u64) -> Result<(), Fault> {
+    let request = v1::ControlJobRequest {
+        job,
+        verb: "cancel".to_owned(),
+        reason: "holdfast apply --prune".to_owned(),
+    };
+    api.control_job(request).await.map(drop)
+}
