@@ -18,6 +18,7 @@ pub(super) fn build(release: &Release) -> Result<()> {
         &release.source("packaging/kubernetes"),
         &documents.join("kubernetes"),
     )?;
+    copy_all(&release.source("packaging/helm"), &documents.join("helm"))?;
     for file in [
         "README.md",
         "CHANGELOG.md",

@@ -1,0 +1,54 @@
+{{- if and .Values.prune (not .Values.fleet) }}
+{{- fail "prune without a fleet file would end every protection: add --set-file fleet=fleet.toml" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-fleet
+data:
+  fleet.toml: {{ toJson .Values.fleet }}
+---
+# This is no hook. With --wait, a hook would run only after the coordinators are ready, and they need this job for that.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-apply-{{ .Release.Revision }}
+spec:
+  # The first attempts may precede the coordinators.
+  backoffLimit: 6
+  template:
+    metadata:
+      labels:
+        {{- include "holdfast.labels" . | nindent 8 }}
+        app.kubernetes.io/component: apply
+    spec:
+      {{- include "holdfast.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: apply
+          {{- include "holdfast.container" . | nindent 10 }}
+          args:
+            - apply
+            - /run/fleet/fleet.toml
+            - --coordinator={{ include "holdfast.coordinators" . }}
+            - --init
+            - --yes
+            {{- if .Values.prune }}
+            - --prune
+            {{- end }}
+          env:
+            {{- include "holdfast.env" . | nindent 12 }}
+          volumeMounts:
+            - {name: fleet, mountPath: /run/fleet/fleet.toml, subPath: fleet.toml, readOnly: true}
+            {{- if .Values.fleetSecret }}
+            - {name: fleet-secrets, mountPath: /run/fleet/secrets, readOnly: true}
+            {{- end }}
+            - {name: cluster-key, mountPath: /run/secrets/holdfast, readOnly: true}
+      volumes:
+        - name: fleet
+          configMap: {name: {{ .Release.Name }}-fleet}
+        {{- with .Values.fleetSecret }}
+        - name: fleet-secrets
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- include "holdfast.keyVolume" . | nindent 8 }}
