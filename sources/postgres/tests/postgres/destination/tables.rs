@@ -161,15 +161,12 @@ async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema
         names.contains("customer_old_pkey") && names.contains("customer_old_name"),
         "{names}"
     );
-    // A foreign key follows the table that was restored with it.
+    // A foreign key follows the table that was restored with it. The key to the live app.event is left out.
     let keys = server.psql(
         &database,
         "SELECT confrelid::regclass FROM pg_constraint WHERE conrelid = 'fresh.\"cömment \"\"x\"\"\"'::regclass AND contype = 'f' ORDER BY 1::text",
     );
-    assert!(
-        keys.contains("app.customer_old") && keys.contains("app.event"),
-        "{keys}"
-    );
+    assert_eq!(keys, "app.customer_old");
     server.psql(
         &database,
         "INSERT INTO app.customer_old (name, email, level, note) OVERRIDING USER VALUE VALUES ('next', 'next@x', 3, 'n');
