@@ -3,6 +3,7 @@
 mod greeting;
 mod holder;
 mod session;
+mod task_outcome;
 
 use holdfast_env::Identity;
 use holdfast_proto::v1::worker_link_server::{WorkerLink, WorkerLinkServer};

@@ -1,5 +1,6 @@
 //! A fleet from one file, and its protection through changed passwords and lost processes.
 
+mod cut_off_worker;
 mod hundred_databases;
 
 use holdfast_postgres_testing::{Options, Server};
@@ -96,6 +97,15 @@ impl Fleet {
         ));
     }
 
+    /// The worker must have mounts of its own, from `unshare -m`.
+    fn make_store_read_only(&self, worker: usize) {
+        let pid = self.workers[worker].pid();
+        self.types(&format!(
+            "nsenter -m -t {pid} mount --bind -o ro $PWD/store $PWD/store"
+        ))
+        .assert_ok();
+    }
+
     fn write(&self, file: &str, text: &str) {
         std::fs::write(self.directory.path(file), self.expand(text)).expect("a file is written");
     }
@@ -151,11 +161,15 @@ fn start_server(options: Options) -> Server {
 
 /// Starts a fleet of one server. Returns that server's entry too.
 fn start_shop() -> (Fleet, Server, String) {
+    start_shop_through("")
+}
+
+fn start_shop_through(launcher: &str) -> (Fleet, Server, String) {
     let server = start_server(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");
     server.psql("shop", "CREATE TABLE t (id serial PRIMARY KEY)");
     let mut fleet = Fleet::start(1);
-    fleet.add_worker("", "eu");
+    fleet.add_worker(launcher, "eu");
     fleet.set_password("shop", &server, "first");
     let entry = format!(
         "[servers.shop]\naddress = 'postgres://backup@127.0.0.1:{}/shop'\n",

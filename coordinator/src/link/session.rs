@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{Fault, LogReport, NodeId, WorkerId};
+use holdfast_types::{Fault, LogReport, NodeId};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -16,10 +16,11 @@ use v1::worker_message::Body as Up;
 
 use super::greeting::{HelloError, WorkerHello, greet};
 use super::holder::check_holder;
+use super::task_outcome::{record_task_outcome, retry_on_another_worker};
 use crate::actors::committer::{IncomingReport, MAX_REPORT_BYTES};
 use crate::core::Core;
 use crate::grant::task_grant;
-use crate::leader_term::{LeaderTerm, TermHandle};
+use crate::leader_term::TermHandle;
 use crate::missing_worker::note_missing;
 use crate::sessions::Outbox;
 
@@ -278,7 +279,8 @@ async fn handle_task_report(
         })
     };
     match report {
-        Ok(report) => {
+        Ok(mut report) => {
+            retry_on_another_worker(core, &present.term, &announced.worker, &mut report);
             record_task_outcome(core, &present.term, &announced.worker, &report);
             let incoming = IncomingReport {
                 worker: announced.worker.clone(),
@@ -320,36 +322,6 @@ async fn say_goodbye(core: &Core, present: &TermHandle, announced: &WorkerHello)
             tracing::warn!(%worker, %fault, "cannot record the worker's shutdown; its lease will expire");
         }
     }
-}
-
-/// Records whether a worker's tasks for a member fail or make progress.
-fn record_task_outcome(core: &Core, term: &LeaderTerm, worker: &WorkerId, report: &LeaseReport) {
-    let task = report.lease.task;
-    let failure = match &report.body {
-        LeaseReportBody::Failed { fault } => Some(fault),
-        LeaseReportBody::Plan { last: true, .. }
-        | LeaseReportBody::Checkpoint { .. }
-        | LeaseReportBody::Done { .. } => None,
-        _ => return,
-    };
-    let backoffs = &term.worker_backoffs;
-    if failure.is_none() && !backoffs.knows(task.job) {
-        return;
-    }
-    let now = core.env.clock.monotonic();
-    core.replica.read(|ledger| {
-        let Some(view) = ledger.task(task) else {
-            return;
-        };
-        let part = (task.job, view.member);
-        match failure {
-            Some(fault) if fault.is_retryable() => {
-                backoffs.failed(part, worker, now, ledger.settings())
-            }
-            Some(_) => backoffs.refused(part, worker),
-            None => backoffs.went_on(part, worker),
-        }
-    });
 }
 
 fn into_ledger(core: &Core, report: LeaseReport) -> Report {

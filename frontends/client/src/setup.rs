@@ -311,9 +311,14 @@ pub async fn test_store(api: &dyn ControlApi, uri: &str) -> Result<String, Fault
         transfer: PROBE_BYTES,
     };
     let checked = api.check_connection(request).await?;
+    let works_elsewhere = checked.workers.iter().any(|store| store.fault.is_none());
     for store in checked.workers {
         if let Some(fault) = store.fault {
-            return Err(wire_to_fault(fault));
+            let mut fault = wire_to_fault(fault);
+            if works_elsewhere {
+                fault = fault.context(format_args!("worker {}", store.worker)).hint("other workers can use the store: repair this worker's access, or stop this worker");
+            }
+            return Err(fault);
         }
         if let Some(other) = store.unseen.first() {
             let message = format!(

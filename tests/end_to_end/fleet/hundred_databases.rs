@@ -74,12 +74,7 @@ async fn every_acknowledged_commit_outlasts_new_passwords_a_cut_off_worker_and_t
     store_commits(&servers, "new passwords").await;
 
     fleet.add_worker("", "eu");
-    let pid = fleet.workers[0].pid();
-    fleet
-        .types(&format!(
-            "nsenter -m -t {pid} mount --bind -o ro $PWD/store $PWD/store"
-        ))
-        .assert_ok();
+    fleet.make_store_read_only(0);
     store_commits(&servers, "a worker has lost the store").await;
 
     for coordinator in &mut fleet.coordinators {
@@ -95,7 +90,7 @@ async fn every_acknowledged_commit_outlasts_new_passwords_a_cut_off_worker_and_t
     let acknowledged = applications.each_ref().map(Application::acknowledged);
     for application in &mut applications {
         application.stop();
-        application.assert_unharmed();
+        application.assert_undisturbed();
     }
     store_commits(&servers, "the loss of all coordinators").await;
 

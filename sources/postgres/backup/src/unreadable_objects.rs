@@ -11,7 +11,7 @@ use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::{Session, is_permanent_read_error, sql_state};
 use holdfast_source::LoggedBackup;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Party};
 
 use crate::preflight::{Finding, Severity};
 use crate::{PostgresMember, any_database};
@@ -44,6 +44,9 @@ pub(crate) fn of_relation(backup: &LoggedBackup, fault: Fault) -> Result<Fault, 
 /// Whether a backup may omit a database that fails with this error, provided that the server is
 /// healthy.
 pub(crate) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
+    if matches!(fault.party, Some(Party::Store(_))) {
+        return false;
+    }
     let is_refused = matches!(
         fault.code,
         ErrorCode::FailedPrecondition | ErrorCode::NotFound
