@@ -47,7 +47,11 @@ fn since(
     let cron = Cron::read(&record.cron).ok()?;
     let since = match (newest, record.last_due) {
         // Runs before the schedule's creation are not expected, even if an older backup exists.
-        (Some(newest), _) => cron.next_after(newest.max(record.created_at))?,
+        (Some(newest), Some(_)) => cron.next_after(newest.max(record.created_at))?,
+        // No run is due while the schedule waits for its first full backup.
+        (Some(newest), None) => cron
+            .next_after(newest.max(record.created_at))
+            .max(record.next_run)?,
         // The first run has not happened yet.
         (None, None) => record.next_run?,
         (None, Some(_)) => cron.next_after(record.created_at)?,
@@ -106,6 +110,20 @@ mod tests {
             former_keys: Vec::new(),
             owner: holdfast_ledger::Principal::Anonymous,
         }
+    }
+
+    #[test]
+    fn a_time_that_passed_during_the_first_full_backup_is_not_overdue() {
+        let record = ScheduleRecord {
+            next_run: Some(at("03T00:00")),
+            ..nightly()
+        };
+        let full = Some(at("01T23:59"));
+        assert_eq!(since(&record, full, false, at("02T01:00")), None);
+        assert_eq!(
+            since(&record, full, false, at("03T01:00")),
+            Some(at("03T00:00"))
+        );
     }
 
     #[test]
