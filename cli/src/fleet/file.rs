@@ -204,11 +204,13 @@ impl EntryReader<'_> {
         let keys = [section, name];
         let mut merged = defaults.clone();
         // TOML has no null, so `false` takes a default away.
-        own.retain(|key, value| {
-            let is_unset =
-                *value == Value::Boolean(false) && check_setting::<T>(key, value).is_err();
-            !is_unset || merged.remove(key).is_none()
-        });
+        for (key, default) in defaults {
+            let is_switch = default.is_bool();
+            if !is_switch && own.get(key) == Some(&Value::Boolean(false)) {
+                own.remove(key);
+                merged.remove(key);
+            }
+        }
         self.remove_wrong::<T>(&keys, &mut own);
         for (key, value) in own {
             match (merged.get_mut(&key), value) {
@@ -238,6 +240,8 @@ impl EntryReader<'_> {
         for (key, value) in std::mem::take(settings) {
             match check_setting::<T>(&key, &value) {
                 Ok(()) => drop(settings.insert(key, value)),
+                // A server that needs no password may say so, even without a default to take away.
+                Err(_) if key == "password" && value == Value::Boolean(false) => {}
                 Err(error) => {
                     let mut message = error.message().replace("unknown field", "unknown setting");
                     if matches!(keys, [DEFAULTS] | ["servers", _]) && message.ends_with("`options`")

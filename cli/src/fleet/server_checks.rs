@@ -1,7 +1,8 @@
 //! Runs the checks of `protect` for a declared schedule, before the cluster has its server or its store.
 
-use holdfast_client::setup::{ExistingBackups, Review, read_check, test_store};
+use holdfast_client::setup::{ExistingBackups, Review, test_store};
 use holdfast_client::{ControlApi, v1};
+use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
 use holdfast_types::check::Lack;
 
@@ -15,10 +16,18 @@ pub(super) async fn check_login(
     let request = v1::CheckSourceRequest {
         name: server.name.clone(),
         proposed: Some(server.clone()),
+        // Asking for any one database takes one login. A whole check would visit each database, while the followers
+        // still wait for the new password.
+        target: Some(v1::Target {
+            databases: vec!["postgres".to_owned()],
+            ..v1::Target::default()
+        }),
         ..v1::CheckSourceRequest::default()
     };
     for member in api.check_source(request).await?.members {
-        read_check(&member)?;
+        if let Some(fault) = member.fault {
+            return Err(wire_to_fault(fault));
+        }
     }
     Ok(())
 }
