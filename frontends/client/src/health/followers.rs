@@ -241,7 +241,12 @@ impl Health {
                 database.recovery_point_seconds,
                 self.explain_lag(job, &lagging)
             );
-            let remedy = format!("holdfast job show {}", job.id);
+            let verb = if job.is_in(JobState::Paused) {
+                "resume"
+            } else {
+                "show"
+            };
+            let remedy = format!("holdfast job {verb} {}", job.id);
             found.add(level, what, &database.restorable_until, remedy);
             found.alert_lag(&job.source);
         }
