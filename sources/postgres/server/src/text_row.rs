@@ -6,37 +6,63 @@ use crate::layout::Oid;
 use crate::session::{STATEMENT_DEADLINE, Session};
 use holdfast_types::Fault;
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::SimpleQueryMessage;
 
 /// The deadline for a restore statement, long enough to index a table of several terabytes.
 pub const LONG_DEADLINE: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// Selects a column of a result, by its name or by its position.
+pub trait ColumnKey: Copy + Display {
+    /// Returns the column's position among the `names` of the result.
+    fn find_position(self, names: &[String]) -> usize;
+}
+
+impl ColumnKey for usize {
+    fn find_position(self, _: &[String]) -> usize {
+        self
+    }
+}
+
+impl ColumnKey for &str {
+    /// A misspelt name is a bug of the caller. Reading such a column as null could give a wrong backup, so this panics,
+    /// as `tokio_postgres::Row::get` does.
+    fn find_position(self, names: &[String]) -> usize {
+        let position = names.iter().position(|name| name == self);
+        position.unwrap_or_else(|| panic!("a query has no column {self}, but only {names:?}"))
+    }
+}
+
 /// One row of a query's result, as text.
 #[derive(Debug)]
 pub struct TextRow {
+    names: Arc<[String]>,
     cells: Vec<Option<String>>,
 }
 
 impl TextRow {
     /// Returns a nullable cell.
-    pub fn maybe(&self, column: usize) -> Option<&str> {
-        self.cells.get(column).and_then(Option::as_deref)
+    pub fn maybe(&self, column: impl ColumnKey) -> Option<&str> {
+        self.cells
+            .get(column.find_position(&self.names))
+            .and_then(Option::as_deref)
     }
 
     /// Returns a cell. Null reads as an empty string.
-    pub fn text(&self, column: usize) -> String {
+    pub fn text(&self, column: impl ColumnKey) -> String {
         self.maybe(column).unwrap_or_default().to_owned()
     }
 
     /// Returns a boolean cell. Null reads as false.
-    pub fn flag(&self, column: usize) -> bool {
+    pub fn flag(&self, column: impl ColumnKey) -> bool {
         self.maybe(column) == Some("t")
     }
 
     /// Parses a cell as a number.
-    pub fn number<T: FromStr>(&self, column: usize) -> Result<T, Fault> {
+    pub fn number<T: FromStr>(&self, column: impl ColumnKey) -> Result<T, Fault> {
         self.maybe(column)
             .and_then(|text| text.parse().ok())
             .ok_or_else(|| {
@@ -45,12 +71,12 @@ impl TextRow {
     }
 
     /// Parses a cell as an OID.
-    pub fn oid(&self, column: usize) -> Result<Oid, Fault> {
+    pub fn oid(&self, column: impl ColumnKey) -> Result<Oid, Fault> {
         self.number(column).map(Oid)
     }
 
     /// Parses a list of strings produced by `array_to_json` or `json_agg`.
-    pub fn list(&self, column: usize) -> Result<Vec<String>, Fault> {
+    pub fn list(&self, column: impl ColumnKey) -> Result<Vec<String>, Fault> {
         match self.maybe(column) {
             None => Ok(Vec::new()),
             Some(text) => parse_list(text).ok_or_else(|| {
@@ -89,12 +115,23 @@ pub async fn ask_within(
         .await
         .map_err(|fault| fault.context(context))?;
     let mut rows = Vec::new();
+    let mut names: Arc<[String]> = Arc::default();
     for message in messages {
-        if let SimpleQueryMessage::Row(row) = message {
-            let cell = |column| row.try_get(column).ok().flatten().map(str::to_owned);
-            rows.push(TextRow {
-                cells: (0..row.len()).map(cell).collect(),
-            });
+        match message {
+            SimpleQueryMessage::RowDescription(columns) => {
+                names = columns
+                    .iter()
+                    .map(|column| column.name().to_owned())
+                    .collect();
+            }
+            SimpleQueryMessage::Row(row) => {
+                let cell = |column| row.try_get(column).ok().flatten().map(str::to_owned);
+                rows.push(TextRow {
+                    names: Arc::clone(&names),
+                    cells: (0..row.len()).map(cell).collect(),
+                });
+            }
+            _ => {}
         }
     }
     Ok(rows)
