@@ -18,6 +18,7 @@ mod quiet_packs;
 mod quiet_streak;
 mod segment_writer;
 mod ticks;
+mod time_slices;
 mod upload_queue;
 mod uploader;
 mod versions;
@@ -45,6 +46,7 @@ use tokio::sync::watch;
 use self::chain_guard::ChainGuard;
 use self::point_budget::PointBudget;
 use self::quiet_packs::QuietPacks;
+use self::time_slices::TimeSlices;
 use super::context::TaskContext;
 use super::halt::Halt;
 use super::layers::JobLayers;
@@ -158,13 +160,15 @@ async fn follow_member(
     guard.renew_mark(1).await?;
     let mut guarding = Box::pin(guard.run(layers.clone()));
     let mut watching = pin!(follower.watch_layers(name, sender));
+    let slices = TimeSlices::default();
     let mut loops = FuturesUnordered::new();
     let mut followed = BTreeSet::new();
     let halt = loop {
         let base = Arc::clone(&layers.borrow_and_update());
         for id in base.databases.keys() {
             if followed.insert(*id) {
-                loops.push(database::follow(&follower, *id, layers.clone()));
+                let following = database::follow(&follower, *id, layers.clone());
+                loops.push(slices.run(context.shared.env.clock.as_ref(), following));
             }
         }
         tokio::select! {
