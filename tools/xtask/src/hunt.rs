@@ -28,7 +28,9 @@ enum Build {
 /// Returns the build that the arguments need, if any.
 fn choose_build(arguments: &[String]) -> Option<Build> {
     let has = |words: &[&str]| {
-        let mut names = arguments.iter().filter_map(|it| it.split('=').next());
+        let mut names = arguments
+            .iter()
+            .filter_map(|argument| argument.split('=').next());
         names.any(|name| words.contains(&name))
     };
     if has(&["--binary", "script", "help", "--help", "-h"]) {
@@ -69,7 +71,10 @@ mod tests {
 
     #[test]
     fn only_mutants_get_the_build_with_fail_points() {
-        let choose = |line: &str| choose_build(&Vec::from_iter(line.split(' ').map(str::to_owned)));
+        let choose = |line: &str| {
+            let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            choose_build(&arguments)
+        };
         assert_eq!(choose("--minutes 30"), Some(Build::Release));
         assert_eq!(
             choose("replay a.hunt --mutant=trusts-names"),

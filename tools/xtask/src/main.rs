@@ -13,6 +13,7 @@ mod package;
 mod postgres;
 mod servers;
 mod sim;
+mod site;
 mod step;
 mod suites;
 mod test;
@@ -60,6 +61,8 @@ enum Task {
     Servers,
     /// Build the packages of a release: Debian package, archive, Python wheel, container image
     Package(package::PackageArguments),
+    /// Build the manual as a searchable site in target/site; needs mdBook
+    Site,
     /// Write any missing fixtures of the current format versions into tests/compat
     Fixtures,
 }
@@ -84,6 +87,7 @@ fn main() -> ExitCode {
         Task::LedgerFuzz(arguments) => ledger_fuzz::run(&arguments),
         Task::Servers => servers::install(&tree::root()),
         Task::Package(arguments) => package::run(&arguments),
+        Task::Site => site::run(),
         Task::Fixtures => fixtures::run(),
     };
     match result {

@@ -224,14 +224,14 @@ fn only(directory: &Path, ending: &str) -> Result<PathBuf> {
 }
 
 /// Copies a file, creating the destination directory if necessary.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     make_parent(to)?;
     fs::copy(from, to).map_err(|error| format!("cannot copy {}: {error}", from.display()))?;
     Ok(())
 }
 
-/// Copies the files of a directory, without its subdirectories.
-fn copy_all(from: &Path, to: &Path) -> Result<()> {
+/// Copies the files of a directory and of its subdirectories.
+pub(crate) fn copy_all(from: &Path, to: &Path) -> Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());

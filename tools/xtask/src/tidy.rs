@@ -10,6 +10,7 @@ mod licences;
 mod machine_paths;
 mod markers;
 mod names;
+mod plain_rust;
 mod roles;
 mod tests_named;
 mod unsafe_code;
@@ -98,7 +99,7 @@ impl fmt::Display for Finding {
 
 type Rule = fn(&Tree) -> Result<Vec<Finding>>;
 
-const RULES: [(&str, Rule); 12] = [
+const RULES: [(&str, Rule); 13] = [
     ("crates", crates::check),
     ("dependencies", dependencies::check),
     ("documents", documents::check),
@@ -107,6 +108,7 @@ const RULES: [(&str, Rule); 12] = [
     ("machine-paths", machine_paths::check),
     ("markers", markers::check),
     ("names", names::check),
+    ("plain-rust", plain_rust::check),
     ("roles", roles::check),
     ("tests-named", tests_named::check),
     ("unsafe-code", unsafe_code::check),

@@ -87,7 +87,7 @@ fn describe_for_docker(layout: &Path, name: &str) -> Result<String> {
     };
     let manifest = read(&blob(&read("index.json")?["manifests"][0]))?;
     let layers = manifest["layers"].as_array().into_iter().flatten();
-    let layers = Vec::from_iter(layers.map(blob));
+    let layers: Vec<String> = layers.map(blob).collect();
     Ok(
         json!([{ "Config": blob(&manifest["config"]), "RepoTags": [name], "Layers": layers }])
             .to_string(),

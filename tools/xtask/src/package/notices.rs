@@ -38,7 +38,8 @@ pub(super) fn collect() -> Result<String> {
     }
     let mut notices = format!("The program contains these Rust crates:\n\n{list}");
     for (text, names) in texts {
-        let names = Vec::from_iter(names).join(", ");
+        let names: Vec<String> = names.into_iter().collect();
+        let names = names.join(", ");
         write!(notices, "\n{}\n{names}\n\n{text}\n", "=".repeat(80))?;
     }
     Ok(notices)
@@ -51,7 +52,10 @@ fn linked_crates() -> Result<Vec<Package>> {
             .args(["--edges", "normal,no-proc-macro", "--prefix", "none"])
             .current_dir(tree::root()),
     )?;
-    let linked = BTreeSet::from_iter(listed.lines().map(|line| line.trim_end_matches(" (*)")));
+    let linked: BTreeSet<&str> = listed
+        .lines()
+        .map(|line| line.trim_end_matches(" (*)"))
+        .collect();
     let mut metadata = MetadataCommand::new();
     let mut packages = metadata.current_dir(tree::root()).exec()?.packages;
     packages.retain(|package| {
@@ -69,7 +73,7 @@ fn read_texts(directory: &Path, depth: u32) -> Result<Vec<String>> {
             if depth > 1 {
                 texts.extend(read_texts(&entry.path(), depth - 1)?);
             }
-        } else if NAMES.iter().any(|it| name.starts_with(it)) && !name.ends_with(".RS") {
+        } else if NAMES.iter().any(|prefix| name.starts_with(prefix)) && !name.ends_with(".RS") {
             let text = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();
             texts.push(text.trim().to_owned());
         }
