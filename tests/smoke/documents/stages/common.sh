@@ -16,7 +16,7 @@ wait_until() { until "$@"; do sleep 0.2; done; }
 # digit if it has none, because only words with digits may differ from the page.
 as_on_page() {
   sed -E "s#(localhost|127.0.0.1):$DB1_PORT#db1.example:5432#g; s#(localhost|127.0.0.1):$DB9_PORT#db9.example:5432#g
-    s#$HOME/backups#/backups#g; s#$HOME#/home/admin#g; s#^[a-f]{8}  passphrase#cba3b034  passphrase#"
+    s#$HOME/backups#/backups#g; s#$HOME#~#g; s#^[a-f]{8}  passphrase#cba3b034  passphrase#"
 }
 
 # Gives both servers the roles of a managed service: `admin`, which owns `shop` and is no superuser, and the

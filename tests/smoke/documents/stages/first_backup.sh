@@ -13,4 +13,4 @@ expect_logs_of_cron() {
 }
 
 # This page's server is on the reader's own machine.
-as_on_page() { sed -E "s#:$DB1_PORT#:5432#g; s#$HOME#/home/admin#g"; }
+as_on_page() { sed -E "s#:$DB1_PORT#:5432#g; s#$HOME#~#g"; }
