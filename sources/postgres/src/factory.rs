@@ -142,7 +142,7 @@ impl PostgresFactory {
         password: Option<Secret>,
     ) -> Result<PostgresHistory, Fault> {
         let server = record
-            .map(|it| address(it.name.as_str(), &it.address))
+            .map(|record| address(record.name.as_str(), &record.address))
             .transpose()?;
         let server = server.map(|dsn| Dsn { password, ..dsn });
         Ok(PostgresHistory::new(

@@ -503,7 +503,10 @@ impl DatabaseCatalog {
         });
         let mut definition = MissingObjects(self.left_out.unread.clone()).definition();
         let summary = DatabaseSummary {
-            taken_at: self.definitions.as_ref().map(|it| it.taken_at),
+            taken_at: self
+                .definitions
+                .as_ref()
+                .map(|definitions| definitions.taken_at),
             server: Some((self.system_id, self.timeline)),
             lacks: self.lacks.clone(),
             rows: self.estimate_rows(),

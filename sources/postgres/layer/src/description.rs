@@ -193,7 +193,7 @@ mod tests {
         let summary = details.summary.as_ref().expect("a summary");
         assert_eq!(summary.largest[0].tables["public.orders"].deleted, 5000);
         assert_eq!(
-            summary.others.as_ref().map(|it| it.numbers),
+            summary.others.as_ref().map(|others| others.numbers),
             Some((700, 731))
         );
         let written = serde_json::to_value(&details).expect("JSON");

@@ -68,7 +68,7 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
     let exclude = base.left_out.exclude.read()?;
     let database = base.facts.name.as_str();
     let excluded = (now.schema.relations.iter())
-        .filter(|(_, it)| exclude.has_table(database, &it.schema, &it.name))
+        .filter(|(_, relation)| exclude.has_table(database, &relation.schema, &relation.name))
         .map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid));
     let marks = DefinitionState {
         excluded: excluded.collect(),
@@ -100,8 +100,9 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
     }
 
     let named = |oid: Oid| match now.schema.relations.get(&oid) {
-        Some(it) => Some((it.schema.clone(), it.name.clone())),
-        None => (base.relation(oid)).map(|it| (it.layout.schema.clone(), it.layout.name.clone())),
+        Some(relation) => Some((relation.schema.clone(), relation.name.clone())),
+        None => (base.relation(oid))
+            .map(|entry| (entry.layout.schema.clone(), entry.layout.name.clone())),
     };
     for key in changed {
         let reason = match (
@@ -138,7 +139,8 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
     // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
     for view in (base.matviews.iter()).filter(|matview| !now.schema.matviews.contains(matview)) {
         let mut relations = now.schema.relations.iter();
-        let same = relations.find(|(_, it)| it.schema == view.schema && it.name == view.name);
+        let same = relations
+            .find(|(_, relation)| relation.schema == view.schema && relation.name == view.name);
         let Some(key) = same.map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid)) else {
             continue;
         };
@@ -169,12 +171,12 @@ pub fn has_own_lines(
     now: &Description,
 ) -> bool {
     let relation = now.schema.relations.get(&entry.layout.oid);
-    let stamp = relation.and_then(|it| it.stamp.as_ref());
-    let is_altered = stamp.is_none_or(|it| {
-        !it.has_definition_of(&entry.standing) || !it.is_in_log_since(&entry.standing)
+    let stamp = relation.and_then(|relation| relation.stamp.as_ref());
+    let is_altered = stamp.is_none_or(|stamp| {
+        !stamp.has_definition_of(&entry.standing) || !stamp.is_in_log_since(&entry.standing)
     });
     let is_published =
-        (layer.hold.as_ref()).is_some_and(|it| it.publication == now.schema.publication);
+        (layer.hold.as_ref()).is_some_and(|hold| hold.publication == now.schema.publication);
     table_gap(entry, now, end, is_altered, is_published).is_none()
 }
 
@@ -206,7 +208,7 @@ fn table_gap(
         _ if now
             .unusable
             .get(&layout.oid)
-            .is_some_and(|it| *it > base_end) =>
+            .is_some_and(|position| *position > base_end) =>
         {
             Some(UNUSABLE)
         }
@@ -361,7 +363,7 @@ impl GapReport {
         for name in now
             .databases
             .values()
-            .filter(|it| !exclude.has_database(it))
+            .filter(|name| !exclude.has_database(name))
         {
             let reason = match (closed.get(name), base.missing.get(name)) {
                 (Some(closure), _) => {

@@ -34,7 +34,7 @@ pub async fn merge<'a>(
 ) -> Result<(Chunks<'a>, Option<BTreeSet<Oid>>), Fault> {
     let complete = layers
         .iter()
-        .rposition(|it| it.catalog.large_objects.changed.is_none());
+        .rposition(|layer| layer.catalog.large_objects.changed.is_none());
     let needed = || layers.iter().enumerate().skip(complete.unwrap_or(0));
     let mut holders = BTreeMap::new();
     for (place, layer) in needed() {
@@ -104,7 +104,7 @@ fn read_stored_chunks<'a>(
                 read_offset,
             )
         });
-        stream::iter(Vec::from_iter(rows))
+        stream::iter(rows.collect::<Vec<_>>())
     });
     chunks.try_flatten().boxed()
 }

@@ -109,7 +109,7 @@ impl PointDetails {
     pub fn move_sequences(&mut self, stored: &[SequenceValue], present: &[SequenceValue]) -> bool {
         let moved = stored.iter().zip(present).filter(|(old, new)| old != new);
         self.sequences = moved
-            .map(|(_, it)| (it.oid, (it.last_value, it.is_called)))
+            .map(|(_, sequence)| (sequence.oid, (sequence.last_value, sequence.is_called)))
             .collect();
         let mut result = stored.to_vec();
         self.update_sequences(&mut result);
@@ -165,7 +165,7 @@ mod tests {
         assert!(details.snapshot.sees(741) && !details.snapshot.sees(740));
         let copies = &contents.tables[&Oid(16400)].copies;
         assert_eq!(
-            Vec::from_iter(copies.iter().map(TableCopy::bytes)),
+            copies.iter().map(TableCopy::bytes).collect::<Vec<_>>(),
             [90, 47]
         );
         assert_eq!(

@@ -103,7 +103,8 @@ pub fn groups(
         }
     }
     for group in &mut groups {
-        let needs_no_query = |it: &Arc<Layout>| copy_unplanned(it, Spelling::Direct).is_some();
+        let needs_no_query =
+            |layout: &Arc<Layout>| copy_unplanned(layout, Spelling::Direct).is_some();
         group.are_apart |= group.bytes >= APART_BYTES * group.relations.len() as u64
             && group.relations.iter().all(needs_no_query);
     }

@@ -239,13 +239,13 @@ mod tests {
                 for (address, writes) in changes {
                     if *writes { table.insert(*address, step) } else { table.remove(address) };
                 }
-                let changed = std::collections::BTreeSet::from_iter(changes.iter().map(|it| it.0.range()));
+                let changed: std::collections::BTreeSet<_> = changes.iter().map(|change| change.0.range()).collect();
                 let mut encoder = CopyEncoder::default();
                 for (address, written) in table.iter().filter(|row| changed.contains(&row.0.range())) {
                     if *written == step { encoder.put_row(*address, &[step]) } else { encoder.keep_row(*address) }
                 }
                 encoder.end_range();
-                copies.push((encoder.bytes, Vec::from_iter(changed.iter().map(|range| *range..range + 1))));
+                copies.push((encoder.bytes, changed.iter().map(|range| *range..range + 1).collect::<Vec<_>>()));
             }
             let mut live = LiveRows::default();
             let mut found = Vec::new();
@@ -256,7 +256,7 @@ mod tests {
                 live.end_copy(ranges).expect("a whole copy");
             }
             found.sort_unstable();
-            prop_assert_eq!(found, Vec::from_iter(table));
+            prop_assert_eq!(found, table.into_iter().collect::<Vec<_>>());
         }
 
         #[test]

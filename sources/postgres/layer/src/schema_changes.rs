@@ -23,13 +23,15 @@ impl NamedMarks {
     /// Returns `None` for a layer without marks.
     pub fn of_layer(catalog: &DatabaseCatalog) -> Option<Self> {
         let layouts = catalog.relations.iter().map(|entry| &entry.layout);
-        let tables = layouts.clone().filter(|it| it.handling.has_rows());
+        let tables = layouts.clone().filter(|layout| layout.handling.has_rows());
         Some(Self {
             marks: catalog.definitions.clone()?,
             names: layouts
-                .map(|it| (ObjectKey::new(PG_CLASS, it.oid), it.display_name()))
+                .map(|layout| (ObjectKey::new(PG_CLASS, layout.oid), layout.display_name()))
                 .collect(),
-            tables: tables.map(|it| ObjectKey::new(PG_CLASS, it.oid)).collect(),
+            tables: tables
+                .map(|layout| ObjectKey::new(PG_CLASS, layout.oid))
+                .collect(),
         })
     }
 
@@ -38,10 +40,10 @@ impl NamedMarks {
         let relations = schema
             .relations
             .iter()
-            .map(|(oid, it)| (ObjectKey::new(PG_CLASS, *oid), it));
+            .map(|(oid, relation)| (ObjectKey::new(PG_CLASS, *oid), relation));
         let names = relations
             .clone()
-            .map(|(key, it)| (key, format!("{}.{}", it.schema, it.name)));
+            .map(|(key, relation)| (key, format!("{}.{}", relation.schema, relation.name)));
         Self {
             marks: DefinitionState {
                 objects: schema.marks.clone(),
@@ -49,7 +51,7 @@ impl NamedMarks {
             },
             names: names.chain(schema.names.clone()).collect(),
             tables: relations
-                .filter(|(_, it)| it.is_table)
+                .filter(|(_, relation)| relation.is_table)
                 .map(|(key, _)| key)
                 .collect(),
         }

@@ -11,7 +11,9 @@ use tokio::process::Command;
 pub fn format_address(dsn: &Dsn, has_password: bool) -> String {
     let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let password = dsn.password.as_ref().filter(|_| has_password);
-    let password = password.map_or(String::new(), |it| format!(":{}", encode(it.expose())));
+    let password = password.map_or(String::new(), |password| {
+        format!(":{}", encode(password.expose()))
+    });
     let server = match &dsn.host {
         Host::Tcp(_) => dsn.address(),
         Host::Local(directory) => format!("{}:{}", encode(directory), dsn.port),
@@ -38,7 +40,7 @@ pub async fn find_psql(env: &Env, major: u32, tools: Option<&str>) -> Result<Str
 /// Runs `psql` in the user's terminal until it ends. Its prompt shows `database`.
 pub async fn run_psql(path: &str, dsn: &Dsn, database: &str) -> Result<(), Fault> {
     // A prompt can run commands.
-    let name = database.replace(|it: char| !it.is_alphanumeric(), "_");
+    let name = database.replace(|letter: char| !letter.is_alphanumeric(), "_");
     let mut psql = Command::new(path);
     psql.env_remove("PGSERVICE")
         .env_remove("PGHOSTADDR")

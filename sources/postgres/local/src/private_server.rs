@@ -207,7 +207,7 @@ impl ServerDirectory {
 
     async fn wait_until_ready(&self) {
         let path = self.path.join("data/postmaster.pid");
-        while !fs::read_to_string(&path).is_ok_and(|it| it.trim_end().ends_with("\nready")) {
+        while !fs::read_to_string(&path).is_ok_and(|text| text.trim_end().ends_with("\nready")) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -189,7 +189,7 @@ impl Fold {
         } else {
             self.sorter.finish_filtered(|entry| {
                 let truncated = last.get(&entry.version.relation);
-                Ok(truncated.is_none_or(|it| entry.version.position > it.position))
+                Ok(truncated.is_none_or(|truncation| entry.version.position > truncation.position))
             })?
         };
         Ok(NetChanges::new(run, last, self.reshaped))

@@ -415,7 +415,7 @@ async fn compare_columns(
     let names = columns
         .iter()
         .map(|row| String::from_utf8_lossy(row.get(4)));
-    let is_renamed = names.ne(layout.columns.iter().map(|it| it.name.as_str()));
+    let is_renamed = names.ne(layout.columns.iter().map(|column| column.name.as_str()));
     Ok(is_renamed.then_some(LayoutChange::ColumnNames))
 }
 

@@ -41,8 +41,8 @@ impl RowIdentity {
                 ValueShape::Plain
             }
         };
-        let shapes = Vec::from_iter(layout.columns.iter().enumerate().map(shape_of));
-        let is_plain = shapes.iter().all(|it| *it == ValueShape::Plain);
+        let shapes: Vec<_> = layout.columns.iter().enumerate().map(shape_of).collect();
+        let is_plain = shapes.iter().all(|shape| *shape == ValueShape::Plain);
         Self {
             key: layout.key.clone(),
             shapes: (!is_plain).then_some(shapes),
@@ -52,7 +52,8 @@ impl RowIdentity {
     /// Returns a validated tuple with the identifying values as the log has them.
     pub fn convert<'a>(&self, row: &'a [u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
         let shapes = self.shapes.as_deref();
-        let converted = shapes.and_then(|it| convert_row(row, it, ValueForm::Canonical, buffer));
+        let converted =
+            shapes.and_then(|shapes| convert_row(row, shapes, ValueForm::Canonical, buffer));
         converted.unwrap_or(row)
     }
 

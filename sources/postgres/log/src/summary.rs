@@ -88,7 +88,10 @@ impl Summary {
 
     /// Adds the summary of another part.
     pub fn merge(&mut self, other: Self) {
-        other.largest.into_iter().for_each(|it| self.add(it));
+        other
+            .largest
+            .into_iter()
+            .for_each(|transaction| self.add(transaction));
         self.stand_ins.extend(other.stand_ins);
         self.migrations.extend(other.migrations);
         if let Some(others) = other.others {
@@ -168,14 +171,14 @@ mod tests {
                 merged.merge(summary);
             }
             prop_assert_eq!(merged.largest.len(), all.len().min(MAX_NAMED));
-            all.retain(|it| !merged.largest.contains(it));
+            all.retain(|transaction| !merged.largest.contains(transaction));
             prop_assert_eq!(merged.others.is_none(), all.is_empty());
             let Some(others) = merged.others else { return Ok(()) };
-            prop_assert_eq!(others.total.deleted, all.iter().map(|it| it.total().deleted).sum::<u64>());
-            prop_assert!(merged.largest.iter().all(|it| it.total().weight() >= others.max_weight));
+            prop_assert_eq!(others.total.deleted, all.iter().map(|transaction| transaction.total().deleted).sum::<u64>());
+            prop_assert!(merged.largest.iter().all(|transaction| transaction.total().weight() >= others.max_weight));
             for other in all {
                 prop_assert!(other.total().weight() <= others.max_weight);
-                prop_assert!(other.tables.iter().all(|(table, it)| it.deleted <= others.maxima[table].deleted));
+                prop_assert!(other.tables.iter().all(|(table, counts)| counts.deleted <= others.maxima[table].deleted));
                 prop_assert!((Some(others.numbers.0)..=Some(others.numbers.1)).contains(&other.number));
             }
         }

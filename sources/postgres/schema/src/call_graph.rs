@@ -78,7 +78,7 @@ impl<Id: Copy + Ord> CallGraph<Id> {
             is_dynamic: false,
         };
         let mut seen = BTreeSet::new();
-        let mut open = Vec::from_iter(functions);
+        let mut open: Vec<_> = functions.into_iter().collect();
         while let Some(id) = open.pop() {
             let Some(node) = self.nodes.get(&id).filter(|_| seen.insert(id)) else {
                 continue;
@@ -96,7 +96,7 @@ impl<Id: Copy + Ord> CallGraph<Id> {
 
     fn find_named(&self, body: &FunctionBody<'_>) -> impl Iterator<Item = Id> {
         let words = body.words.iter().map(String::as_str).chain([""]);
-        let candidates = words.filter_map(|it| self.by_word.get(it)).flatten();
+        let candidates = words.filter_map(|word| self.by_word.get(word)).flatten();
         candidates
             .copied()
             .filter(|id| body.may_use(&self.nodes[id]))
@@ -115,11 +115,11 @@ impl<'a> FunctionBody<'a> {
         let before_parenthesis = text
             .rsplit('(')
             .skip(1)
-            .filter_map(|it| split_words(it).next_back());
+            .filter_map(|piece| split_words(piece).next_back());
         let after_dot = text
             .split('.')
             .skip(1)
-            .filter_map(|it| split_words(it).next());
+            .filter_map(|piece| split_words(piece).next());
         Self {
             text,
             words: split_words(text).collect(),
@@ -128,28 +128,28 @@ impl<'a> FunctionBody<'a> {
     }
 
     fn has_any(&self, words: &[&str]) -> bool {
-        words.iter().any(|it| self.words.contains(*it))
+        words.iter().any(|word| self.words.contains(*word))
     }
 
     /// Only words are compared, so it does not matter how a name is quoted.
     fn may_use<Id>(&self, node: &CallNode<Id>) -> bool {
-        let words = Vec::from_iter(split_words(&node.name));
+        let words: Vec<_> = split_words(&node.name).collect();
         if words.is_empty() {
             return self.text.contains(&node.name);
         }
         let is_in_place = match node.kind {
             NodeKind::Relation => self.has_any(&QUERY_WORDS),
-            NodeKind::Function => words.iter().any(|it| self.called.contains(it)),
+            NodeKind::Function => words.iter().any(|word| self.called.contains(word)),
             NodeKind::Operator => true,
         };
-        is_in_place && words.iter().all(|it| self.words.contains(it))
+        is_in_place && words.iter().all(|word| self.words.contains(word))
     }
 }
 
 fn split_words(text: &str) -> impl DoubleEndedIterator<Item = String> {
-    text.split(|it: char| it.is_ascii() && !it.is_ascii_alphanumeric() && it != '_')
-        .filter(|it| !it.is_empty())
-        .map(|it| cut(it).to_ascii_lowercase())
+    text.split(|letter: char| letter.is_ascii() && !letter.is_ascii_alphanumeric() && letter != '_')
+        .filter(|word| !word.is_empty())
+        .map(|word| cut(word).to_ascii_lowercase())
 }
 
 #[cfg(test)]
@@ -172,7 +172,7 @@ mod tests {
                 kind,
                 name: name.to_owned(),
                 body: body.to_owned(),
-                needs: Vec::from_iter(need),
+                needs: need.into_iter().collect(),
             };
             (name, node)
         });
@@ -191,7 +191,7 @@ mod tests {
             (r#"SELECT FROM "Große ""Namen""""#, &["Große \"Namen\""]),
         ] {
             assert_eq!(
-                Vec::from_iter(find_reads(body).relations),
+                find_reads(body).relations.into_iter().collect::<Vec<_>>(),
                 relations,
                 "{body}"
             );

@@ -356,9 +356,9 @@ const OTHER_CATALOGS: [&str; 7] = [
 /// The query fails.
 pub async fn digest(session: &Session) -> Result<String, Fault> {
     let mut names = BTreeSet::from(OTHER_CATALOGS);
-    names.extend(OBJECTS.map(|it| it.0));
-    names.extend(OF_RELATIONS.map(|it| it.0));
-    names.extend(OF_OBJECTS.map(|it| it.0));
+    names.extend(OBJECTS.map(|catalog| catalog.0));
+    names.extend(OF_RELATIONS.map(|catalog| catalog.0));
+    names.extend(OF_OBJECTS.map(|catalog| catalog.0));
     if session.info().major() >= PUBLISHES_SCHEMAS {
         names.insert("pg_publication_namespace");
     }

@@ -13,11 +13,13 @@ impl Archive {
         loop {
             let before = gone.len();
             for entry in &self.entries {
-                let needs_gone = |it: &Entry| it.needs.iter().any(|need| gone.contains(need));
+                let needs_gone =
+                    |dependent: &Entry| dependent.needs.iter().any(|need| gone.contains(need));
                 // Only the sequence's own entry names the table that owns it.
                 let mut sequences = entry.needs.iter().filter_map(|need| by_id.get(need));
                 let needs_one = needs_gone(entry)
-                    || entry.label == "SEQUENCE OWNED BY" && sequences.any(|it| needs_gone(it));
+                    || entry.label == "SEQUENCE OWNED BY"
+                        && sequences.any(|sequence| needs_gone(sequence));
                 if !needs_one || entry.kind() == Kind::Sequence {
                     continue;
                 }
@@ -25,7 +27,11 @@ impl Archive {
                 if entry.label == "TABLE ATTACH" {
                     let needs = entry.needs.iter().filter_map(|need| by_id.get(need));
                     let mut needs = needs.filter(|need| need.schema == entry.schema);
-                    gone.extend(needs.find(|need| need.name == entry.name).map(|it| it.id));
+                    gone.extend(
+                        needs
+                            .find(|need| need.name == entry.name)
+                            .map(|need| need.id),
+                    );
                 }
             }
             if gone.len() == before && !self.add_sequences(&mut gone) {

@@ -33,12 +33,13 @@ impl Archive {
             }
         }
         // These would act on the late objects while those are created.
-        let mut all = self.ids(|it| it.kind() == Kind::EventTrigger || it.label == "DEFAULT ACL");
+        let mut all =
+            self.ids(|entry| entry.kind() == Kind::EventTrigger || entry.label == "DEFAULT ACL");
         all.extend(&late);
         let all = self.with_dependents(all);
         let mut last = &all - &self.with_own_objects(&late);
         // A restore of tables would move these into the schema of their table.
-        let statistics = self.ids(|it| it.label == "STATISTICS" && all.contains(&it.id));
+        let statistics = self.ids(|entry| entry.label == "STATISTICS" && all.contains(&entry.id));
         last.extend(self.with_dependents(statistics));
         let tables = self.entries.iter().filter(|entry| late.contains(&entry.id));
         LateEntries {
@@ -74,7 +75,7 @@ impl Archive {
             }
         }));
         let by_id = self.by_id();
-        let mut open = Vec::from_iter(needed.iter().copied());
+        let mut open: Vec<_> = needed.iter().copied().collect();
         while let Some(id) = open.pop() {
             let needs = by_id.get(&id).into_iter().flat_map(|entry| &entry.needs);
             open.extend(needs.filter(|need| needed.insert(**need)));

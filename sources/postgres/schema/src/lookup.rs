@@ -58,7 +58,7 @@ impl Uses {
     pub fn functions(&self) -> impl Iterator<Item = &str> {
         self.all
             .iter()
-            .filter_map(|it| it.strip_prefix("FUNCTION "))
+            .filter_map(|object| object.strip_prefix("FUNCTION "))
     }
 
     /// Returns whether an object with the dependencies `made` matches the original.
@@ -126,8 +126,9 @@ impl Lookups {
     pub fn lend_paths(&self, copies: &mut [Expression]) {
         for copy in copies {
             let originals = self.objects.iter().flat_map(BTreeMap::values);
-            let alike = originals.filter(|it| copy.uses.iter().all(|one| it.uses.contains(one)));
-            let mut paths = BTreeSet::from_iter(alike.map(|it| it.running.clone()));
+            let alike = originals
+                .filter(|original| copy.uses.iter().all(|one| original.uses.contains(one)));
+            let mut paths: BTreeSet<_> = alike.map(|original| original.running.clone()).collect();
             // The path of another owner could find other functions.
             if let (Some(path), true) = (paths.pop_first(), paths.is_empty()) {
                 copy.search_path = join_paths([path, copy.search_path.clone()], []);
@@ -146,7 +147,11 @@ impl Lookups {
             .iter()
             .any(|words| definition.contains(words));
         let runs = runs_functions(entry);
-        let Some(known) = self.objects.as_ref().and_then(|it| it.get(&entry.id)) else {
+        let Some(known) = self
+            .objects
+            .as_ref()
+            .and_then(|objects| objects.get(&entry.id))
+        else {
             // Without user functions, a definition is read as PostgreSQL wrote it. An object that
             // is validated by queries may still run the functions of other indexes.
             let is_checked = runs && !matches!(entry.kind(), Kind::Index | Kind::Constraint);
@@ -253,7 +258,7 @@ mod tests {
 
     fn uses(all: &[&str], may_have_more: bool) -> Uses {
         Uses {
-            all: all.iter().map(|&it| it.to_owned()).collect(),
+            all: all.iter().map(|&object| object.to_owned()).collect(),
             may_have_more,
         }
     }

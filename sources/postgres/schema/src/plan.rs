@@ -121,7 +121,10 @@ impl Step {
     pub fn manual_sql(&self) -> String {
         let sql = self.remedy.as_deref().unwrap_or(&self.sql);
         let lines = sql.lines().filter(|line| !line.starts_with("SET LOCAL "));
-        let lines: Vec<&str> = lines.map(str::trim).filter(|it| !it.is_empty()).collect();
+        let lines: Vec<&str> = lines
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .collect();
         let line = lines.join(" ");
         let may_hold_password = line.to_lowercase().contains("password");
         if line.len() > MAX_REPAIR_SQL_BYTES || line.contains("--") || may_hold_password {

@@ -149,7 +149,10 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
         let owner = facts.value.owned_by.as_ref();
         facts.users.len() > 1 || !owner.is_some_and(|(.., column)| text::has_bytes(column))
     });
-    match sequences.iter().find(|it| text::has_bytes(&it.value.name)) {
+    match sequences
+        .iter()
+        .find(|facts| text::has_bytes(&facts.value.name))
+    {
         Some(facts) => Err(Fault::precondition(format!(
             "the name of sequence {} is not valid UTF-8",
             text::readable(&facts.display_name()).escape_debug()
@@ -187,7 +190,7 @@ pub async fn read_briefly(
     let mut values = Vec::new();
     for batch in sequences.chunks(BATCH) {
         values.extend(read_values(session, batch.to_vec()).await?);
-        let oids = Vec::from_iter(batch.iter().map(|facts| facts.oid().0));
+        let oids: Vec<_> = batch.iter().map(|facts| facts.oid().0).collect();
         if !session.query(RESTARTED, &[&oids]).await?.is_empty() {
             return Err(changed_after_snapshot());
         }
@@ -385,10 +388,10 @@ impl SequenceValue {
     /// Takes an earlier reading into account. If this one is behind it, the sequence was restarted
     /// in between.
     pub fn allow_for_restart(&mut self, earlier: &Self) {
-        let place = |it: &Self| {
+        let place = |value: &Self| {
             (
-                i128::from(it.last_value) * i128::from(self.increment),
-                it.is_called,
+                i128::from(value.last_value) * i128::from(self.increment),
+                value.is_called,
             )
         };
         if !self.is_unknown && !earlier.is_unknown && place(self) < place(earlier) {

@@ -91,7 +91,7 @@ impl Archive {
                 .iter()
                 .any(|(name, sign)| extension.name == *name && has(sign))
         });
-        used.map(|it| it.id).collect()
+        used.map(|extension| extension.id).collect()
     }
 
     /// Rejects a table whose parent is not chosen. Its rows would be visible through the parent

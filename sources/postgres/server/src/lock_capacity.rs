@@ -74,7 +74,10 @@ impl LockCapacity {
 pub fn is_lock_table_full(fault: &Fault) -> bool {
     match fault.cause.get::<ServerError>() {
         Some(error) => {
-            let is_of_locks = error.routine.as_ref().is_some_and(|it| it.contains("Lock"));
+            let is_of_locks = error
+                .routine
+                .as_ref()
+                .is_some_and(|routine| routine.contains("Lock"));
             error.state.code() == OUT_OF_MEMORY && is_of_locks
         }
         None => fault.message.contains(SETTING),

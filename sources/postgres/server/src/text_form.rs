@@ -113,7 +113,7 @@ impl ServerValues {
     /// A transient error of the server.
     pub async fn fetch(&mut self, session: &Session) -> Result<(), Fault> {
         for ((base, delimiter), values) in &mut self.types {
-            let mut values = Vec::from_iter(values);
+            let mut values: Vec<_> = values.into_iter().collect();
             let mut batches = vec![values.as_mut_slice()];
             let mut rejections = 0;
             while let Some(batch) = batches.pop().filter(|_| rejections < MAX_REJECTIONS) {

@@ -287,7 +287,10 @@ mod tests {
     }
 
     fn encode(numbers: &[i32]) -> Vec<u8> {
-        numbers.iter().flat_map(|it| it.to_be_bytes()).collect()
+        numbers
+            .iter()
+            .flat_map(|number| number.to_be_bytes())
+            .collect()
     }
 
     #[test]

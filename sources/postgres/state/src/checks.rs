@@ -27,10 +27,12 @@ impl TableCheck {
         let entry = state.newest()?.relation(oid);
         let entry = entry.filter(|_| state.upto.is_none());
         let of_point = state.point().and_then(|point| point.sums.get(&oid));
-        let sum = of_point.copied().or(entry.and_then(|it| it.sum));
+        let sum = of_point.copied().or(entry.and_then(|entry| entry.sum));
         Ok(Self {
             layout: relation.layout.clone(),
-            rows: sum.map(|it| it.rows.0).or(entry.and_then(|it| it.rows)),
+            rows: sum
+                .map(|sum| sum.rows.0)
+                .or(entry.and_then(|entry| entry.rows)),
             sum,
             is_sum_older: state.is_after_idle_time,
             mismatch: find_mismatch(state, relation)?.cloned(),
@@ -111,7 +113,7 @@ fn find_mismatch<'a>(
         [oid, Oid(0)].contains(&split_relation_id(mismatch.relation).1)
             && mismatch
                 .equal
-                .is_none_or(|it| is_later(WalPosition(it.position)))
+                .is_none_or(|equal| is_later(WalPosition(equal.position)))
             && last_layer_end < WalPosition(mismatch.mended.position)
             && (is_carried || !mismatch.is_of_carried)
     };

@@ -52,7 +52,9 @@ pub struct Increment {
 impl Increment {
     /// Returns a table's entry, if its changes are known.
     pub fn table(&self, oid: Oid) -> Option<&RelationEntry> {
-        let place = self.tables.binary_search_by_key(&oid, |it| it.layout.oid);
+        let place = self
+            .tables
+            .binary_search_by_key(&oid, |entry| entry.layout.oid);
         self.tables.get(place.ok()?)
     }
 
@@ -92,11 +94,11 @@ impl Increment {
         known: &KnownState,
         tables: &BTreeSet<Oid>,
     ) -> Result<Option<Self>, Fault> {
-        let is_wanted = |it: &RelationEntry| {
-            tables.contains(&it.layout.oid)
-                && it.layout.is_tracked()
-                && it.rows.is_some()
-                && it.content.continues()
+        let is_wanted = |entry: &RelationEntry| {
+            tables.contains(&entry.layout.oid)
+                && entry.layout.is_tracked()
+                && entry.rows.is_some()
+                && entry.content.continues()
         };
         if known.commits.end > layer.catalog.end || !layer.catalog.relations.iter().any(is_wanted) {
             return Ok(None);
@@ -117,9 +119,9 @@ impl Increment {
             .catalog
             .relations
             .iter()
-            .filter(|it| it.content.continues() && is_wanted(it));
+            .filter(|entry| entry.content.continues() && is_wanted(entry));
         let mut state = DatabaseState::new(vec![layer.clone()]);
-        state.resolve_part(&entries.map(|it| it.layout.oid).collect())?;
+        state.resolve_part(&entries.map(|entry| entry.layout.oid).collect())?;
         let scratch = chain.scratch_dirs.take().await?;
         let stored = StoredChanges::read(scratch, &state, chain.layer_reader).await?;
         state.make_increment(IncrementRows::OfLayer(stored))
@@ -146,7 +148,7 @@ impl Increment {
         let is_continued = |table: &Layout| {
             layer
                 .relation(table.oid)
-                .is_some_and(|it| it.content == Content::Continued)
+                .is_some_and(|entry| entry.content == Content::Continued)
         };
         let states = TableStates::select_from(chain, state, moment, &is_continued).await?;
         states.state.increment_of_log()
@@ -170,13 +172,13 @@ impl DatabaseState {
     /// Returns those of them that end after a position.
     pub fn layers_after(&self, position: WalPosition) -> &[LayerCatalog] {
         let layers = self.stored_layers();
-        &layers[layers.partition_point(|it| it.catalog.end <= position)..]
+        &layers[layers.partition_point(|layer| layer.catalog.end <= position)..]
     }
 
     /// Returns what the log adds to those layers and the known state, if the state is in the log.
     pub fn increment_of_log(&self) -> Result<Option<Increment>, Fault> {
         let rows = self.log.clone().map(IncrementRows::OfLog);
-        rows.map(|it| self.make_increment(it)).transpose()
+        rows.map(|rows| self.make_increment(rows)).transpose()
     }
 
     /// Whether a relation cannot be read, because only its increment was.
@@ -187,7 +189,7 @@ impl DatabaseState {
     pub(crate) fn known_commits(&self) -> Commits {
         self.known
             .as_ref()
-            .map(|it| it.commits.clone())
+            .map(|known| known.commits.clone())
             .unwrap_or_default()
     }
 
@@ -196,10 +198,10 @@ impl DatabaseState {
         let entries = self
             .relations
             .iter()
-            .filter_map(|it| newest.relation(it.layout.oid));
+            .filter_map(|relation| newest.relation(relation.layout.oid));
         Ok(Increment {
             tables: entries
-                .filter(|it| !it.content.is_whole())
+                .filter(|entry| !entry.content.is_whole())
                 .cloned()
                 .collect(),
             rows,

@@ -242,7 +242,7 @@ mod tests {
                 first_after(0, &times, Timestamp::from_micros(instant), &layer_reader).await;
             assert_eq!(
                 found.expect("objects").0,
-                expected.map(|it| WalPosition(it.0)),
+                expected.map(|commit| WalPosition(commit.0)),
                 "{instant}"
             );
         }

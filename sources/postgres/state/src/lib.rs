@@ -101,7 +101,7 @@ impl DatabaseState {
     }
 
     pub fn relation(&self, oid: Oid) -> Option<&SelectedRelation> {
-        let place = (self.relations).binary_search_by_key(&oid, |it| it.layout.oid);
+        let place = (self.relations).binary_search_by_key(&oid, |relation| relation.layout.oid);
         self.relations.get(place.ok()?)
     }
 
@@ -146,8 +146,8 @@ impl DatabaseState {
                 };
                 // A row with versions in the window also has a final version, possibly a deletion,
                 // unless a truncation removed it.
-                let has_rows =
-                    entry.changes.is_none_or(|it| it.rows > 0) || entry.truncated.is_some();
+                let has_rows = entry.changes.is_none_or(|changes| changes.rows > 0)
+                    || entry.truncated.is_some();
                 has_objects && has_rows
             })
     }
@@ -167,7 +167,11 @@ impl DatabaseState {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         self.resolve_part(tables)?;
-        if self.relations.iter().any(|it| it.base == Base::Before) {
+        if self
+            .relations
+            .iter()
+            .any(|relation| relation.base == Base::Before)
+        {
             return Err(broken("its oldest layer depends on an earlier one"));
         }
         let database = self.newest()?.catalog.relation_id(Oid(0));

@@ -111,7 +111,9 @@ impl DatabaseState {
             .log
             .changes(base.relation_id(Oid(0)), segments.copied().collect());
         let entries = tables.iter().filter_map(|oid| newest.relation(*oid));
-        let layouts = Vec::from_iter(entries.map(|entry| Arc::new(entry.layout.clone())));
+        let layouts: Vec<_> = entries
+            .map(|entry| Arc::new(entry.layout.clone()))
+            .collect();
         let mut stream = ChangeStream::of_segments(stored, base.end..upto, until, layouts);
         stream.bind(bound);
         stream.skip_known(known);
@@ -120,12 +122,12 @@ impl DatabaseState {
             Some(cut) => find_dated_end(chain.log, base, &selection.segments, cut, until).await?,
             None => None,
         };
-        let upto = dated.map_or(upto, |it| it.position);
+        let upto = dated.map_or(upto, |dated| dated.position);
         Ok(FoldedLog {
             changes: versions.fold_until(upto).await?,
             upto,
             unplanned: stream.unplanned().cloned().collect(),
-            reached: dated.map(|it| it.time),
+            reached: dated.map(|dated| dated.time),
         })
     }
 

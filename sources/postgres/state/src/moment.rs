@@ -127,7 +127,7 @@ impl TableStates {
                 self.state.upto = Some(upto);
                 let entries = self.state.newest()?.catalog.relations.iter();
                 let copied = entries.filter(|entry| entry.content != Content::Continued);
-                let copied = BTreeSet::from_iter(copied.map(|entry| entry.layout.oid));
+                let copied: BTreeSet<_> = copied.map(|entry| entry.layout.oid).collect();
                 let why = "its layer has a copy of it, and no history";
                 self.give_up(|oid| copied.contains(&oid).then_some(why))
             }
@@ -181,7 +181,7 @@ impl TableStates {
             .state
             .fold_log(chain, &selection, &self.tables, true)
             .await?;
-        let reshaped = BTreeSet::from_iter(log.reshaped());
+        let reshaped: BTreeSet<_> = log.reshaped().collect();
         self.give_up(|oid| reshaped.contains(&oid).then_some(ALTERED))?;
         let undated = "replicated transactions around that time have no local time";
         self.give_up(|_| log.reached.map(|_| undated))?;
@@ -224,7 +224,7 @@ pub async fn read_point_catalog(
 fn find_tables(layer: &LayerCatalog, is_wanted: TableTest<'_>) -> BTreeSet<Oid> {
     let layouts = layer.catalog.relations.iter().map(|entry| &entry.layout);
     layouts
-        .filter(|it| it.handling.has_rows() && is_wanted(it))
-        .map(|it| it.oid)
+        .filter(|layout| layout.handling.has_rows() && is_wanted(layout))
+        .map(|layout| layout.oid)
         .collect()
 }

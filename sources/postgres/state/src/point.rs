@@ -57,7 +57,8 @@ impl DatabaseState {
         let base = &self.newest()?.catalog;
         let database = base.relation_id(Oid(0));
         let point = chain.log.point(database, segment).await?;
-        let Some(CompletePoint { time, end, details }) = point.filter(|it| it.time > base.ended_at)
+        let Some(CompletePoint { time, end, details }) =
+            point.filter(|point| point.time > base.ended_at)
         else {
             return Ok(Probe::TooEarly);
         };
@@ -119,7 +120,7 @@ impl DatabaseState {
             known.skip_segments(&mut point.segments);
         }
         let entries = tables.iter().filter_map(|oid| point.layer.relation(*oid));
-        let logged = Vec::from_iter(entries.filter(|entry| entry.content.continues()));
+        let logged: Vec<_> = entries.filter(|entry| entry.content.continues()).collect();
         let layouts = logged.iter().map(|entry| Arc::new(entry.layout.clone()));
         let stored = chain
             .log

@@ -75,9 +75,14 @@ impl ExpectedBalance {
         let is_counted = |place: &usize| {
             let entry = state.layers[*place].relation(oid);
             state.history_of(*place).is_none()
-                || state.log.is_some() && entry.is_some_and(|it| it.net_rows.is_some())
+                || state.log.is_some() && entry.is_some_and(|entry| entry.net_rows.is_some())
         };
-        let counted = Vec::from_iter(relation.changes.iter().copied().filter(is_counted));
+        let counted: Vec<_> = relation
+            .changes
+            .iter()
+            .copied()
+            .filter(is_counted)
+            .collect();
         if counted
             .iter()
             .all(|place| relation.base == Base::Spans(*place))
@@ -145,7 +150,7 @@ impl RelationChanges {
     ) -> Result<Self, Fault> {
         let older = folds.all.finish()?;
         let has_base = relation.base != Base::Nothing;
-        let without_last = expected.filter(|it| !it.has_last);
+        let without_last = expected.filter(|expected| !expected.has_last);
         let counted = without_last.map(|_| CountedChanges::of(&older));
         let rows = match last {
             FinalChanges::None => older,

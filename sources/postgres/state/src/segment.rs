@@ -80,7 +80,7 @@ impl SegmentState {
     /// Returns whether a sequence was dropped with its table after the moment.
     pub fn was_dropped(&self, sequence: &SequenceValue) -> bool {
         let owner = sequence.owned_by.as_ref();
-        owner.is_some_and(|it| self.revived.contains(&(it.0.clone(), it.1.clone())))
+        owner.is_some_and(|owner| self.revived.contains(&(owner.0.clone(), owner.1.clone())))
     }
 
     /// Replaces a layer's values of sequences with those that were read after the moment. A

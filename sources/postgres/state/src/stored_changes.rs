@@ -108,7 +108,7 @@ fn find_changed(
     let has_rows = |relation: &&&SelectedRelation| {
         let entry = state.layers[place].relation(relation.layout.oid);
         relation.changes.contains(&place)
-            && entry.is_some_and(|it| it.changes.is_none_or(|changes| changes.rows > 0))
+            && entry.is_some_and(|entry| entry.changes.is_none_or(|changes| changes.rows > 0))
     };
     let describe = |relation: &&SelectedRelation| {
         let own = LayerChanges {
@@ -164,7 +164,7 @@ impl StoredChanges {
         state: &DatabaseState,
         layer_reader: &dyn LayerReader,
     ) -> Result<Arc<Self>, Fault> {
-        let relations = Vec::from_iter(&state.relations);
+        let relations: Vec<_> = state.relations.iter().collect();
         let folds = LayerFolds::new(&scratch).await?;
         let folds = folds
             .read(&scratch, state, &relations, layer_reader)

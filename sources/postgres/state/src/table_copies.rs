@@ -27,10 +27,9 @@ impl TableCopies {
     pub fn count_shared(&self, other: &Self) -> usize {
         let is_same = |(own, others): &(&TableCopy, &TableCopy)| {
             own == others
-                && own
-                    .pieces
-                    .iter()
-                    .all(|it| self.objects.get(&it.object) == other.objects.get(&it.object))
+                && own.pieces.iter().all(|piece| {
+                    self.objects.get(&piece.object) == other.objects.get(&piece.object)
+                })
         };
         self.copies
             .iter()
@@ -66,9 +65,13 @@ impl RestoredPoint {
         let Some(table) = self.contents.tables.get(&table) else {
             return TableCopies::default();
         };
-        let pieces = table.copies.iter().flat_map(|it| &it.pieces);
-        let objects = pieces
-            .filter_map(|it| Some((it.object, self.contents.objects.get(&it.object)?.clone())));
+        let pieces = table.copies.iter().flat_map(|copy| &copy.pieces);
+        let objects = pieces.filter_map(|piece| {
+            Some((
+                piece.object,
+                self.contents.objects.get(&piece.object)?.clone(),
+            ))
+        });
         TableCopies {
             rows: table.rows,
             copies: table.copies.clone(),

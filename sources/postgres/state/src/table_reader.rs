@@ -165,7 +165,7 @@ impl TableReader {
     /// Returns the sum of no rows. It has the surplus of the changes, which the base rows cancel.
     pub fn start_sum(&self) -> TableSum {
         let mut sum = TableSum::default();
-        sum.surplus = self.changes.as_ref().map_or(0, |it| it.surplus);
+        sum.surplus = self.changes.as_ref().map_or(0, |changes| changes.surplus);
         sum
     }
 
@@ -208,7 +208,9 @@ impl TableReader {
     /// Returns the changed rows in parts of about `part_size` bytes, if there can be any. The reader
     /// must outlive them.
     pub fn changed_parts(&self, part_size: u64) -> Option<ChangedParts> {
-        self.changes.as_ref().map(|it| it.parts(part_size))
+        self.changes
+            .as_ref()
+            .map(|changes| changes.parts(part_size))
     }
 
     fn read_changed(
@@ -294,7 +296,7 @@ impl TableReader {
         };
         let is_whole = objects == first.objects.len();
         let shared = Arc::new(SharedBase {
-            sums: Mutex::new(tables.each_ref().map(|it| it.start_sum())),
+            sums: Mutex::new(tables.each_ref().map(|table| table.start_sum())),
             tables,
             keys,
         });
@@ -344,8 +346,8 @@ impl SharedBase {
         let mut picked = [Vec::new(), Vec::new()];
         let mut cursor = self.keys.cursor();
         let mut buffers = KeyBuffers::default();
-        let mut filters =
-            (self.tables.each_ref()).map(|it| it.changes.as_ref().map(RelationChanges::row_filter));
+        let mut filters = (self.tables.each_ref())
+            .map(|table| table.changes.as_ref().map(RelationChanges::row_filter));
         for range in &block.rows {
             let row = whole_row(block.bytes.get(range.clone()), columns)?;
             if !cursor.contains(Oid(0), first.identity.find_key(row, &mut buffers)?)? {

@@ -18,8 +18,11 @@ impl DatabaseCatalog {
 
     /// Whether this layer has found a difference in a table.
     pub fn has_mended(&self, table: Oid) -> bool {
-        let mut mismatches = self.mismatches.iter().filter(|it| !it.is_of_carried);
-        mismatches.any(|it| it.relation == self.relation_id(table))
+        let mut mismatches = self
+            .mismatches
+            .iter()
+            .filter(|mismatch| !mismatch.is_of_carried);
+        mismatches.any(|mismatch| mismatch.relation == self.relation_id(table))
     }
 
     /// Returns what the manifest records.
@@ -27,8 +30,8 @@ impl DatabaseCatalog {
         let tables = self
             .relations
             .iter()
-            .filter(|it| it.layout.handling.has_rows());
-        let oldest = tables.map(|it| it.equal).min();
+            .filter(|entry| entry.layout.handling.has_rows());
+        let oldest = tables.map(|entry| entry.equal).min();
         let mut mismatches = self.mismatches.clone();
         if mismatches.len() > MAX_MISMATCHES {
             let all = mismatches.drain(..).reduce(|all, next| Mismatch {
@@ -41,7 +44,9 @@ impl DatabaseCatalog {
             mismatches.extend(all);
         }
         Comparison {
-            equal_at: oldest.unwrap_or(Some(self.layer_end())).map(|it| it.time),
+            equal_at: oldest
+                .unwrap_or(Some(self.layer_end()))
+                .map(|equal| equal.time),
             mismatches,
         }
     }

@@ -35,17 +35,21 @@ pub struct SumBuffers {
 impl RowForms {
     /// Creates the forms of a layout, whose binary columns have these shapes.
     pub fn new(layout: &Layout, shape_of: impl Fn(&Column) -> ValueShape) -> Self {
-        let shapes = Vec::from_iter(layout.columns.iter().map(|column| {
-            if column.as_text {
-                ValueShape::Plain
-            } else {
-                shape_of(column)
-            }
-        }));
+        let shapes: Vec<_> = layout
+            .columns
+            .iter()
+            .map(|column| {
+                if column.as_text {
+                    ValueShape::Plain
+                } else {
+                    shape_of(column)
+                }
+            })
+            .collect();
         Self {
             key: layout.key.clone(),
             has_oids: shapes.iter().any(ValueShape::has_oids),
-            is_plain: shapes.iter().all(|it| *it == ValueShape::Plain),
+            is_plain: shapes.iter().all(|shape| *shape == ValueShape::Plain),
             only_counts: false,
             shapes,
         }
@@ -80,11 +84,11 @@ impl RowForms {
         let mut all = Vec::with_capacity(tables.len());
         for (place, (layout, schema, table)) in tables.iter().enumerate() {
             let find = |column: &Column| shapes.get(types.get(&(place, column.attnum))?);
-            if let Some(column) = layout.columns.iter().find(|it| find(it).is_none()) {
+            if let Some(column) = layout.columns.iter().find(|column| find(column).is_none()) {
                 return Err(missing(schema, table, &column.name));
             }
-            all.push(Self::new(layout, |it| {
-                find(it).cloned().unwrap_or(ValueShape::Plain)
+            all.push(Self::new(layout, |column| {
+                find(column).cloned().unwrap_or(ValueShape::Plain)
             }));
         }
         Ok(all)
@@ -100,12 +104,15 @@ impl RowForms {
         layouts: &[Arc<Layout>],
     ) -> Result<Vec<Self>, Fault> {
         let columns = layouts.iter().flat_map(|layout| &layout.columns);
-        let shapes = read_shapes(session, columns.map(|it| it.type_oid).collect()).await?;
+        let shapes = read_shapes(session, columns.map(|column| column.type_oid).collect()).await?;
         let shape_of = |column: &Column| {
             let shape = shapes.get(&column.type_oid);
             shape.cloned().unwrap_or(ValueShape::Plain)
         };
-        Ok(layouts.iter().map(|it| Self::new(it, shape_of)).collect())
+        Ok(layouts
+            .iter()
+            .map(|layout| Self::new(layout, shape_of))
+            .collect())
     }
 
     /// Returns forms that only count rows.

@@ -23,7 +23,7 @@ pub(super) fn find(
     file: Option<&str>,
     environment: &dyn Environment,
 ) -> Result<Settings, Fault> {
-    let variable = |name: &str| environment.variable(name).filter(|it| !it.is_empty());
+    let variable = |name: &str| environment.variable(name).filter(|value| !value.is_empty());
     let named = file
         .map(str::to_owned)
         .or_else(|| variable("PGSERVICEFILE"));
@@ -35,7 +35,9 @@ pub(super) fn find(
         Some(directory) => vec![directory],
         None => Vec::from(SYSTEM_DIRECTORIES.map(str::to_owned)),
     };
-    let system = system.iter().map(|it| format!("{it}/pg_service.conf"));
+    let system = system
+        .iter()
+        .map(|directory| format!("{directory}/pg_service.conf"));
     let files: Vec<String> = own.into_iter().chain(system).collect();
     for path in &files {
         let text = match read_shared(path) {

@@ -40,7 +40,7 @@ impl CarriedColumns {
             (then.columns.iter()).partition(|column| now.column(column.attnum).is_some());
         // Names are in the database's encoding in the log, and in UTF-8 here.
         let have_names =
-            (kept.iter()).all(|it| it.name.is_ascii() && !written.contains(&it.attnum));
+            (kept.iter()).all(|column| column.name.is_ascii() && !written.contains(&column.attnum));
         let ends_alike = then.columns.last() == kept.last().copied();
         written.iter().all(is_lasting)
             && (dropped.is_empty() || have_names && (ends_alike || kept.len() == now.columns.len()))

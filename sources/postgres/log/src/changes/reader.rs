@@ -66,7 +66,11 @@ impl WindowRequest {
     pub fn of(names: &HoldNames, plugin: Plugin, window: Range<WalPosition>) -> Self {
         Self {
             slot: names.slot.clone(),
-            publications: Vec::from_iter(names.publication_for(plugin).map(str::to_owned)),
+            publications: names
+                .publication_for(plugin)
+                .map(str::to_owned)
+                .into_iter()
+                .collect(),
             window,
         }
     }

@@ -126,7 +126,9 @@ impl Signatures {
     ) -> Result<(Arc<Signature>, bool), Fault> {
         self.printed.clear();
         self.printed.push(line as u8);
-        let names = fields.iter().flat_map(|it| [it.name, it.type_name]);
+        let names = fields
+            .iter()
+            .flat_map(|field| [field.name, field.type_name]);
         for name in [table.schema, table.name].into_iter().chain(names) {
             self.printed.extend_from_slice(name);
             self.printed.push(0);
@@ -171,8 +173,8 @@ impl Signatures {
                     let type_name = to_utf8(session, field.type_name).await?;
                     let planned = planned.map(|column| column.type_oid);
                     let found = self.find_type(session, type_name, planned).await?;
-                    has_types &= found.as_ref().is_some_and(|it| {
-                        planned.is_none_or(|planned| keeps_form(it.oid, planned))
+                    has_types &= found.as_ref().is_some_and(|found| {
+                        planned.is_none_or(|planned| keeps_form(found.oid, planned))
                     });
                     found
                 }
@@ -185,18 +187,23 @@ impl Signatures {
             columns.push(Column {
                 is_key: false,
                 name: name.into(),
-                type_oid: value_type.as_ref().map_or(Oid(0), |it| it.oid),
+                type_oid: value_type
+                    .as_ref()
+                    .map_or(Oid(0), |value_type| value_type.oid),
                 typmod: -1,
             });
             sources.push((place, value_type));
         }
-        let table = layout.as_ref().map(|it| it.oid);
+        let table = layout.as_ref().map(|layout| layout.oid);
         // Without a replica identity, a deletion does not say which row it removes.
         let lacks_key = line == LineKind::Deletion
             && fields.is_empty()
-            && layout.as_ref().is_some_and(|it| it.is_tracked());
+            && layout.as_ref().is_some_and(|layout| layout.is_tracked());
         let spoils = match table {
-            Some(_) => Vec::from_iter(table.filter(|_| lacks_key || !has_types)),
+            Some(_) => table
+                .filter(|_| lacks_key || !has_types)
+                .into_iter()
+                .collect::<Vec<_>>(),
             None => self.find_namesakes(session, &name.0, &name.1).await?,
         };
         let relation = Relation {
@@ -227,12 +234,12 @@ impl Signatures {
         schema: &str,
         name: &str,
     ) -> Result<Vec<Oid>, Fault> {
-        let namesakes = self.tables.values().filter(|it| it.name == name);
-        let mut namesakes = BTreeSet::from_iter(namesakes.map(|it| it.oid.0));
+        let namesakes = self.tables.values().filter(|layout| layout.name == name);
+        let mut namesakes: BTreeSet<_> = namesakes.map(|layout| layout.oid.0).collect();
         if namesakes.is_empty() || !session.query(SCHEMA_NAMED, &[&schema]).await?.is_empty() {
             return Ok(Vec::new());
         }
-        let oids = Vec::from_iter(namesakes.iter().copied());
+        let oids: Vec<_> = namesakes.iter().copied().collect();
         for row in session
             .query(IN_OLD_SCHEMAS, &[&oids, &self.horizon])
             .await?
@@ -260,7 +267,7 @@ impl Signatures {
 
     async fn read_types(&mut self, session: &Session, oids: &BTreeSet<Oid>) -> Result<(), Fault> {
         let types = read_value_types(session, oids).await?.into_iter();
-        (self.types).extend(types.map(|(name, it)| ((name, it.oid), it)));
+        (self.types).extend(types.map(|(name, value_type)| ((name, value_type.oid), value_type)));
         Ok(())
     }
 }

@@ -110,7 +110,10 @@ impl MessageFilter {
     /// `Corrupted` if the message is malformed.
     pub fn pass(&mut self, message: Bytes) -> Result<[Option<Bytes>; 2], Fault> {
         if let Some(begun) = begun_by(&message)? {
-            let is_seen = self.snapshot.as_ref().is_none_or(|it| it.sees(begun.xid));
+            let is_seen = self
+                .snapshot
+                .as_ref()
+                .is_none_or(|snapshot| snapshot.sees(begun.xid));
             let is_new = begun.commit >= self.next;
             if is_new && !is_seen {
                 self.unseen.insert(begun.commit);

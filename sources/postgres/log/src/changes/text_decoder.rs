@@ -305,7 +305,7 @@ fn put_change(
         return Some(());
     }
     let Some(old) = &change.old else {
-        let values = Vec::from_iter(change.fields.iter().map(|field| &field.value));
+        let values: Vec<_> = change.fields.iter().map(|field| &field.value).collect();
         return put_row(row_kind(change.action), &values, signature, out, server);
     };
     let old = spread(old, &change.fields);
@@ -316,7 +316,7 @@ fn put_change(
         (PrintedValue::Unchanged, PrintedValue::Text(_)) => old,
         (new, _) => new,
     });
-    put_row(b'N', &Vec::from_iter(new), signature, out, server)
+    put_row(b'N', &new.collect::<Vec<_>>(), signature, out, server)
 }
 
 /// Returns the values that an old row has for each column of the new one.

@@ -36,7 +36,10 @@ impl TimeCut {
             Some(time) => (self.latest, self.undated) = (self.latest.max(time), None),
             None if self.latest == self.until => return false,
             None => {
-                let first = self.undated.as_ref().map_or(commit, |it| *it.start());
+                let first = self
+                    .undated
+                    .as_ref()
+                    .map_or(commit, |undated| *undated.start());
                 self.undated = Some(first..=commit);
             }
         }
@@ -68,7 +71,8 @@ mod tests {
             .take_while(|(at, time)| cut.take(WalPosition(*at), time.map(Timestamp::from_micros)));
         (
             taken.count(),
-            cut.undated().map(|it| (it.start().0, it.end().0)),
+            cut.undated()
+                .map(|undated| (undated.start().0, undated.end().0)),
         )
     }
 

@@ -87,13 +87,16 @@ impl Translator {
         window: std::ops::Range<WalPosition>,
         layouts: impl IntoIterator<Item = Arc<Layout>>,
     ) -> Self {
-        let layouts = BTreeMap::from_iter(layouts.into_iter().map(|layout| (layout.oid, layout)));
+        let layouts: BTreeMap<_, _> = layouts
+            .into_iter()
+            .map(|layout| (layout.oid, layout))
+            .collect();
         let name = |layout: &Layout| (layout.schema.clone(), layout.name.clone());
         Self {
             window,
             by_name: layouts
                 .values()
-                .map(|it| (name(it), Arc::clone(it)))
+                .map(|layout| (name(layout), Arc::clone(layout)))
                 .collect(),
             layouts,
             shapes: BTreeMap::new(),
@@ -190,7 +193,7 @@ impl Translator {
     pub fn unplanned(&self) -> impl Iterator<Item = &UnplannedRelation> {
         self.unplanned
             .iter()
-            .filter(|it| it.last != WalPosition::ZERO)
+            .filter(|relation| relation.last != WalPosition::ZERO)
     }
 
     /// Returns the tallies of the planned relations that had changes in the window so far.

@@ -168,14 +168,14 @@ impl KeyCursor<'_> {
         let target = (relation, key);
         let is_reached =
             |(relation, key, _): &(Oid, Key, u64)| (*relation, &key.bytes()[..]) <= target;
-        let is_near = |block: usize| index.get(block + 2).is_none_or(|it| !is_reached(it));
+        let is_near = |block: usize| index.get(block + 2).is_none_or(|entry| !is_reached(entry));
         match &mut self.block {
             Some(block) if (self.last.0, self.last.1.as_slice()) <= target && is_near(*block) => {
                 *block += usize::from(index.get(*block + 1).is_some_and(is_reached));
             }
             block => {
                 *block = index.partition_point(is_reached).checked_sub(1);
-                let Some((.., offset)) = block.and_then(|it| index.get(it)) else {
+                let Some((.., offset)) = block.and_then(|block| index.get(block)) else {
                     return Ok(false);
                 };
                 self.reader.move_to(*offset);

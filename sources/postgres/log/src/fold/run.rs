@@ -159,8 +159,8 @@ impl RunReader {
         let ahead = self
             .offset
             .checked_sub(offset)
-            .and_then(|it| usize::try_from(it).ok());
-        if let Some(used) = ahead.and_then(|it| self.buffer.len().checked_sub(it)) {
+            .and_then(|ahead| usize::try_from(ahead).ok());
+        if let Some(used) = ahead.and_then(|ahead| self.buffer.len().checked_sub(ahead)) {
             self.used = used;
         } else {
             self.buffer.clear();
@@ -207,7 +207,7 @@ impl RunReader {
         let length = self.peek(LENGTH)?.first_chunk::<LENGTH>().copied();
         let length = length
             .map(u64::from_be_bytes)
-            .and_then(|it| usize::try_from(it).ok());
+            .and_then(|length| usize::try_from(length).ok());
         let total = length.and_then(|length| length.checked_add(LENGTH));
         total.ok_or_else(|| changed(&self.run.path))
     }

@@ -135,7 +135,7 @@ fn tell(steps: Vec<(u8, Step)>) -> Story {
                 }
             }
             Step::Truncate => {
-                rows.retain(|(it, _), _| *it != relation);
+                rows.retain(|(table, _), _| *table != relation);
                 events.push(Event::Truncate(Truncation {
                     relations: vec![relation],
                     position,
@@ -239,7 +239,7 @@ proptest! {
     fn a_fold_that_goes_on_is_the_same_as_one(steps in steps(), at: proptest::sample::Index) {
         let story = tell(steps);
         let disk = disk(MemoryDisk::new());
-        let commits = story.events.iter().enumerate().filter(|(_, it)| matches!(it, Event::Commit(_)));
+        let commits = story.events.iter().enumerate().filter(|(_, event)| matches!(event, Event::Commit(_)));
         let commits: Vec<_> = commits.map(|(index, _)| index + 1).chain([0]).collect();
         let (first, rest) = story.events.split_at(commits[at.index(commits.len())]);
         let whole = fold(KeepVersions::Last, &disk, &story.events, 300).finish().expect("room");
@@ -301,7 +301,7 @@ proptest! {
         }
         // One cursor goes forwards, repeats keys, jumps and goes back.
         let mut cursor = touched.cursor();
-        let near = keys.iter().flat_map(|it| [*it, *it, it.wrapping_add(1)]);
+        let near = keys.iter().flat_map(|key| [*key, *key, key.wrapping_add(1)]);
         for number in near.clone().chain(near.clone().step_by(41)).chain(near.rev()) {
             let is_in = cursor.contains(Oid(9), wide(number).bytes()).expect("readable");
             prop_assert_eq!(is_in, keys.contains(&number));

@@ -43,7 +43,7 @@ impl Truncations {
             keep: KeepVersions::Last,
             by_relation: last
                 .into_iter()
-                .map(|(relation, it)| (relation, one(it)))
+                .map(|(relation, truncation)| (relation, one(truncation)))
                 .collect(),
             count,
         }

@@ -27,7 +27,7 @@ pub async fn give_up_relation(
 ) -> Result<(), Fault> {
     session.execute("SET synchronous_commit = local").await?;
     let state = slot::state(session, &names.slot).await?;
-    if state.is_some_and(|it| it.known_plugin().is_some_and(Plugin::prints_text)) {
+    if state.is_some_and(|state| state.known_plugin().is_some_and(Plugin::prints_text)) {
         let content = format!("{relation} {page}");
         return session
             .query(EMIT, &[&names.slot, &content])

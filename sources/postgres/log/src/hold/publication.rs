@@ -372,7 +372,7 @@ pub fn may_miss_new_tables(version: u32) -> bool {
 /// `Unavailable` if a relation stays locked, or any other server error.
 pub async fn refresh_decoding(session: &Session, publication: &str) -> Result<(), Fault> {
     let present = published(session, publication).await?;
-    let Some(table) = present.iter().rfind(|it| it.reachable) else {
+    let Some(table) = present.iter().rfind(|table| table.reachable) else {
         return Ok(());
     };
     let name = quote(&format!("{publication}_new"));

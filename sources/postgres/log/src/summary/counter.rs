@@ -22,7 +22,9 @@ impl TransactionCounter {
     /// Starts with the names of some tables. A stored truncation describes only its first table.
     pub fn knowing<'a>(layouts: impl Iterator<Item = &'a Layout>) -> Self {
         Self {
-            names: layouts.map(|it| (it.oid, it.display_name())).collect(),
+            names: layouts
+                .map(|layout| (layout.oid, layout.display_name()))
+                .collect(),
             ..Self::default()
         }
     }
@@ -39,7 +41,8 @@ impl TransactionCounter {
             Some(b'O') => self.open.time = Timestamp::default(),
             Some(b'C') => {
                 self.name_counts();
-                return Ok(Some(std::mem::take(&mut self.open)).filter(|it| !it.tables.is_empty()));
+                return Ok(Some(std::mem::take(&mut self.open))
+                    .filter(|transaction| !transaction.tables.is_empty()));
             }
             Some(b'R' | b'T') => self.decode(message)?,
             _ => {

@@ -43,7 +43,7 @@ impl Archive {
         let nodes = self
             .entries
             .iter()
-            .filter_map(|it| Some((it.id, describe_node(it)?)));
+            .filter_map(|entry| Some((entry.id, describe_node(entry)?)));
         CallGraph::new(nodes.collect())
     }
 
@@ -52,10 +52,11 @@ impl Archive {
         let computing = self
             .entries
             .iter()
-            .filter(|it| matches!(it.kind(), Kind::Table | Kind::Index | Kind::Constraint));
-        let needed = BTreeSet::from_iter(computing.flat_map(|it| &it.needs));
-        let called = self.ids(|it| {
-            needed.contains(&it.id) && (it.kind() == Kind::Function || it.label == "OPERATOR")
+            .filter(|entry| matches!(entry.kind(), Kind::Table | Kind::Index | Kind::Constraint));
+        let needed: BTreeSet<_> = computing.flat_map(|entry| &entry.needs).collect();
+        let called = self.ids(|entry| {
+            needed.contains(&entry.id)
+                && (entry.kind() == Kind::Function || entry.label == "OPERATOR")
         });
         let graph = self.build_call_graph();
         if graph
@@ -82,9 +83,9 @@ impl Archive {
                 }
             })
         };
-        let entries = self.entries.iter().filter(|it| it.kind() == kind);
+        let entries = self.entries.iter().filter(|entry| entry.kind() == kind);
         let counted = entries.filter_map(|entry| {
-            let functions = entry.needs.iter().filter(|it| immutable.contains(it));
+            let functions = entry.needs.iter().filter(|need| immutable.contains(need));
             Some((entry, functions.map(&mut count).max()?))
         });
         counted.filter(|(_, count)| *count > 0).collect()
@@ -100,12 +101,14 @@ impl Archive {
     pub fn reads_itself(&self, table: Oid) -> bool {
         let graph = self.build_call_graph();
         let immutable = self.ids(is_immutable);
-        let mut tables = self.entries.iter().filter(|it| it.is_table());
-        tables.find(|it| it.oid == table).is_some_and(|entry| {
-            let functions = entry.needs.iter().filter(|it| immutable.contains(it));
-            let reads = graph.find_reads(functions.copied());
-            reads.relations.contains(&entry.id)
-        })
+        let mut tables = self.entries.iter().filter(|entry| entry.is_table());
+        tables
+            .find(|entry| entry.oid == table)
+            .is_some_and(|entry| {
+                let functions = entry.needs.iter().filter(|need| immutable.contains(need));
+                let reads = graph.find_reads(functions.copied());
+                reads.relations.contains(&entry.id)
+            })
     }
 
     /// Returns the indexes that may read tables.

@@ -119,7 +119,7 @@ impl ResultSettings {
             };
             // A setting of the backup's own role hides the server's.
             if row.flag(3) {
-                common.retain(|it| it.name != setting.name);
+                common.retain(|inherited| inherited.name != setting.name);
             }
             let role = row.maybe(0).map(str::to_owned);
             stored.entry(role).or_default().push(setting);
@@ -182,6 +182,7 @@ impl ResultSettings {
 /// in their names.
 fn relevant(name: &str, value: String) -> Option<StoredSetting> {
     let name = name.to_lowercase();
-    let is_relevant = name.contains('.') || ResultSettings::built_in().any(|it| it == name);
+    let is_relevant =
+        name.contains('.') || ResultSettings::built_in().any(|built_in| built_in == name);
     is_relevant.then_some(StoredSetting { name, value })
 }

@@ -179,7 +179,12 @@ impl ServerRole {
 
 impl ParameterGrant {
     fn statement(&self, role: &str) -> GlobalStatement {
-        let parameter = Vec::from_iter(self.parameter.split('.').map(quote)).join(".");
+        let parameter = self
+            .parameter
+            .split('.')
+            .map(quote)
+            .collect::<Vec<_>>()
+            .join(".");
         let option = if self.grantable {
             " WITH GRANT OPTION"
         } else {
@@ -336,7 +341,7 @@ impl DatabaseFacts {
                 let mut known = of_roles(given, roles);
                 // If the original owner does not become the owner, it does not get its owner
                 // privileges.
-                known.retain(|it| owner_known || it.grantee.as_ref() != Some(&self.owner));
+                known.retain(|grant| owner_known || grant.grantee.as_ref() != Some(&self.owner));
                 list.extend(grants(&format!("DATABASE {quoted}"), owner, &known));
             }
             _ => list.push(format!(
@@ -370,7 +375,11 @@ impl DatabaseFacts {
         }
         // A comment with bytes that are not valid characters can only be set from inside the
         // database.
-        if let Some(comment) = self.comment.as_ref().filter(|it| !text::has_bytes(it)) {
+        if let Some(comment) = self
+            .comment
+            .as_ref()
+            .filter(|comment| !text::has_bytes(comment))
+        {
             list.push(format!(
                 "COMMENT ON DATABASE {quoted} IS {}",
                 literal(comment)

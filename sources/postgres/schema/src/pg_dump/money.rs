@@ -12,7 +12,7 @@ const LIKE_C: [&str; 3] = ["C", "POSIX", "en_US"];
 /// Returns whether an archive names the type `money`, and so may have constants of it.
 pub(super) fn is_in(archive: &[u8]) -> bool {
     const MONEY: &[u8] = b"\"money\"";
-    archive.windows(MONEY.len()).any(|it| it == MONEY)
+    archive.windows(MONEY.len()).any(|window| window == MONEY)
 }
 
 /// Returns the address with the option that selects the C locale for amounts.

@@ -38,7 +38,7 @@ pub async fn keep_smaller(
     session: &Session,
     limits: BTreeMap<Oid, u64>,
 ) -> Result<Vec<Oid>, Fault> {
-    let tables = Vec::from_iter(limits.keys().copied());
+    let tables: Vec<_> = limits.keys().copied().collect();
     let bytes = measure_or_estimate(session, &tables).await?;
     let smaller = limits
         .into_iter()
@@ -66,7 +66,7 @@ async fn estimate_bytes(session: &Session, tables: &[Oid]) -> Result<BTreeMap<Oi
 SELECT c.oid, c.relpages::pg_catalog.int8 + coalesce(t.relpages, 0)
 FROM pg_catalog.pg_class c LEFT JOIN pg_catalog.pg_class t ON t.oid = c.reltoastrelid
 WHERE c.oid = ANY ($1)";
-    let tables = Vec::from_iter(tables.iter().map(|oid| oid.0));
+    let tables: Vec<_> = tables.iter().map(|oid| oid.0).collect();
     let rows = session.query(PAGES, &[&tables]).await?;
     let bytes = rows.iter().map(|row| {
         let pages = row.get::<_, i64>(1).unsigned_abs();

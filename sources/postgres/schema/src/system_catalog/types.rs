@@ -73,7 +73,9 @@ impl Types {
     /// Reads the types with these OIDs, and their components.
     pub(super) async fn read(session: &Session, oids: BTreeSet<u32>) -> Result<Self, Fault> {
         let sql = format!("{USED_TYPES} {TYPE_NODES}");
-        let rows = session.query(&sql, &[&Vec::from_iter(oids)]).await?;
+        let rows = session
+            .query(&sql, &[&oids.into_iter().collect::<Vec<_>>()])
+            .await?;
         let nodes = rows.iter().map(|row| {
             let node = TypeNode {
                 sends: row.get(1),

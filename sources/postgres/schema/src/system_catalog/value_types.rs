@@ -33,7 +33,7 @@ pub async fn read_value_types(
     session: &Session,
     oids: &BTreeSet<Oid>,
 ) -> Result<Vec<(String, Arc<ValueType>)>, Fault> {
-    let numbers = Vec::from_iter(oids.iter().map(|oid| oid.0));
+    let numbers: Vec<_> = oids.iter().map(|oid| oid.0).collect();
     let sql = format!("{USED_TYPES} {VALUE_TYPES}");
     let rows = session.query(&sql, &[&numbers]).await?;
     let mut builder = TypeBuilder {

@@ -105,7 +105,8 @@ pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
 /// Recognises the errors that no wait can cure, although others with their SQLSTATE pass. Every
 /// translation of a message keeps the names of settings and plugins, and poolers have no translations.
 fn find_lasting(error: &ServerError, message: &str) -> Option<(ErrorCode, Option<&'static str>)> {
-    let is_of_wal = (error.routine.as_deref()).is_some_and(|it| WAL_READERS.contains(&it));
+    let is_of_wal =
+        (error.routine.as_deref()).is_some_and(|routine| WAL_READERS.contains(&routine));
     let (code, hint) = match error.state.code() {
         "53400" if message.contains("temp_file_limit") => (
             ErrorCode::FailedPrecondition,
@@ -212,7 +213,7 @@ fn is_raised_by_user(error: &DbError) -> bool {
     let raiser = error.where_().and_then(|stack| stack.lines().next());
     error.routine() == Some("exec_stmt_raise")
         && *error.code() != SqlState::RAISE_EXCEPTION
-        && !raiser.is_some_and(|it| it.contains("inline_code_block"))
+        && !raiser.is_some_and(|raiser| raiser.contains("inline_code_block"))
 }
 
 /// Returns an error's detail if it describes objects. The details of errors about values,

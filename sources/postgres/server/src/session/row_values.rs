@@ -53,7 +53,7 @@ pub(super) fn hide_data(message: &str) -> String {
             word
         }
     });
-    Vec::from_iter(words).join(" ")
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Removes quoted text, and all that follows a colon.

@@ -36,7 +36,7 @@ pub fn show_value(type_oid: Oid, value: &[u8], is_utf8: bool) -> Option<String> 
     let text = |bytes: &[u8]| {
         str::from_utf8(bytes)
             .ok()
-            .filter(|it| is_utf8 || it.is_ascii())
+            .filter(|text| is_utf8 || text.is_ascii())
             .map(str::to_owned)
     };
     // The server writes very large and very small numbers with an exponent, from other sizes on.
@@ -102,11 +102,16 @@ fn after_epoch(duration: SignedDuration) -> Option<DateTime> {
     DateTime::from(EPOCH)
         .checked_add(duration)
         .ok()
-        .filter(|it| it.year() > 0)
+        .filter(|time| time.year() > 0)
 }
 
 fn show_numeric(value: &[u8]) -> Option<String> {
-    let words = Vec::from_iter(value.as_chunks().0.iter().map(|it| u16::from_be_bytes(*it)));
+    let words: Vec<_> = value
+        .as_chunks()
+        .0
+        .iter()
+        .map(|word| u16::from_be_bytes(*word))
+        .collect();
     let [_, weight, sign @ (0 | NEGATIVE), scale, digits @ ..] = words.as_slice() else {
         return None;
     };
@@ -115,16 +120,16 @@ fn show_numeric(value: &[u8]) -> Option<String> {
     let group = |power: i32| {
         let digit = usize::try_from(weight - power)
             .ok()
-            .and_then(|it| digits.get(it));
+            .and_then(|index| digits.get(index));
         format!("{:04}", digit.unwrap_or(&0))
     };
     let whole: String = (0..=weight).rev().map(group).collect();
     let mut fraction: String = (1..=i32::from(scale.div_ceil(4)))
-        .map(|it| group(-it))
+        .map(|power| group(-power))
         .collect();
     fraction.truncate(usize::from(*scale));
     let whole = Some(whole.trim_start_matches('0'))
-        .filter(|it| !it.is_empty())
+        .filter(|digits| !digits.is_empty())
         .unwrap_or("0");
     let sign = if *sign == 0 { "" } else { "-" };
     let point = if *scale == 0 { "" } else { "." };

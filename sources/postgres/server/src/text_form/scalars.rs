@@ -119,7 +119,7 @@ fn put_hex(digits: &[u8], out: &mut BytesMut) -> Option<()> {
 fn put_numeric(text: &[u8], out: &mut BytesMut) -> Option<()> {
     let (sign, text) = text
         .strip_prefix(b"-")
-        .map_or((0, text), |it| (NEGATIVE, it));
+        .map_or((0, text), |unsigned| (NEGATIVE, unsigned));
     let mut parts = text.splitn(2, |byte| *byte == b'.');
     let whole = parts.next()?;
     let fraction = parts.next().unwrap_or_default();

@@ -46,13 +46,15 @@ pub async fn read_shapes(
     let mut unread = types.clone();
     unread.retain(|oid| ValueShape::of_built_in(*oid).is_none());
     while !unread.is_empty() {
-        let list = Vec::from_iter(unread.iter().map(ToString::to_string));
+        let list: Vec<_> = unread.iter().map(ToString::to_string).collect();
         let sql = format!("{STRUCTURES} ({})", list.join(", "));
         unread.clear();
         for row in query_rows(session, "cannot read types", &sql).await? {
             let parts = row.text(2);
-            let parts = parts.split_whitespace().filter_map(|it| it.parse().ok());
-            let parts = Vec::from_iter(parts.map(Oid).filter(|it| *it != Oid(0)));
+            let parts = parts
+                .split_whitespace()
+                .filter_map(|part| part.parse().ok());
+            let parts: Vec<_> = parts.map(Oid).filter(|oid| *oid != Oid(0)).collect();
             unread.extend(&parts);
             let structure = match (row.text(1).as_str(), parts.as_slice()) {
                 ("d", [base]) => TypeStructure::Domain(*base),
@@ -82,7 +84,9 @@ pub async fn read_recorded_shapes(
     layouts: impl Iterator<Item = &Layout>,
 ) -> Result<BTreeMap<Oid, ValueShape>, Fault> {
     let columns = layouts.flat_map(|layout| &layout.columns);
-    let types = columns.filter(|it| !it.as_text).map(|it| it.type_oid);
+    let types = columns
+        .filter(|column| !column.as_text)
+        .map(|column| column.type_oid);
     let types = types.filter(|oid| ValueShape::of_built_in(*oid).is_none());
     let mut shapes = read_shapes(session, types.collect()).await?;
     shapes.retain(|_, shape| *shape != ValueShape::Plain);

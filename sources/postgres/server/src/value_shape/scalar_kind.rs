@@ -81,9 +81,11 @@ impl ScalarKind {
     pub(super) fn placeholder(self) -> Option<String> {
         match self {
             Self::TextQuery => Some(text_query::print_placeholder()),
-            Self::Int2Vector | Self::OidVector => {
-                Some(PLACEHOLDER_NUMBERS.map(|it| it.to_string()).join(" "))
-            }
+            Self::Int2Vector | Self::OidVector => Some(
+                PLACEHOLDER_NUMBERS
+                    .map(|number| number.to_string())
+                    .join(" "),
+            ),
             _ => None,
         }
     }
@@ -92,11 +94,13 @@ impl ScalarKind {
     pub(super) fn is_ordinary(self, value: &[u8]) -> bool {
         match self {
             Self::Real => {
-                !<[u8; 4]>::try_from(value).is_ok_and(|it| f32::from_be_bytes(it).is_nan())
+                !<[u8; 4]>::try_from(value).is_ok_and(|bytes| f32::from_be_bytes(bytes).is_nan())
             }
             Self::Doubles => {
                 let (_, numbers) = value.as_rchunks();
-                !numbers.iter().any(|it| f64::from_be_bytes(*it).is_nan())
+                !numbers
+                    .iter()
+                    .any(|bytes| f64::from_be_bytes(*bytes).is_nan())
             }
             Self::Box => Self::Doubles.is_ordinary(value) && sort_corners(value).is_none(),
             Self::Cube => Self::Doubles.is_ordinary(value) && as_point(value).is_none(),
@@ -129,7 +133,7 @@ impl ScalarKind {
             (Self::Doubles, _) => {
                 let (header, numbers) = value.as_rchunks();
                 out.put_slice(header);
-                for number in numbers.iter().map(|it| f64::from_be_bytes(*it)) {
+                for number in numbers.iter().map(|bytes| f64::from_be_bytes(*bytes)) {
                     out.put_u64(if number.is_nan() {
                         DOUBLE_NAN
                     } else {
@@ -182,13 +186,12 @@ fn as_point(cube: &[u8]) -> Option<Vec<u8>> {
     let header = u32::from_be_bytes(*header);
     let (lower, upper) = numbers.split_at(numbers.len() / 2);
     let read = |corner: &[u8]| {
-        Vec::from_iter(
-            corner
-                .as_chunks()
-                .0
-                .iter()
-                .map(|it| f64::from_be_bytes(*it)),
-        )
+        corner
+            .as_chunks()
+            .0
+            .iter()
+            .map(|bytes| f64::from_be_bytes(*bytes))
+            .collect::<Vec<_>>()
     };
     let is_point = header & CUBE_IS_POINT == 0 && !numbers.is_empty() && read(lower) == read(upper);
     is_point.then(|| [&(header | CUBE_IS_POINT).to_be_bytes(), lower].concat())

@@ -273,7 +273,9 @@ async fn whatever_happens_between_layers_and_in_them() {
     let again = job.member.begin(&backup).await.expect("begun again");
     assert_eq!(relations.len(), again.len());
     let definition = |relations: &[holdfast_source::LoggedRelation]| {
-        relations.last().map(|it| it.relation.definition.clone())
+        relations
+            .last()
+            .map(|logged| logged.relation.definition.clone())
     };
     assert_eq!(
         definition(&relations),

@@ -13,7 +13,8 @@ fn said<'a>(check: &'a MemberCheck, object: &str) -> Vec<(CheckLevel, &'a str)> 
         .findings
         .iter()
         .filter(|finding| finding.object == object);
-    of.map(|it| (it.level, it.what.as_str())).collect()
+    of.map(|finding| (finding.level, finding.what.as_str()))
+        .collect()
 }
 
 #[tokio::test]
@@ -53,7 +54,7 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
         .iter()
         .find(|finding| finding.object == keyless);
     let remedy = remedy
-        .and_then(|it| it.remedy.as_deref())
+        .and_then(|finding| finding.remedy.as_deref())
         .expect("a remedy");
     assert!(remedy.contains("REPLICA IDENTITY FULL"), "{remedy}");
     let every = server.psql(
@@ -79,7 +80,7 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
         "{hold:?}"
     );
     let all = job.member.look_at_holds().await.expect("a look");
-    assert!(all.iter().any(|it| it.name == hold.name), "{all:?}");
+    assert!(all.iter().any(|listed| listed.name == hold.name), "{all:?}");
     let publication = |name: &str| said(&check, &format!("database {other}: publication {name}"));
     assert!(publication("holdfast_gone_7")[0].1.contains("orphaned"));
     assert_eq!(publication("holdfast_test_70"), [], "it is read");
@@ -103,6 +104,6 @@ async fn a_missing_pg_dump_blocks() {
         found
             .remedy
             .as_deref()
-            .is_some_and(|it| it.contains("postgresql-client-18"))
+            .is_some_and(|remedy| remedy.contains("postgresql-client-18"))
     );
 }

@@ -27,7 +27,7 @@ fn planned(relations: &[LoggedRelation]) -> (Vec<Relation>, Relation) {
     let base = relations.iter().filter(|relation| !relation.settles);
     let settling = relations.iter().find(|relation| relation.settles);
     (
-        base.map(|it| it.relation.clone()).collect(),
+        base.map(|planned| planned.relation.clone()).collect(),
         settling.expect("a database").relation.clone(),
     )
 }

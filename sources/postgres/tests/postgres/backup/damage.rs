@@ -99,7 +99,7 @@ async fn a_strict_backup_fails_at_a_damaged_table() {
     let backup = job.backup(false);
     let relations = job.member.begin(&backup).await.expect("begun");
     let mut planned = relations.iter().map(|relation| &relation.relation);
-    let bad = planned.find(|it| it.name.table == "public.bad");
+    let bad = planned.find(|relation| relation.name.table == "public.bad");
     let bad = bad.expect("it is read in page ranges");
     let mut span = SharedLayer::default().span(bad.id, Bytes::new(), None);
     let read = job.member.read(&backup, bad, KeyRange::all(), &mut span);

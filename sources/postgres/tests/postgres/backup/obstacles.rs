@@ -184,7 +184,7 @@ async fn parts_that_are_read_at_once_show_one_moment() {
         .relations
         .iter()
         .find(|relation| relation.layout.name == "wide");
-    let Some(Content::Whole { objects }) = wide.map(|it| &it.content) else {
+    let Some(Content::Whole { objects }) = wide.map(|entry| &entry.content) else {
         panic!("{catalog:?}");
     };
     assert!(objects.len() > 2, "{objects:?}");
@@ -312,7 +312,7 @@ async fn a_server_without_test_decoding_gets_a_publication() {
     let says_why =
         |what: &str| what.contains("the server refuses test_decoding") && what.contains("UNLOGGED");
     assert!(
-        check.findings.iter().any(|it| says_why(&it.what)),
+        check.findings.iter().any(|finding| says_why(&finding.what)),
         "{check:?}"
     );
     job.run(false).await.expect("a full");

@@ -150,7 +150,7 @@ async fn a_member_of_several_plans_what_it_has_of_what_is_named() {
         let planned = job.member.begin(&backup).await.expect("a plan");
         let mut names: Vec<&str> = planned
             .iter()
-            .map(|it| it.relation.name.table.as_str())
+            .map(|planned| planned.relation.name.table.as_str())
             .collect();
         names.sort_by_key(|name| (name.is_empty(), *name));
         assert_eq!(names, expected, "{}", job.target);

@@ -179,7 +179,7 @@ async fn reads_keep_to_the_rate_and_to_the_streams() {
     let job = Job::over(server, &server.dsn("postgres"), &database, 54, limits);
     let relations = job.member.begin(&job.backup(false)).await.expect("begun");
     let base = relations.iter().filter(|relation| !relation.settles);
-    let reads = futures::future::try_join_all(base.map(|it| read(&job, &it.relation)));
+    let reads = futures::future::try_join_all(base.map(|planned| read(&job, &planned.relation)));
     let peak = std::cell::Cell::new(0);
     let watch = async {
         let client = connect(server, "postgres").await;

@@ -38,7 +38,10 @@ async fn dumps_after(job: &mut Job, archive: Option<Bytes>) -> bool {
     let name = newest(job).await.schema;
     let parent = job.chain.0.last().expect("a layer").clone();
     parent.get().blobs.remove(&name).expect("an archive");
-    parent.get().blobs.extend(archive.map(|it| (name, it)));
+    parent
+        .get()
+        .blobs
+        .extend(archive.map(|archive| (name, archive)));
     job.run(false).await.expect("an incremental");
     let name = newest(job).await.schema;
     let layer = job.chain.0.last().expect("a layer");

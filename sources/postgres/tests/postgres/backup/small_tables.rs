@@ -69,8 +69,8 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
     let planned = job.member.begin(&job.backup(false)).await.expect("a plan");
     let cut: Vec<&str> = planned
         .iter()
-        .filter(|it| !it.settles)
-        .map(|it| it.relation.name.table.as_str())
+        .filter(|planned| !planned.settles)
+        .map(|planned| planned.relation.name.table.as_str())
         .collect();
     assert_eq!(cut, ["public.large"], "only a large table has spans");
     job.run(false).await.expect("a full");

@@ -228,7 +228,7 @@ impl Job {
         self.read_all(&relations, &layer).await;
         self.settle_all(&backup, &relations, &layer).await?;
         self.chain.0.push(layer);
-        let end = self.settled.iter().rev().map(|it| it.end);
+        let end = self.settled.iter().rev().map(|settled| settled.end);
         let end = end.take(relations.iter().filter(|relation| relation.settles).count());
         if let Some(end) = end.reduce(holdfast_types::MemberEnd::and) {
             self.member.advance_hold(self.hold, end.position).await?;
@@ -274,7 +274,7 @@ impl Job {
         let of_layer = |layer: usize| {
             let catalog = catalogs[layer]
                 .iter()
-                .find(|it| it.database == newest.database);
+                .find(|catalog| catalog.database == newest.database);
             let catalog = catalog.expect("the database");
             (catalog, catalog.relation(oid).expect("the relation"))
         };

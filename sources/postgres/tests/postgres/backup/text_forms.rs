@@ -127,7 +127,7 @@ async fn compare_values(server: &'static Server, database: &str, hold: u64) {
         .iter()
         .enumerate()
         .map(|(number, (kind, ..))| format!("\"é {number}\" {kind}"));
-    let definitions = Vec::from_iter(definitions).join(", ");
+    let definitions = definitions.collect::<Vec<_>>().join(", ");
     let values = VALUES.iter().map(|(kind, random, odd)| {
         let odd = odd.iter().enumerate();
         let odd: String = odd
@@ -135,7 +135,7 @@ async fn compare_values(server: &'static Server, database: &str, hold: u64) {
             .collect();
         format!("CASE i WHEN -1 THEN NULL {odd} ELSE ({random})::{kind} END")
     });
-    let values = Vec::from_iter(values).join(", ");
+    let values = values.collect::<Vec<_>>().join(", ");
     let run = |sql: &str| server.psql(database, &format!("SET client_encoding = 'UTF8'; {sql}"));
     run(TYPES);
     run(&format!(

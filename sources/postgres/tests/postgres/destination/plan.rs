@@ -17,7 +17,7 @@ fn blocking(findings: &[Finding]) -> Vec<String> {
         .iter()
         .filter(|finding| finding.level == PlanLevel::Blocks);
     blocking
-        .map(|it| format!("{}: {}", it.object, it.what))
+        .map(|finding| format!("{}: {}", finding.object, finding.what))
         .collect()
 }
 

@@ -93,7 +93,7 @@ async fn rows_that_share_a_key_come_back_under_the_index_that_they_had() {
     for (what, remedy) in expected {
         assert!(
             told.iter()
-                .any(|it| it.contains(what) && it.contains(remedy)),
+                .any(|note| note.contains(what) && note.contains(remedy)),
             "{what}: {told:#?}"
         );
     }
@@ -159,7 +159,7 @@ async fn who_is_no_superuser_gets_the_rows_and_is_told_which_keys_are_missing() 
         "a property of the database is missing: permission denied to set parameter \"log_min_duration_statement\"",
     ] {
         assert!(
-            told.iter().any(|it| it.contains(expected)),
+            told.iter().any(|note| note.contains(expected)),
             "{expected}: {told:#?}"
         );
     }

@@ -188,7 +188,11 @@ impl Chain {
         at: WalPosition,
         rewritten: &BTreeSet<Oid>,
     ) -> Result<Layer, Fault> {
-        let names: Vec<_> = self.planned.values().map(|it| it.name.as_str()).collect();
+        let names: Vec<_> = self
+            .planned
+            .values()
+            .map(|layout| layout.name.as_str())
+            .collect();
         let layouts = database::layouts(session.client(), &names).await;
         let xids = file_node_xids(session).await.expect("transactions");
         let at_f = |(oid, layout): (&Oid, &Arc<Layout>)| {

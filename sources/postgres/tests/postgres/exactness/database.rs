@@ -163,7 +163,7 @@ pub(crate) fn assert_same(what: &str, got: &State, want: &State, layouts: &Layou
         let extra = got.keys().filter(|key| !want.contains_key(*key)).count();
         let wrong = want
             .iter()
-            .filter(|(key, row)| got.get(*key).is_some_and(|it| it != *row))
+            .filter(|(key, row)| got.get(*key).is_some_and(|found| found != *row))
             .count();
         assert!(
             missing + extra + wrong == 0,

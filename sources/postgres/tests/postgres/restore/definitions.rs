@@ -30,7 +30,7 @@ async fn objects_are_told_with_what_belongs_to_them() {
     }
     let of = |kind: &str, name: &str| -> &ObjectDefinition {
         let mut all = found.iter();
-        let found = all.find(|it| it.kind == kind && it.name == name);
+        let found = all.find(|definition| definition.kind == kind && definition.name == name);
         found.unwrap_or_else(|| panic!("{kind} {name} is not there"))
     };
     let people = of("table", "people");

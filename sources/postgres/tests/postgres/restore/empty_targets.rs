@@ -158,7 +158,10 @@ async fn a_member_of_the_owners_restores_what_is_theirs() {
     };
     let stranger = restorer_as(&server, "stranger", "postgres");
     let found = stranger.check(&table, &store).await.expect("looked at");
-    let objects: Vec<&str> = found.blocking().map(|it| it.object.as_str()).collect();
+    let objects: Vec<&str> = found
+        .blocking()
+        .map(|finding| finding.object.as_str())
+        .collect();
     assert!(objects.contains(&"house: table public.t"), "{objects:?}");
     store.restore(&worker, &table).await.expect("restored");
     assert_eq!(rows_of(&server, &database), rows_of(&server, "house"));

@@ -53,7 +53,7 @@ async fn back_up_shop(server: &Server, hold: u64) -> (String, Chain) {
 fn with_first(job: u64, database: &str, tables: &[&str]) -> (String, LoggedRestore) {
     let name = format!("{database}_{job}");
     let mut restore = renamed(job, database, &name, None);
-    restore.job_options.first_tables = tables.iter().map(|it| (*it).to_owned()).collect();
+    restore.job_options.first_tables = tables.iter().map(|table| (*table).to_owned()).collect();
     (name, restore)
 }
 
@@ -107,7 +107,7 @@ async fn a_database_opens_with_its_first_tables_and_ends_as_it_was_whenever_a_wo
         .take_all()
         .into_iter()
         .filter(|note| note.is_problem);
-    assert_eq!(Vec::from_iter(problems.map(|note| note.text)), [""; 0]);
+    assert_eq!(problems.map(|note| note.text).collect::<Vec<_>>(), [""; 0]);
     assert_eq!(contents(server, &database), contents(server, &name));
     assert_eq!(schema_of(server, &database), schema_of(server, &name));
     assert_eq!(hidden(server, 4701, &[&name]), "");

@@ -57,7 +57,7 @@ async fn differences_are_noted_and_phases_are_shown() {
         .await
         .expect("loaded");
     let begun = restore.notes.take();
-    let has = |notes: &[String], note: &str| notes.iter().any(|it| it.starts_with(note));
+    let has = |notes: &[String], note: &str| notes.iter().any(|text| text.starts_with(note));
     let version = server.psql(
         "postgres",
         "SELECT default_version FROM pg_available_extensions WHERE name = 'citext'",

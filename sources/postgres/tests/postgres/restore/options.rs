@@ -132,12 +132,15 @@ async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles()
     // Even without owners, objects that refer to a missing role block the restore.
     let restore = with(restore, mine);
     let check = worker.check(&restore, &store).await.expect("looked at");
-    let blocking: Vec<_> = check.blocking().map(|it| it.object.as_str()).collect();
+    let blocking: Vec<_> = check
+        .blocking()
+        .map(|finding| finding.object.as_str())
+        .collect();
     assert!(
         blocking.len() == 3
             && blocking
                 .iter()
-                .all(|it| it.contains("policy") || it.contains("user mapping")),
+                .all(|object| object.contains("policy") || object.contains("user mapping")),
         "{blocking:?}"
     );
 

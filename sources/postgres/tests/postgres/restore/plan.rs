@@ -20,17 +20,25 @@ fn table(database: &str, table: &str) -> TableName {
 fn blocking(check: &MemberCheck) -> Vec<String> {
     let first_fine = check.findings.iter();
     let first_fine = first_fine
-        .skip_while(|it| it.level == CheckLevel::Blocks)
+        .skip_while(|finding| finding.level == CheckLevel::Blocks)
         .collect::<Vec<_>>();
-    let is_mixed = first_fine.iter().any(|it| it.level == CheckLevel::Blocks);
+    let is_mixed = first_fine
+        .iter()
+        .any(|finding| finding.level == CheckLevel::Blocks);
     assert!(!is_mixed, "what stands in the way comes first: {check:#?}");
     for finding in check.blocking() {
         assert!(
-            finding.remedy.as_ref().is_some_and(|it| !it.is_empty()),
+            finding
+                .remedy
+                .as_ref()
+                .is_some_and(|remedy| !remedy.is_empty()),
             "{finding:?}"
         );
     }
-    check.blocking().map(|it| it.object.clone()).collect()
+    check
+        .blocking()
+        .map(|finding| finding.object.clone())
+        .collect()
 }
 
 /// Lists everything that a restore can create on a server.
@@ -178,7 +186,9 @@ async fn a_dry_run_refuses_what_a_restore_refuses_and_both_make_nothing() {
             .findings
             .iter()
             .find(|finding| finding.object.ends_with(object));
-        finding.map(|it| (it.level, it.what.clone())).expect(object)
+        finding
+            .map(|finding| (finding.level, finding.what.clone()))
+            .expect(object)
     };
     assert_eq!(said(": table app.orders").0, CheckLevel::Fine);
     let (level, what) = said("orders_customer_fkey");
@@ -277,9 +287,9 @@ async fn same_problems(
     let check = worker.check(restore, store).await.expect("looked at");
     assert_eq!(blocking(&check), Vec::<String>::new());
     let missing = check.findings.iter();
-    let missing = missing.filter(|it| it.what.starts_with("missing: "));
+    let missing = missing.filter(|finding| finding.what.starts_with("missing: "));
     let missing: BTreeSet<String> = missing
-        .map(|it| format!("database {} is missing", it.object))
+        .map(|finding| format!("database {} is missing", finding.object))
         .collect();
     Box::pin(store.restore(worker, restore))
         .await
@@ -299,7 +309,7 @@ async fn same_problems(
     let told: BTreeSet<String> = told.collect();
     assert_eq!(told, missing, "{problems:#?} {:#?}", check.findings);
     for object in expected {
-        let has = |it: &String| it.contains(object);
+        let has = |text: &String| text.contains(object);
         assert!(missing.iter().any(has), "{object}: {missing:#?}");
     }
 }
@@ -405,7 +415,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
             .findings
             .iter()
             .find(|finding| finding.object == object);
-        finding.map(|it| it.level)
+        finding.map(|finding| finding.level)
     };
     assert_eq!(level("role survey_app"), Some(CheckLevel::Fine));
     assert_eq!(level("role postgres"), Some(CheckLevel::Handled));
@@ -420,7 +430,7 @@ async fn a_whole_source_brings_the_databases_that_every_server_has() {
         .await;
     let found = found.expect("looked at");
     let mut blocking = found.blocking();
-    let role = blocking.find(|it| it.object == "role survey_app");
+    let role = blocking.find(|finding| finding.object == "role survey_app");
     let role = role.expect("refused");
     assert!(role.what.contains("permission denied"), "{role:?}");
     let made = "SELECT count(*) FROM pg_roles WHERE rolname = 'survey_app'";

@@ -41,7 +41,7 @@ async fn a_load_stopped_at_any_part_goes_on_and_loads_nothing_twice() {
             // Drop the future at an arbitrary await point.
             1 => tokio::time::timeout(cut, load)
                 .await
-                .is_ok_and(|it| it.is_ok()),
+                .is_ok_and(|outcome| outcome.is_ok()),
             _ => load.await.is_ok(),
         };
         if is_over {

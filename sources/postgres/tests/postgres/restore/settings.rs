@@ -86,7 +86,8 @@ async fn values_are_computed_in_the_time_zone_of_their_owner() {
         server.psql("again", "TABLE lima; TABLE berlin"),
         "01 11\n01 17"
     );
-    let is_named = |it: &str| it.contains("role reports") && it.contains("timezone of role app");
+    let is_named =
+        |text: &str| text.contains("role reports") && text.contains("timezone of role app");
     assert!(matches!(&notes[..], [note] if is_named(note)), "{notes:?}");
 }
 

@@ -249,7 +249,10 @@ async fn a_table_without_a_key_is_not_stored_again_for_a_few_updates() {
         chained.back_up(sql).await;
         let visits = entry(&chained.chain, layer, "visits");
         assert_eq!(visits.content.continues(), is_kept, "{sql}");
-        assert!(visits.changes.is_none_or(|it| it.rows < 30), "{sql}");
+        assert!(
+            visits.changes.is_none_or(|changes| changes.rows < 30),
+            "{sql}"
+        );
         if layer == 5 {
             assert_eq!(
                 chained.restore(&chained.chain, 1040).await,

@@ -69,18 +69,19 @@ fn issue_plain(name: &str, issuer: Option<&Identity>) -> Identity {
     identity
 }
 
-const CA: Change = |it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-const LAST_CA: Change = |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-const NO_CA: Change = |it| it.is_ca = IsCa::ExplicitNoCa;
-const EXPIRED: Change = |it| it.not_after = date_time_ymd(2001, 1, 1);
-const FUTURE: Change = |it| it.not_before = date_time_ymd(3001, 1, 1);
-const NO_SIGNING: Change = |it| it.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-const CLIENT: Change = |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-const LOCALHOST: Change = |it| add_name(it, "localhost");
-const LOOPBACK: Change = |it| add_name(it, "127.0.0.1");
-const WILDCARD: Change = |it| add_name(it, "*.db.example");
-const CONSTRAINED: Change = |it| {
-    it.name_constraints = Some(NameConstraints {
+const CA: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+const LAST_CA: Change = |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+const NO_CA: Change = |params| params.is_ca = IsCa::ExplicitNoCa;
+const EXPIRED: Change = |params| params.not_after = date_time_ymd(2001, 1, 1);
+const FUTURE: Change = |params| params.not_before = date_time_ymd(3001, 1, 1);
+const NO_SIGNING: Change = |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+const CLIENT: Change =
+    |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+const LOCALHOST: Change = |params| add_name(params, "localhost");
+const LOOPBACK: Change = |params| add_name(params, "127.0.0.1");
+const WILDCARD: Change = |params| add_name(params, "*.db.example");
+const CONSTRAINED: Change = |params| {
+    params.name_constraints = Some(NameConstraints {
         permitted_subtrees: vec![GeneralSubtree::DnsName("db.example".to_owned())],
         excluded_subtrees: Vec::new(),
     });

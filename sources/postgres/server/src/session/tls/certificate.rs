@@ -33,8 +33,9 @@ impl<'a> Version1<'a> {
             .find(|(scheme, _)| *scheme == signature.scheme)
             .and_then(|(_, list)| {
                 let mut list = list.iter();
-                list.find(|it| {
-                    it.verify_signature(key, message, signature.signature())
+                list.find(|algorithm| {
+                    algorithm
+                        .verify_signature(key, message, signature.signature())
                         .is_ok()
                 })
             })

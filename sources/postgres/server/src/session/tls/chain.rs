@@ -102,7 +102,11 @@ impl<'a> LinkCertificate<'a> {
         let key = &issuer.x509.public_key().subject_public_key.data;
         let signed = self.x509.tbs_certificate.as_ref();
         let signature = &self.x509.signature_value;
-        (algorithms.all.iter()).any(|it| it.verify_signature(key, signed, &signature.data).is_ok())
+        (algorithms.all.iter()).any(|algorithm| {
+            algorithm
+                .verify_signature(key, signed, &signature.data)
+                .is_ok()
+        })
     }
 }
 
