@@ -357,21 +357,20 @@ enum RelationStanding {
 /// the same now, and the lock keeps them that way.
 async fn compare(session: &Session, layout: &Layout) -> Result<RelationStanding, Fault> {
     let sql = format!(
-        "SELECT count(*), coalesce(min(c.relfilenode), 0),
-                coalesce(pg_catalog.pg_relation_filenode($1::oid::pg_catalog.regclass), 0), {HAS_EXPRESSIONS}
-         FROM pg_catalog.pg_class c WHERE c.oid = $1"
+        include_str!("pages/relation_files.sql"),
+        has_expressions = HAS_EXPRESSIONS
     );
     let row = session.query_one(&sql, &[&layout.oid.0]).await?;
     let planned = layout.file_node;
-    if row.get::<_, i64>(0) != 1 {
+    if row.get::<_, i64>("relations") != 1 {
         return Ok(RelationStanding::Changed(LayoutChange::Gone));
     }
-    let seen = FileNode(row.get(1));
-    let now = FileNode(row.get(2));
+    let seen = FileNode(row.get("file_node_in_snapshot"));
+    let now = FileNode(row.get("current_file_node"));
     if seen != planned || now != planned {
         return Ok(RelationStanding::Changed(LayoutChange::Rewritten));
     }
-    let has_expressions = row.get(3);
+    let has_expressions = row.get("has_expressions");
     // The name was locked in its current meaning, but the snapshot may be older. A lock on this OID
     // proves that the name still refers to it. The name is not passed as a text parameter, because
     // that would be read in the session's encoding.
@@ -390,31 +389,22 @@ async fn compare_columns(
     session: &Session,
     layout: &Layout,
 ) -> Result<Option<LayoutChange>, Fault> {
-    // The function bypasses the snapshot, and so returns the current name.
     let columns = session
-        .query(
-            "SELECT a.attnum, a.atttypid, a.atttypmod,
-                    coalesce((pg_catalog.pg_identify_object_as_address(
-                        'pg_catalog.pg_class'::pg_catalog.regclass, a.attrelid, a.attnum)).object_names[3] = a.attname::text, false),
-                    pg_catalog.convert_to(a.attname, CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)
-             FROM pg_catalog.pg_attribute a
-             WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated = '' ORDER BY a.attnum",
-            &[&layout.oid.0],
-        )
+        .query(include_str!("pages/stored_columns.sql"), &[&layout.oid.0])
         .await?;
     let same = columns.len() == layout.columns.len()
         && columns.iter().zip(&layout.columns).all(|(row, column)| {
-            row.get::<_, i16>(0) == column.attnum
-                && row.get::<_, u32>(1) == column.type_oid.0
-                && row.get::<_, i32>(2) == column.typmod
-                && row.get::<_, bool>(3)
+            row.get::<_, i16>("attnum") == column.attnum
+                && row.get::<_, u32>("type_oid") == column.type_oid.0
+                && row.get::<_, i32>("typmod") == column.typmod
+                && row.get::<_, bool>("has_kept_name")
         });
     if !same {
         return Ok(Some(LayoutChange::Columns));
     }
     let names = columns
         .iter()
-        .map(|row| String::from_utf8_lossy(row.get(4)));
+        .map(|row| String::from_utf8_lossy(row.get("name")));
     let is_renamed = names.ne(layout.columns.iter().map(|column| column.name.as_str()));
     Ok(is_renamed.then_some(LayoutChange::ColumnNames))
 }

@@ -484,20 +484,13 @@ pub struct MovedRelation {
 /// The query fails.
 pub async fn moved_since(session: &Session) -> Result<Vec<MovedRelation>, Fault> {
     let rows = session
-        .query(
-            "SELECT c.oid, pg_catalog.pg_relation_filenode(c.oid) IS NULL FROM pg_catalog.pg_class c
-             JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-             WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
-               AND pg_catalog.pg_relation_filenode(c.oid) IS DISTINCT FROM c.relfilenode
-             ORDER BY c.oid",
-            &[],
-        )
+        .query(include_str!("snapshot/moved_relations.sql"), &[])
         .await?;
     Ok(rows
         .iter()
         .map(|row| MovedRelation {
-            oid: Oid(row.get(0)),
-            dropped: row.get(1),
+            oid: Oid(row.get("oid")),
+            dropped: row.get("is_dropped"),
         })
         .collect())
 }

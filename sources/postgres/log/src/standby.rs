@@ -132,8 +132,8 @@ fn parse_answer(message: &SimpleQueryMessage) -> Option<RunningIds> {
         return None;
     };
     Some(RunningIds {
-        xmin: row.get(0)?.parse().ok()?,
-        xmax: row.get(1)?.parse().ok()?,
-        running: row.get(2).unwrap_or_default().to_owned(),
+        xmin: row.get("first")?.parse().ok()?,
+        xmax: row.get("next")?.parse().ok()?,
+        running: row.get("running").unwrap_or_default().to_owned(),
     })
 }

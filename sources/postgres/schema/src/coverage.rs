@@ -71,24 +71,22 @@ pub async fn with_partitions(
     target: &Target,
     database: &str,
 ) -> Result<Target, Fault> {
-    const PARTITIONS: &str = "
-SELECT c.oid, n.nspname::text || '.' || c.relname::text, i.inhparent
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid AND c.relispartition
-WHERE c.relkind IN ('r', 'p', 'f') AND (c.relkind = 'p' OR c.relispartition)";
+    const PARTITIONS: &str = include_str!("coverage/partitions.sql");
     let Target::Tables(names) = target else {
         return Ok(target.clone());
     };
     let rows = session.query(PARTITIONS, &[]).await?;
     let relations = rows.iter().map(|row| {
-        let partition_of: Option<u32> = row.get(2);
-        (Oid(row.get(0)), row.get(1), partition_of.map(Oid))
+        let partition_of: Option<u32> = row.get("partition_of");
+        (Oid(row.get("oid")), row.get("name"), partition_of.map(Oid))
     });
     let covered = covered(target, database, &BTreeSet::new(), relations);
-    let along = rows.iter().filter(|row| covered.contains(&Oid(row.get(0))));
+    let along = rows
+        .iter()
+        .filter(|row| covered.contains(&Oid(row.get("oid"))));
     let along = along.map(|row| TableName {
         database: database.to_owned(),
-        table: row.get(1),
+        table: row.get("name"),
     });
     Ok(Target::Tables(names.iter().cloned().chain(along).collect()))
 }

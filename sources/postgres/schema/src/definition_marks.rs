@@ -172,73 +172,29 @@ const OF_OBJECTS: [(&str, &str, &str, &str); 8] = [
     ("pg_publication_rel", "pg_publication", "prpubid", "x.oid"),
 ];
 
-/// The start of the query, which groups relations and handles the special cases. An index or a
-/// column's sequence belongs to its table, and a composite type's relation belongs to the type. A
-/// `pg_class` row is hashed by all the fields that a definition sets. User mappings and
-/// subscriptions are compared by their publicly readable fields. Temporary schemas and the hidden
-/// schemas of restores are ignored.
-const BEGIN: &str = "
-WITH passing AS MATERIALIZED (
-    SELECT n.oid FROM pg_catalog.pg_namespace n WHERE n.nspname ~ '^(pg_temp_|pg_toast|holdfast_restore_)'
-), relation AS MATERIALIZED (
-    SELECT c.oid, s.xmin::text AS owned,
-           CASE WHEN c.relkind = 'c' THEN 'pg_catalog.pg_type' ELSE 'pg_catalog.pg_class' END::pg_catalog.regclass::oid AS catalog,
-           CASE WHEN c.relkind = 'c' THEN c.reltype ELSE coalesce(i.indrelid, s.refobjid, c.oid) END AS home
-    FROM pg_catalog.pg_class c
-    LEFT JOIN pg_catalog.pg_index i ON i.indexrelid = c.oid
-    LEFT JOIN pg_catalog.pg_depend s ON c.relkind = 'S' AND s.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND s.objid = c.oid
-         AND s.objsubid = 0 AND s.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND s.deptype IN ('a', 'i')
-    WHERE c.relpersistence <> 't' AND c.relnamespace NOT IN (SELECT oid FROM passing)
-), part(catalog, home, mark, version, file, writer) AS (
-    SELECT r.catalog, r.home,
-           hashtextextended(ROW(c.oid, r.owned, c.relname, c.relnamespace, c.relowner, c.relam, c.reltablespace, c.relpersistence, c.relkind,
-               c.relnatts, c.relchecks, c.relrowsecurity, c.relforcerowsecurity, c.relreplident, c.relispartition, c.relacl, c.reloptions,
-               c.relpartbound)::text, 0),
-           CASE c.relkind WHEN 'm' THEN 0 ELSE hashtextextended(c.oid || ' ' || c.xmin, 0) END,
-           hashtextextended(c.oid || ' ' || c.relfilenode, 0), c.xmin
-    FROM relation r JOIN pg_catalog.pg_class c ON c.oid = r.oid
-    UNION ALL
-    SELECT 'pg_catalog.pg_foreign_server'::pg_catalog.regclass, m.srvid, hashtextextended(m::text, 0), 0, 0, NULL FROM pg_catalog.pg_user_mappings m
-    UNION ALL
-    SELECT 'pg_catalog.pg_subscription'::pg_catalog.regclass, 0,
-           hashtextextended(ROW(s.subname, s.subowner, s.subenabled, s.subpublications)::text, 0), 0, 0, NULL
-    FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid AND d.datname = pg_catalog.current_database()
-    UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('d ' || d.xmin, 0), 0, 0, d.xmin
-    FROM pg_catalog.pg_database d WHERE d.datname = pg_catalog.current_database()
-    UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('s ' || s.setrole || ' ' || s.xmin, 0), 0, 0, s.xmin
-    FROM pg_catalog.pg_db_role_setting s JOIN pg_catalog.pg_database d ON d.oid = s.setdatabase AND d.datname = pg_catalog.current_database()
-    UNION ALL
-    SELECT 'pg_catalog.pg_database'::pg_catalog.regclass, d.oid, hashtextextended('c ' || s.xmin, 0), 0, 0, s.xmin
-    FROM pg_catalog.pg_shdescription s JOIN pg_catalog.pg_database d ON d.oid = s.objoid AND d.datname = pg_catalog.current_database()
-    WHERE s.classoid = 'pg_catalog.pg_database'::pg_catalog.regclass";
+/// The result columns that form an object's mark.
+const MARK: &str =
+    "bit_xor(p.mark) AS mark, bit_xor(p.version) AS version, bit_xor(p.file) AS file";
 
-/// The end of the query. It groups an extension's members under the extension, and all built-in
-/// objects under one key. 16384 is the first OID for other objects.
-const END: &str = "
-)
-SELECT (CASE WHEN is_own THEN 0 ELSE coalesce(e.refclassid, p.catalog)::int8 END)::oid,
-       (CASE WHEN is_own THEN 0 ELSE coalesce(e.refobjid, p.home)::int8 END)::oid,
-       $RESULT
-FROM (SELECT *, home BETWEEN 1 AND 16383 AND catalog NOT IN ('pg_catalog.pg_namespace'::pg_catalog.regclass,
-                                                             'pg_catalog.pg_database'::pg_catalog.regclass) AS is_own FROM part) p
-LEFT JOIN pg_catalog.pg_depend e ON e.classid = p.catalog AND e.objid = p.home AND e.objsubid = 0 AND e.deptype = 'e'
-     AND e.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass
-GROUP BY 1, 2";
-
-/// The `$RESULT` that is an object's mark.
-const MARK: &str = "bit_xor(p.mark), bit_xor(p.version), bit_xor(p.file)";
-
-/// The `$RESULT` that lists the writers of an object's rows, from the transaction `$1` on.
+/// The result column that lists the writers of an object's rows, from the transaction `$1` on.
 const WRITERS: &str = "array_agg(DISTINCT p.writer::text::int8)
-    FILTER (WHERE pg_catalog.age(p.writer) BETWEEN 0 AND pg_catalog.age($1::text::xid))";
+    FILTER (WHERE pg_catalog.age(p.writer) BETWEEN 0 AND pg_catalog.age($1::text::xid)) AS writers";
 
 /// The first `PostgreSQL` version that can publish whole schemas.
 const PUBLISHES_SCHEMAS: u32 = 15;
 
+/// Builds a query with one row for each object: its key, and the aggregates in `result` over its catalog rows.
 fn statement(major: u32, result: &str) -> String {
-    let mut sql = BEGIN.to_owned();
+    format!(
+        include_str!("definition_marks/marks.sql"),
+        regular_parts = select_regular_parts(major),
+        result = result
+    )
+}
+
+/// Builds a `UNION ALL` branch for each catalog whose rows are simply hashed by the transaction that wrote them.
+fn select_regular_parts(major: u32) -> String {
+    let mut sql = String::new();
     let mut add = |catalog: &str, home: &str, name: &str, which: &str, from: &str, rows: &str| {
         // Writing to a string cannot fail.
         let _ = write!(
@@ -296,7 +252,7 @@ fn statement(major: u32, result: &str) -> String {
     ] {
         add(catalog, home, name, which, from, &rows);
     }
-    sql + &END.replace("$RESULT", result)
+    sql
 }
 
 /// Reads the marks of all objects under the session's snapshot.
@@ -309,8 +265,8 @@ pub async fn read(session: &Session) -> Result<BTreeMap<ObjectKey, DefinitionMar
         .await?;
     let object = |row: &tokio_postgres::Row| {
         (
-            ObjectKey::new(Oid(row.get(0)), Oid(row.get(1))),
-            DefinitionMark(row.get(2), row.get(3), row.get(4)),
+            ObjectKey::new(Oid(row.get("catalog")), Oid(row.get("object"))),
+            DefinitionMark(row.get("mark"), row.get("version"), row.get("file")),
         )
     };
     Ok(rows.iter().map(object).collect())
@@ -328,11 +284,11 @@ pub async fn read_writers(
     let sql = statement(session.info().major(), WRITERS);
     let mut writers = BTreeMap::new();
     for row in session.query(&sql, &[&oldest.to_string()]).await? {
-        let Some(numbers) = row.get::<_, Option<Vec<i64>>>(2) else {
+        let Some(numbers) = row.get::<_, Option<Vec<i64>>>("writers") else {
             continue;
         };
         let numbers = numbers.into_iter().filter_map(|xid| xid.try_into().ok());
-        let key = ObjectKey::new(Oid(row.get(0)), Oid(row.get(1)));
+        let key = ObjectKey::new(Oid(row.get("catalog")), Oid(row.get("object")));
         writers.insert(key, numbers.collect());
     }
     Ok(writers)
@@ -356,9 +312,9 @@ const OTHER_CATALOGS: [&str; 7] = [
 /// The query fails.
 pub async fn digest(session: &Session) -> Result<String, Fault> {
     let mut names = BTreeSet::from(OTHER_CATALOGS);
-    names.extend(OBJECTS.map(|catalog| catalog.0));
-    names.extend(OF_RELATIONS.map(|catalog| catalog.0));
-    names.extend(OF_OBJECTS.map(|catalog| catalog.0));
+    names.extend(OBJECTS.map(|(name, ..)| name));
+    names.extend(OF_RELATIONS.map(|(name, ..)| name));
+    names.extend(OF_OBJECTS.map(|(name, ..)| name));
     if session.info().major() >= PUBLISHES_SCHEMAS {
         names.insert("pg_publication_namespace");
     }

@@ -45,71 +45,18 @@ impl Expression {
 }
 
 /// Extracts the operators and functions that an object uses from its stored node tree, `t.tree`.
-const USES: &str = "
-  SELECT json_agg(DISTINCT x.use) AS uses, json_agg(DISTINCT x.schema) AS schemas FROM (
-    SELECT m[1] || ' ' || o.oid::pg_catalog.regoperator::text AS use, n.nspname AS schema
-    FROM pg_catalog.regexp_matches(t.tree, '\\{((?:CASEWHEN :expr \\{)?[A-Z]+) :opno (\\d+)', 'g') AS m
-    JOIN pg_catalog.pg_operator AS o ON o.oid = m[2]::pg_catalog.oid JOIN pg_catalog.pg_namespace AS n ON n.oid = o.oprnamespace
-    WHERE o.oid >= 16384
-  UNION ALL SELECT 'FUNCTION ' || p.oid::pg_catalog.regprocedure::text, n.nspname
-    FROM pg_catalog.regexp_matches(t.tree, '\\{(?:FUNCEXPR :funcid (\\d+) [^{]*:funcformat 0|AGGREF :aggfnoid (\\d+)|WINDOWFUNC :winfnoid (\\d+))', 'g') AS m
-    JOIN pg_catalog.pg_proc AS p ON p.oid = COALESCE(m[1], m[2], m[3])::pg_catalog.oid
-    JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace
-    WHERE p.oid >= 16384) AS x";
+const USES: &str = include_str!("expressions/uses.sql");
 
 /// Selects the stored node trees of an object `d` from any catalog, with its home object and owner.
 /// An inherited check that is not validated is skipped, because it comes with its parent's check
 /// and not with the table.
-const TREES: &str = "
-    SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(r.ev_qual, r.ev_action)
-    FROM pg_catalog.pg_rewrite AS r JOIN pg_catalog.pg_class AS c ON c.oid = r.ev_class
-    WHERE d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND r.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(p.polqual, p.polwithcheck)
-    FROM pg_catalog.pg_policy AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.polrelid
-    WHERE d.classid = 'pg_catalog.pg_policy'::pg_catalog.regclass AND p.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, g.tgqual::text
-    FROM pg_catalog.pg_trigger AS g JOIN pg_catalog.pg_class AS c ON c.oid = g.tgrelid
-    WHERE d.classid = 'pg_catalog.pg_trigger'::pg_catalog.regclass AND g.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, k.conbin::text
-    FROM pg_catalog.pg_constraint AS k JOIN pg_catalog.pg_class AS c ON c.oid = k.conrelid
-    WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND k.oid = d.objid AND (k.coninhcount = 0 OR k.convalidated)
-  UNION ALL SELECT 'pg_catalog.pg_type'::pg_catalog.regclass, y.oid, y.typowner, k.conbin::text
-    FROM pg_catalog.pg_constraint AS k JOIN pg_catalog.pg_type AS y ON y.oid = k.contypid
-    WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND k.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_type'::pg_catalog.regclass, y.oid, y.typowner, y.typdefaultbin::text
-    FROM pg_catalog.pg_type AS y WHERE d.classid = 'pg_catalog.pg_type'::pg_catalog.regclass AND y.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, f.adbin::text
-    FROM pg_catalog.pg_attrdef AS f JOIN pg_catalog.pg_class AS c ON c.oid = f.adrelid
-    WHERE d.classid = 'pg_catalog.pg_attrdef'::pg_catalog.regclass AND f.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, pg_catalog.concat(i.indexprs, i.indpred)
-    FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indrelid
-    WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND i.indexrelid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, p.partexprs::text
-    FROM pg_catalog.pg_partitioned_table AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.partrelid
-    WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND p.partrelid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, s.stxexprs::text
-    FROM pg_catalog.pg_statistic_ext AS s JOIN pg_catalog.pg_class AS c ON c.oid = s.stxrelid
-    WHERE d.classid = 'pg_catalog.pg_statistic_ext'::pg_catalog.regclass AND s.oid = d.objid
-  UNION ALL SELECT 'pg_catalog.pg_proc'::pg_catalog.regclass, p.oid, p.proowner, pg_catalog.concat(p.prosqlbody, p.proargdefaults)
-    FROM pg_catalog.pg_proc AS p WHERE d.classid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND p.oid = d.objid";
+const TREES: &str = include_str!("expressions/trees.sql");
 
 /// The node trees that exist only in version 15 and later.
-const TREES_SINCE_15: &str = "
-  UNION ALL SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, c.oid, c.relowner, p.prqual::text
-    FROM pg_catalog.pg_publication_rel AS p JOIN pg_catalog.pg_class AS c ON c.oid = p.prrelid
-    WHERE d.classid = 'pg_catalog.pg_publication_rel'::pg_catalog.regclass AND p.oid = d.objid";
+const TREES_SINCE_15: &str = include_str!("expressions/trees_since_15.sql");
 
 /// Computes the search path of role `t.owner` in the database, from its most specific setting.
-const OWNERS_PATH: &str = "
-  pg_catalog.replace(COALESCE(
-    (SELECT pg_catalog.substr(x.setting, 13) FROM pg_catalog.pg_db_role_setting AS s, pg_catalog.unnest(s.setconfig) AS x(setting)
-     WHERE pg_catalog.starts_with(x.setting, 'search_path=') AND s.setrole IN (0, t.owner)
-       AND s.setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()))
-     ORDER BY s.setrole = 0, s.setdatabase = 0 LIMIT 1),
-    (SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_db_role_setting AS s, pg_catalog.pg_roles AS r
-              WHERE r.rolname = current_user AND s.setrole = r.oid) THEN boot_val ELSE reset_val END
-     FROM pg_catalog.pg_settings WHERE name = 'search_path')),
-    '\"$user\"', pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(t.owner)))";
+const OWNERS_PATH: &str = include_str!("expressions/owners_path.sql");
 
 /// Selects the dependencies on operators and functions that are not built in.
 const DEPENDENCIES: &str = "FROM pg_catalog.pg_depend
@@ -141,19 +88,20 @@ pub async fn capture(session: &Session) -> Result<Vec<Expression>, Fault> {
         return Ok(Vec::new());
     }
     let columns = format!(
-        "d.classid::pg_catalog.oid, d.objid, t.home_class::pg_catalog.oid, t.home, u.uses, u.schemas, {OWNERS_PATH}"
+        "d.classid::pg_catalog.oid AS catalog, d.objid AS oid, t.home_class::pg_catalog.oid AS home_catalog,
+         t.home, u.uses, u.schemas, {OWNERS_PATH} AS search_path"
     );
     let sql = statement(session.info().major(), &columns, "");
     let rows = query_rows(session, WHAT, &sql).await?;
     let expression = |row: &holdfast_postgres_server::text_row::TextRow| {
         Ok(Expression {
-            catalog: row.oid(0)?,
-            oid: row.oid(1)?,
-            home_catalog: row.oid(2)?,
-            home: row.oid(3)?,
-            uses: row.list(4)?,
-            schemas: row.list(5)?,
-            search_path: row.text(6),
+            catalog: row.oid("catalog")?,
+            oid: row.oid("oid")?,
+            home_catalog: row.oid("home_catalog")?,
+            home: row.oid("home")?,
+            uses: row.list("uses")?,
+            schemas: row.list("schemas")?,
+            search_path: row.text("search_path"),
         })
     };
     rows.iter().map(expression).collect()
@@ -194,7 +142,7 @@ pub async fn uses_in_current_transaction(
 async fn all_uses(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> {
     let mut uses = BTreeSet::new();
     for row in query_rows(session, "cannot read the dependencies of an object", sql).await? {
-        uses.extend(row.list(0)?);
+        uses.extend(row.list("uses")?);
     }
     Ok(uses)
 }

@@ -69,39 +69,37 @@ impl fmt::Debug for LargeObjectChunk {
 /// A query fails.
 pub async fn list(session: &Session, after: Oid, limit: u32) -> Result<Vec<LargeObject>, Fault> {
     let sql = format!(
-        "SELECT oid, pg_get_userbyid(lomowner), lomacl IS NOT NULL, obj_description(oid, 'pg_largeobject') \
-         FROM pg_catalog.pg_largeobject_metadata WHERE oid > {after} ORDER BY oid LIMIT {limit}"
+        include_str!("large_objects/objects.sql"),
+        after = after,
+        limit = limit
     );
     let mut objects = Vec::new();
     for row in query_rows(session, "cannot list large objects", &sql).await? {
-        let oid = row.oid(0)?;
-        let grants = if row.flag(2) {
+        let oid = row.oid("oid")?;
+        let grants = if row.flag("has_grants") {
             Some(rights(session, oid).await?)
         } else {
             None
         };
         objects.push(LargeObject {
             oid,
-            owner: row.text(1),
+            owner: row.text("owner"),
             grants,
-            comment: row.maybe(3).map(str::to_owned),
+            comment: row.maybe("comment").map(str::to_owned),
         });
     }
     Ok(objects)
 }
 
 async fn rights(session: &Session, oid: Oid) -> Result<Vec<GrantedPrivilege>, Fault> {
-    let sql = format!(
-        "SELECT CASE x.grantee WHEN 0 THEN NULL ELSE pg_get_userbyid(x.grantee) END, x.privilege_type, x.is_grantable \
-         FROM pg_catalog.pg_largeobject_metadata AS m, aclexplode(m.lomacl) AS x WHERE m.oid = {oid} ORDER BY 1, 2, 3"
-    );
+    let sql = format!(include_str!("large_objects/grants.sql"), oid = oid);
     let rows = query_rows(session, "cannot read privileges on large objects", &sql).await?;
     Ok(rows
         .into_iter()
         .map(|row| GrantedPrivilege {
-            grantee: row.maybe(0).map(str::to_owned),
-            right: row.text(1),
-            grantable: row.flag(2),
+            grantee: row.maybe("grantee").map(str::to_owned),
+            right: row.text("privilege"),
+            grantable: row.flag("is_grantable"),
         })
         .collect())
 }

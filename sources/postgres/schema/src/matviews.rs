@@ -25,18 +25,15 @@ impl MaterializedView {
         let rows = query_rows(
             session,
             "cannot list materialized views",
-            "SELECT n.nspname, c.relname, c.relispopulated FROM pg_catalog.pg_class AS c \
-             JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE c.relkind = 'm' \
-             AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' \
-               AND e.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND e.objid = c.oid) ORDER BY 1, 2",
+            include_str!("matviews/matviews.sql"),
         )
         .await?;
         Ok(rows
             .into_iter()
             .map(|row| Self {
-                schema: row.text(0),
-                name: row.text(1),
-                is_filled: row.flag(2),
+                schema: row.text("schema"),
+                name: row.text("name"),
+                is_filled: row.flag("is_populated"),
             })
             .collect())
     }

@@ -88,30 +88,7 @@ impl SequenceFacts {
 
 /// Lists sequences. One that has since been dropped has no privileges, and needs none. Two names
 /// are hex-encoded, because they may not be valid UTF-8.
-const SEQUENCES: &str = "
-SELECT c.oid, n.nspname, pg_catalog.encode(pg_catalog.convert_to(c.relname, encoding.name), 'hex'), s.seqincrement,
-       tn.nspname, t.relname, pg_catalog.encode(pg_catalog.convert_to(a.attname, encoding.name), 'hex'),
-       (SELECT coalesce(pg_catalog.json_agg(un.nspname || '.' || u.relname), '[]') FROM (
-          SELECT f.adrelid AS oid FROM pg_catalog.pg_depend AS w JOIN pg_catalog.pg_attrdef AS f ON f.oid = w.objid
-          WHERE w.classid = 'pg_catalog.pg_attrdef'::regclass AND w.refclassid = 'pg_catalog.pg_class'::regclass AND w.refobjid = c.oid
-          UNION SELECT t.oid) AS x
-        JOIN pg_catalog.pg_class AS u ON u.oid = x.oid JOIN pg_catalog.pg_namespace AS un ON un.oid = u.relnamespace),
-       coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true),
-       coalesce(pg_catalog.has_sequence_privilege(c.oid, 'SELECT'), true),
-       c.relpersistence = 'u' AND pg_catalog.pg_is_in_recovery()
-FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-JOIN pg_catalog.pg_sequence AS s ON s.seqrelid = c.oid
-CROSS JOIN (SELECT CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END) AS encoding(name)
-LEFT JOIN pg_catalog.pg_depend AS d ON d.classid = 'pg_catalog.pg_class'::regclass AND d.objid = c.oid
-  AND d.objsubid = 0 AND d.refclassid = 'pg_catalog.pg_class'::regclass AND d.deptype IN ('a', 'i')
-LEFT JOIN pg_catalog.pg_class AS t ON t.oid = d.refobjid LEFT JOIN pg_catalog.pg_namespace AS tn ON tn.oid = t.relnamespace
-LEFT JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attnum = d.refobjsubid
-WHERE c.relkind = 'S' AND c.relpersistence <> 't'
-  AND NOT starts_with(n.nspname, 'holdfast_restore_') AND (NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e
-    WHERE e.classid = 'pg_catalog.pg_class'::regclass AND e.objid = c.oid AND e.deptype = 'e')
-    OR pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_sequence_privilege(c.oid, 'SELECT')
-      AND EXISTS (SELECT FROM pg_catalog.pg_extension AS x WHERE c.oid = ANY (x.extconfig) OR t.oid = ANY (x.extconfig)))
-ORDER BY c.oid";
+const SEQUENCES: &str = include_str!("sequences/sequences.sql");
 
 /// Lists all sequences of the database. An extension's sequences are included only if user rows
 /// take values from them.
@@ -122,25 +99,29 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
     let rows = query_rows(session, "cannot list sequences", SEQUENCES).await?;
     let facts = |row: &holdfast_postgres_server::text_row::TextRow| {
         let value = SequenceValue {
-            oid: row.oid(0)?,
-            schema: row.text(1),
-            name: text::read_hex(&row.text(2)),
+            oid: row.oid("oid")?,
+            schema: row.text("schema"),
+            name: text::read_hex(&row.text("name_hex")),
             last_value: 0,
             is_called: false,
-            increment: row.number(3)?,
-            owned_by: row
-                .maybe(6)
-                .map(|column| (row.text(4), row.text(5), text::read_hex(column))),
+            increment: row.number("increment")?,
+            owned_by: row.maybe("owning_column_hex").map(|column| {
+                (
+                    row.text("owning_schema"),
+                    row.text("owning_table"),
+                    text::read_hex(column),
+                )
+            }),
             is_unknown: false,
             why_unknown: None,
             mode: SequenceMode::Captured,
         };
         Ok(SequenceFacts {
             value,
-            users: row.list(7)?,
-            schema: row.flag(8),
-            select: row.flag(9),
-            is_elsewhere: row.flag(10),
+            users: row.list("using_tables")?,
+            schema: row.flag("may_use_schema"),
+            select: row.flag("may_select"),
+            is_elsewhere: row.flag("is_only_on_primary"),
         })
     };
     let mut sequences: Vec<SequenceFacts> = rows.iter().map(facts).collect::<Result<_, Fault>>()?;
@@ -239,18 +220,18 @@ async fn read(session: &Session, sequences: &mut [SequenceValue]) -> Result<(), 
         .enumerate()
         .map(|(number, sequence)| {
             format!(
-                "SELECT {number}, last_value, is_called, tableoid FROM {}",
+                "SELECT {number} AS number, last_value, is_called, tableoid FROM {}",
                 qualified(&sequence.schema, &sequence.name)
             )
         })
         .collect();
     for row in query_rows(session, "cannot read sequences", &sql.join(" UNION ALL ")).await? {
-        if let Some(sequence) = sequences.get_mut(row.number::<usize>(0)?) {
-            if row.oid(3)? != sequence.oid {
+        if let Some(sequence) = sequences.get_mut(row.number::<usize>("number")?) {
+            if row.oid("tableoid")? != sequence.oid {
                 return Err(changed_after_snapshot());
             }
-            sequence.last_value = row.number(1)?;
-            sequence.is_called = row.flag(2);
+            sequence.last_value = row.number("last_value")?;
+            sequence.is_called = row.flag("is_called");
         }
     }
     Ok(())

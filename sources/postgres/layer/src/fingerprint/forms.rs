@@ -222,15 +222,15 @@ async fn read_column_types(
         return Ok(types);
     }
     let sql = format!(
-        "SELECT c.place, c.number, a.atttypid FROM (VALUES {}) AS c(place, number, name) \
-         JOIN pg_catalog.unnest(ARRAY[{}]::pg_catalog.regclass[]) WITH ORDINALITY AS t(oid, next) ON t.next = c.place + 1 \
-         JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attname = c.name::pg_catalog.name \
-         WHERE a.attnum > 0 AND NOT a.attisdropped",
-        columns.join(", "),
-        names.join(", ")
+        include_str!("forms/column_types.sql"),
+        columns = columns.join(", "),
+        tables = names.join(", ")
     );
     for row in query_rows(session, "cannot read the formats of columns", &sql).await? {
-        types.insert((row.number(0)?, row.number(1)?), row.oid(2)?);
+        types.insert(
+            (row.number("table_index")?, row.number("attnum")?),
+            row.oid("type_oid")?,
+        );
     }
     Ok(types)
 }

@@ -31,27 +31,14 @@ impl fmt::Display for Blocker {
 /// can be recognised.
 pub async fn writers(session: &Session) -> Result<Vec<Blocker>, Fault> {
     let rows = session
-        .query(
-            "SELECT l.transactionid::text::int8, l.pid,
-                    CASE WHEN l.pid IS NULL THEN coalesce((SELECT 'gid ' || p.gid || ', since ' || p.prepared::text
-                              FROM pg_catalog.pg_prepared_xacts p WHERE p.transaction = l.transactionid), 'in commit')
-                         ELSE 'role ' || coalesce(a.usename::text, '?') || ', database ' || coalesce(a.datname::text, '?')
-                              || coalesce(', from ' || host(a.client_addr), '') || ', ' || coalesce(a.state, 'unknown')
-                              || ', transaction open since '
-                              || coalesce(pg_catalog.date_trunc('second', a.xact_start)::text, '?') END
-             FROM pg_catalog.pg_locks l LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = l.pid
-             WHERE l.locktype = 'transactionid' AND l.mode = 'ExclusiveLock' AND l.granted
-               AND l.pid IS DISTINCT FROM pg_catalog.pg_backend_pid()
-             ORDER BY 1",
-            &[],
-        )
+        .query(include_str!("blockers/writers.sql"), &[])
         .await?;
     Ok(rows
         .iter()
         .map(|row| Blocker {
-            xid: u32::try_from(row.get::<_, i64>(0)).unwrap_or(0),
-            pid: row.get(1),
-            who: row.get(2),
+            xid: u32::try_from(row.get::<_, i64>("xid")).unwrap_or(0),
+            pid: row.get("pid"),
+            who: row.get("description"),
         })
         .collect())
 }

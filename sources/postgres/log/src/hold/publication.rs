@@ -22,12 +22,7 @@ const MAX_UNPUBLISH_ATTEMPTS: usize = 5;
 
 /// The condition that relation `c` has a usable replica identity. For a partitioned table, only a
 /// primary key counts, because new partitions do not inherit the replica identity.
-const IS_IDENTIFIED: &str =
-    "c.relkind = 'r' AND (c.relreplident = 'f' OR c.relreplident = 'i' AND EXISTS (
-        SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = c.oid AND i.indisreplident))
-    OR (c.relkind = 'p' OR c.relreplident = 'd') AND EXISTS (
-        SELECT FROM pg_catalog.pg_index i
-        WHERE i.indrelid = c.oid AND i.indisprimary AND i.indimmediate AND i.indisvalid)";
+const IS_IDENTIFIED: &str = include_str!("publication/is_identified.sql");
 
 /// The state of a relation in a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,25 +53,21 @@ pub async fn published(
     let unidentified = with_ancestors(&format!("c.relkind = 'r' AND NOT ({IS_IDENTIFIED})"));
     let narrowed = is_narrowed(session);
     let sql = format!(
-        "{unidentified}
-         SELECT c.oid, n.nspname::text, c.relname::text,
-                ({IS_IDENTIFIED}) AND c.oid NOT IN (SELECT oid FROM tree),
-                {narrowed},
-                coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true)
-         FROM pg_catalog.pg_publication p JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid
-         JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-         WHERE p.pubname = $1 ORDER BY c.oid"
+        include_str!("publication/published.sql"),
+        with_unidentified_tree = unidentified,
+        is_identified = IS_IDENTIFIED,
+        narrowed = narrowed
     );
     let rows = session.query(&sql, &[&publication]).await?;
     Ok(rows
         .iter()
         .map(|row| PublicationState {
-            oid: Oid(row.get(0)),
-            schema: row.get(1),
-            name: row.get(2),
-            identified: row.get(3),
-            narrowed: row.get(4),
-            reachable: row.get(5),
+            oid: Oid(row.get("oid")),
+            schema: row.get("schema"),
+            name: row.get("name"),
+            identified: row.get("is_identified"),
+            narrowed: row.get("is_narrowed"),
+            reachable: row.get("may_use_schema"),
         })
         .collect())
 }
@@ -119,18 +110,13 @@ async fn publishable_parents(
     let others = with_ancestors(
         "c.relkind IN ('r', 'f') AND c.oid NOT IN (SELECT pg_catalog.unnest($2::pg_catalog.oid[]))",
     );
-    // From 18, a published table with a generated column in its key cannot be updated.
     let sql = format!(
-        "{others}
-         SELECT c.oid FROM pg_catalog.pg_class c
-         WHERE c.oid = ANY ($1) AND c.oid NOT IN (SELECT oid FROM tree) AND ({IS_IDENTIFIED})
-           AND pg_catalog.pg_has_role(c.relowner, 'USAGE')
-           AND NOT EXISTS (
-               SELECT FROM pg_catalog.pg_index i JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid
-               WHERE i.indrelid = c.oid AND i.indisprimary AND a.attnum = ANY (i.indkey) AND a.attgenerated <> '')"
+        include_str!("publication/publishable_parents.sql"),
+        with_unkeyed_tree = others,
+        is_identified = IS_IDENTIFIED
     );
     let rows = session.query(&sql, &[&parents, &keyed]).await?;
-    Ok(rows.iter().map(|row| Oid(row.get(0))).collect())
+    Ok(rows.iter().map(|row| Oid(row.get("oid"))).collect())
 }
 
 /// Makes a publication contain exactly the publishable relations in `layouts`. Creates it if

@@ -70,47 +70,38 @@ pub async fn state(session: &Session, slot: &str) -> Result<Option<SlotState>, F
         16 => "CASE WHEN s.conflicting THEN 'it conflicted with recovery' END",
         _ => "s.invalidation_reason",
     };
-    let rows = session
-        .query(
-            &format!(
-                "SELECT s.database::text, s.plugin::text, s.active_pid, s.restart_lsn::text, s.confirmed_flush_lsn::text,
-                    pg_catalog.pg_wal_lsn_diff(CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
-                        ELSE pg_catalog.pg_current_wal_lsn() END, s.restart_lsn)::int8,
-                    s.safe_wal_size, s.wal_status, {invalidated},
-                    coalesce(pg_catalog.age(s.catalog_xmin), 0),
-                    coalesce((SELECT max(pg_catalog.age(a.backend_xmin)) FROM pg_catalog.pg_stat_activity a), 0)
-                 FROM pg_catalog.pg_replication_slots s WHERE s.slot_name = $1"
-            ),
-            &[&slot],
-        )
-        .await?;
+    let sql = format!(
+        include_str!("slot/slot_state.sql"),
+        invalidated = invalidated
+    );
+    let rows = session.query(&sql, &[&slot]).await?;
     let Some(row) = rows.first() else {
         return Ok(None);
     };
     let position =
-        |index: usize| parse_lsn(row.get::<_, Option<&str>>(index)).unwrap_or(WalPosition::ZERO);
-    let bytes = |index: usize| {
-        let bytes: Option<i64> = row.get(index);
+        |column: &str| parse_lsn(row.get::<_, Option<&str>>(column)).unwrap_or(WalPosition::ZERO);
+    let bytes = |column: &str| {
+        let bytes: Option<i64> = row.get(column);
         bytes.map(|bytes| u64::try_from(bytes).unwrap_or(0))
     };
-    let age = |index: usize| u64::try_from(row.get::<_, i32>(index)).unwrap_or(0);
+    let age = |column: &str| u64::try_from(row.get::<_, i32>(column)).unwrap_or(0);
     Ok(Some(SlotState {
-        database: row.get(0),
-        plugin: row.get(1),
-        active_pid: row.get(2),
-        restart: position(3),
-        confirmed: position(4),
-        retained_bytes: bytes(5).unwrap_or(0),
-        safe_bytes: bytes(6),
-        wal_status: match row.get::<_, Option<&str>>(7) {
+        database: row.get("database"),
+        plugin: row.get("plugin"),
+        active_pid: row.get("active_pid"),
+        restart: position("restart_lsn"),
+        confirmed: position("confirmed_flush_lsn"),
+        retained_bytes: bytes("retained_bytes").unwrap_or(0),
+        safe_bytes: bytes("safe_wal_size"),
+        wal_status: match row.get::<_, Option<&str>>("wal_status") {
             Some("reserved") => WalStatus::Reserved,
             Some("extended") => WalStatus::Extended,
             Some("unreserved") => WalStatus::Unreserved,
             Some(_) | None => WalStatus::Lost,
         },
-        invalidated: row.get(8),
-        catalog_age: age(9),
-        oldest_snapshot_age: age(10),
+        invalidated: row.get("invalidation_reason"),
+        catalog_age: age("catalog_age"),
+        oldest_snapshot_age: age("oldest_snapshot_age"),
     }))
 }
 

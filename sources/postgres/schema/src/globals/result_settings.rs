@@ -37,33 +37,11 @@ const OF_INPUT: [&str; 5] = [
 const CONTEXT: &str = "cannot read the database's settings";
 
 /// Selects the settings of roles and of the database, from the least to the most specific.
-const STORED: &str = "
-SELECT r.rolname, lower(split_part(x.setting, '=', 1)) AS name, substr(x.setting, strpos(x.setting, '=') + 1),
-  r.rolname = session_user
-FROM pg_catalog.pg_db_role_setting AS s CROSS JOIN unnest(s.setconfig) AS x(setting)
-LEFT JOIN pg_catalog.pg_roles AS r ON r.oid = s.setrole
-WHERE s.setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database()))
-ORDER BY s.setdatabase <> 0, name";
+const STORED: &str = include_str!("result_settings/stored_settings.sql");
 
 /// Selects the owners of relations, as [`ResultSettings::owners`] describes them. Version 14 records
 /// a generated column's function for the column, and later ones for its expression.
-const OWNERS: &str = "
-WITH of_extension AS (SELECT classid, objid FROM pg_catalog.pg_depend WHERE deptype = 'e'),
-computed AS (
-  SELECT DISTINCT COALESCE(e.adrelid, d.objid) AS oid FROM pg_catalog.pg_depend AS d
-  LEFT JOIN pg_catalog.pg_attrdef AS e ON (e.tableoid, e.oid) = (d.classid, d.objid)
-  LEFT JOIN pg_catalog.pg_attribute AS a ON (a.attrelid, a.attnum) = (e.adrelid, e.adnum)
-  WHERE d.refclassid = 'pg_catalog.pg_proc'::pg_catalog.regclass AND d.refobjid >= 16384
-    AND (d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass OR a.attgenerated = 's')
-    AND NOT EXISTS (SELECT FROM of_extension AS x WHERE (x.classid, x.objid) = (d.refclassid, d.refobjid)))
-SELECT pg_get_userbyid(c.relowner), count(computed.oid) > 0,
-  COALESCE(json_agg(n.nspname ORDER BY c.oid) FILTER (WHERE c.relkind = 'm'), '[]'),
-  COALESCE(json_agg(c.relname ORDER BY c.oid) FILTER (WHERE c.relkind = 'm'), '[]')
-FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-LEFT JOIN computed ON computed.oid = c.oid
-WHERE c.oid >= 16384 AND c.relpersistence <> 't' AND (c.relkind IN ('r', 'm') OR computed.oid IS NOT NULL)
-  AND NOT EXISTS (SELECT FROM of_extension AS x WHERE (x.classid, x.objid) = (c.tableoid, c.oid))
-GROUP BY c.relowner ORDER BY count(computed.oid) DESC, count(*) FILTER (WHERE c.relkind = 'r') DESC, 1";
+const OWNERS: &str = include_str!("result_settings/owners.sql");
 
 /// The settings with which sessions started in a database. Names are in lower case. In a list, a
 /// later setting overrides an earlier one.
@@ -114,14 +92,14 @@ impl ResultSettings {
             .collect();
         let mut stored: BTreeMap<Option<String>, Vec<StoredSetting>> = BTreeMap::new();
         for row in query_rows(session, CONTEXT, STORED).await? {
-            let Some(setting) = relevant(&row.text(1), row.text(2)) else {
+            let Some(setting) = relevant(&row.text("name"), row.text("value")) else {
                 continue;
             };
             // A setting of the backup's own role hides the server's.
-            if row.flag(3) {
+            if row.flag("is_of_session_role") {
                 common.retain(|inherited| inherited.name != setting.name);
             }
-            let role = row.maybe(0).map(str::to_owned);
+            let role = row.maybe("role").map(str::to_owned);
             stored.entry(role).or_default().push(setting);
         }
         common.extend(stored.remove(&None).unwrap_or_default());
@@ -129,10 +107,14 @@ impl ResultSettings {
         if !stored.is_empty() {
             for row in query_rows(session, CONTEXT, OWNERS).await? {
                 owners.push(OwnerSettings {
-                    role: row.text(0),
-                    settings: stored.remove(&Some(row.text(0))).unwrap_or_default(),
-                    calls_functions: row.flag(1),
-                    views: row.list(2)?.into_iter().zip(row.list(3)?).collect(),
+                    role: row.text("role"),
+                    settings: stored.remove(&Some(row.text("role"))).unwrap_or_default(),
+                    calls_functions: row.flag("calls_functions"),
+                    views: row
+                        .list("view_schemas")?
+                        .into_iter()
+                        .zip(row.list("view_names")?)
+                        .collect(),
                 });
             }
         }

@@ -148,31 +148,23 @@ fn read_place(comment: Option<&[u8]>, find: fn(&str) -> Option<&str>) -> Option<
 /// The query fails.
 pub async fn databases(session: &Session) -> Result<Vec<Database>, Fault> {
     let sql = format!(
-            "SELECT d.oid, d.datname::text, pg_catalog.pg_encoding_to_char(d.encoding)::text, d.datallowconn, d.datistemplate,
-                    coalesce(pg_catalog.has_database_privilege(d.oid, 'CONNECT'), false),
-                    coalesce(pg_catalog.has_database_privilege(d.oid, 'CREATE'), false),
-                    coalesce(o.rolsuper, false) AND EXISTS (
-                        SELECT FROM pg_catalog.pg_settings s
-                        WHERE split_part(s.name, '.', 1) IN ('rds', 'cloudsql', 'alloydb', 'azure')),
-                    CASE WHEN NOT d.datallowconn
-                         THEN pg_catalog.convert_to(pg_catalog.shobj_description(d.oid, 'pg_database'), pg_catalog.getdatabaseencoding()) END
-             FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles o ON o.oid = d.datdba
-             WHERE NOT ({IS_DROPPED}) ORDER BY d.datname"
+        include_str!("databases/databases.sql"),
+        is_dropped = IS_DROPPED
     );
     let rows = session.query(&sql, &[]).await?;
     Ok(rows
         .iter()
         .map(|row| Database {
-            oid: Oid(row.get(0)),
-            name: row.get(1),
-            encoding: row.get(2),
-            allows_connections: row.get(3),
-            is_template: row.get(4),
-            may_connect: row.get(5),
-            may_create: row.get(6),
-            is_providers: row.get(7) || is_provider_database(row.get(1)),
-            new_place: read_place(row.get(8), find_new_place),
-            unfinished_place: read_place(row.get(8), find_unfinished_place),
+            oid: Oid(row.get("oid")),
+            name: row.get("name"),
+            encoding: row.get("encoding"),
+            allows_connections: row.get("allows_connections"),
+            is_template: row.get("is_template"),
+            may_connect: row.get("may_connect"),
+            may_create: row.get("may_create"),
+            is_providers: row.get("is_owned_by_provider") || is_provider_database(row.get("name")),
+            new_place: read_place(row.get("comment_if_closed"), find_new_place),
+            unfinished_place: read_place(row.get("comment_if_closed"), find_unfinished_place),
         })
         .collect())
 }

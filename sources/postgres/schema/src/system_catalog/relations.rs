@@ -64,41 +64,7 @@ pub struct RelationFacts {
 /// The size is the one from the last `VACUUM`. For an extension's configuration table, the query
 /// also returns its filter condition. For a table without a usable key, it returns an index that can be its
 /// replica identity.
-const RELATIONS: &str = "
-SELECT c.oid, n.nspname::text, c.relname::text, c.relfilenode, c.relkind, c.relpersistence, c.relreplident,
-       pg_catalog.pg_get_userbyid(c.relowner)::text, coalesce(pg_catalog.pg_has_role(c.relowner, 'USAGE'), false),
-       coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true),
-       coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true),
-       c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false),
-       h.inhparent, c.relhassubclass AND c.relkind = 'r', coalesce(am.amname = 'heap', false),
-       x.oid IS NOT NULL, coalesce(c.oid = ANY (x.extconfig), false),
-       x.extcondition[pg_catalog.array_position(x.extconfig, c.oid)],
-       k.indimmediate,
-       CASE WHEN k.indexrelid IS NOT NULL
-            THEN ARRAY(SELECT k.indkey[i]::int2 FROM pg_catalog.generate_series(0, k.indnkeyatts - 1) AS i ORDER BY i) END,
-       CASE WHEN c.relkind = 'r' THEN c.relpages ELSE 0 END * pg_catalog.current_setting('block_size')::int8,
-       CASE WHEN k.indimmediate IS NOT TRUE THEN (
-            SELECT uc.relname::text FROM pg_catalog.pg_index u JOIN pg_catalog.pg_class uc ON uc.oid = u.indexrelid
-            JOIN pg_catalog.pg_am ua ON ua.oid = uc.relam AND ua.amname = 'btree'
-            WHERE u.indrelid = c.oid AND u.indisunique AND u.indimmediate AND u.indisvalid AND u.indpred IS NULL
-              AND u.indnkeyatts = (SELECT count(*) FROM pg_catalog.generate_series(0, u.indnkeyatts - 1) AS i
-                   JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = u.indkey[i] AND a.attnotnull AND a.attgenerated = '')
-            ORDER BY u.indnkeyatts, u.indexrelid LIMIT 1) END
-FROM pg_catalog.pg_class c
-JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-LEFT JOIN pg_catalog.pg_am am ON am.oid = c.relam
-LEFT JOIN pg_catalog.pg_inherits h ON h.inhrelid = c.oid AND c.relispartition
-LEFT JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid
-      AND d.objsubid = 0 AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND d.deptype = 'e'
-LEFT JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid
-LEFT JOIN (pg_catalog.pg_index k JOIN pg_catalog.pg_class kc ON kc.oid = k.indexrelid
-           JOIN pg_catalog.pg_am ka ON ka.oid = kc.relam AND ka.amname = 'btree')
-      ON k.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN k.indisreplident ELSE k.indisprimary END
-     AND k.indisvalid AND NOT k.indisexclusion
-WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
-  AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
-  AND ($1::oid IS NULL OR c.oid = $1)
-ORDER BY c.oid";
+const RELATIONS: &str = include_str!("relations/relations.sql");
 
 /// Returns all relations that can hold rows, sorted by OID: tables, partitioned tables, foreign
 /// tables and materialised views. System and temporary relations are excluded. Their handling
@@ -142,7 +108,7 @@ async fn select(
     let rows = session.query(RELATIONS, &[&only.map(|oid| oid.0)]).await?;
     let mut relations = Vec::with_capacity(rows.len());
     for row in rows {
-        let columns = columns.remove(&row.get(0)).unwrap_or_default();
+        let columns = columns.remove(&row.get("oid")).unwrap_or_default();
         relations.push(facts(&row, columns, plugin, session.info().in_recovery)?);
     }
     let measured = relations
@@ -185,23 +151,23 @@ fn facts(
     plugin: Plugin,
     in_recovery: bool,
 ) -> Result<RelationFacts, Fault> {
-    let letter = |index: usize| u8::try_from(row.get::<_, i8>(index)).unwrap_or(0);
-    let estimate = u64::try_from(row.get::<_, i64>(20)).unwrap_or(0);
-    let in_extension: bool = row.get(15);
-    let key: Option<Vec<i16>> = row.get(19);
-    let immediate: Option<bool> = row.get(18);
+    let letter = |column: &str| u8::try_from(row.get::<_, i8>(column)).unwrap_or(0);
+    let estimate = u64::try_from(row.get::<_, i64>("estimated_bytes")).unwrap_or(0);
+    let in_extension: bool = row.get("is_in_extension");
+    let key: Option<Vec<i16>> = row.get("key_columns");
+    let immediate: Option<bool> = row.get("is_key_immediate");
     let access = RelationPrivileges {
-        owner: row.get(8),
-        select: row.get(9),
-        schema: row.get(10),
-        row_security: row.get(11),
+        owner: row.get("is_owner"),
+        select: row.get("may_select"),
+        schema: row.get("may_use_schema"),
+        row_security: row.get("has_row_security"),
     };
     let (handling, key) = classify(&Traits {
-        kind: letter(4),
-        persistence: letter(5),
-        identity: letter(6),
-        is_heap: row.get(14),
-        extension: in_extension.then(|| row.get(16)),
+        kind: letter("kind"),
+        persistence: letter("persistence"),
+        identity: letter("replica_identity"),
+        is_heap: row.get("is_heap"),
+        extension: in_extension.then(|| row.get("is_extension_config")),
         key: immediate.zip(key.as_deref()),
         columns: &columns.stored,
         copy_only: !columns.copy_only.is_empty(),
@@ -210,14 +176,14 @@ fn facts(
         in_recovery,
     });
     let layout = Layout {
-        oid: Oid(row.get(0)),
-        schema: row.get(1),
-        name: row.get(2),
-        file_node: FileNode(row.get(3)),
+        oid: Oid(row.get("oid")),
+        schema: row.get("schema"),
+        name: row.get("name"),
+        file_node: FileNode(row.get("file_node")),
         key,
         generated: columns.generated,
         filter: row
-            .get::<_, Option<String>>(17)
+            .get::<_, Option<String>>("extension_filter")
             .filter(|filter| !filter.is_empty()),
         handling,
         columns: columns.stored,
@@ -229,11 +195,11 @@ fn facts(
         )));
     }
     Ok(RelationFacts {
-        owner: row.get(7),
-        better_identity: choose_identity(&layout, row.get(21), plugin, access),
+        owner: row.get("owner"),
+        better_identity: choose_identity(&layout, row.get("identity_candidate"), plugin, access),
         access,
-        partition_of: row.get::<_, Option<u32>>(12).map(Oid),
-        has_children: row.get(13),
+        partition_of: row.get::<_, Option<u32>>("partition_of").map(Oid),
+        has_children: row.get("has_children"),
         copy_only: columns.copy_only,
         oid_columns: layout
             .columns

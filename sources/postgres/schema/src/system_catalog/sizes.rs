@@ -9,13 +9,7 @@ use super::RelationFacts;
 
 /// A size function waits for locks, so one long `ALTER` would block the whole query. Locked tables
 /// are therefore skipped. The function bypasses the snapshot, and returns null for a dropped table.
-const SIZES: &str = "
-SELECT c.oid, coalesce(pg_catalog.pg_relation_size(c.oid), 0),
-       coalesce(pg_catalog.pg_relation_size(nullif(c.reltoastrelid, 0)), 0)
-FROM pg_catalog.pg_class c
-WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.oid NOT IN (
-    SELECT l.relation FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
-    WHERE d.datname = pg_catalog.current_database() AND l.locktype = 'relation' AND l.mode = 'AccessExclusiveLock')";
+const SIZES: &str = include_str!("sizes/sizes.sql");
 
 /// Returns the heap size and the total size, in bytes, of each table that is not locked. The server
 /// must open each table for this, which takes several times as long as listing it.
@@ -26,8 +20,11 @@ pub async fn sizes(session: &Session, tables: &[Oid]) -> Result<BTreeMap<Oid, (u
     let tables: Vec<u32> = tables.iter().map(|oid| oid.0).collect();
     let rows = session.query(SIZES, &[&tables]).await?;
     let sizes = rows.iter().map(|row| {
-        let size = |index: usize| u64::try_from(row.get::<_, i64>(index)).unwrap_or(0);
-        (Oid(row.get(0)), (size(1), size(1) + size(2)))
+        let size = |column: &str| u64::try_from(row.get::<_, i64>(column)).unwrap_or(0);
+        (
+            Oid(row.get("oid")),
+            (size("heap_bytes"), size("heap_bytes") + size("toast_bytes")),
+        )
     });
     Ok(sizes.collect())
 }

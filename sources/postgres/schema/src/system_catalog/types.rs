@@ -41,49 +41,25 @@ pub(super) const MAX_TYPE_DEPTH: usize = 64;
 
 /// Defines `used`: the types in `$1` and their components. Every table has its own composite and
 /// array type, so listing all types would take far longer.
-pub(super) const USED_TYPES: &str = "
-WITH RECURSIVE used(oid, whole) AS (
-    SELECT pg_catalog.unnest($1::oid[]), 0::oid
-    UNION
-    SELECT part.oid, t.oid FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid, LATERAL (
-        SELECT t.typbasetype WHERE t.typtype = 'd'
-        UNION ALL
-        SELECT t.typelem WHERE t.typelem <> 0 AND t.typcategory = 'A'
-        UNION ALL
-        SELECT r.rngsubtype FROM pg_catalog.pg_range r WHERE r.rngtypid = t.oid
-        UNION ALL
-        SELECT r.rngtypid FROM pg_catalog.pg_range r WHERE r.rngmultitypid = t.oid
-        UNION ALL
-        SELECT a.atttypid FROM pg_catalog.pg_attribute a
-        WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped
-    ) AS part(oid)
-)";
+pub(super) const USED_TYPES: &str = include_str!("types/used_types.sql");
 
 /// Selects from [`USED_TYPES`].
-const TYPE_NODES: &str = "
-SELECT t.oid, t.typsend <> 0,
-       t.typnamespace = 'pg_catalog'::pg_catalog.regnamespace AND t.typtype = 'b' AND t.typname ~ '^reg'
-         AND t.typcategory = 'N' AND t.typlen = 4,
-       coalesce(p.parts, '{}'), t.oid = 'pg_catalog.aclitem'::pg_catalog.regtype
-FROM pg_catalog.pg_type t
-LEFT JOIN (SELECT whole, array_agg(oid) AS parts FROM used GROUP BY whole) p ON p.whole = t.oid
-WHERE t.oid IN (SELECT oid FROM used)";
+const TYPE_NODES: &str = include_str!("types/type_nodes.sql");
 
 impl Types {
     /// Reads the types with these OIDs, and their components.
     pub(super) async fn read(session: &Session, oids: BTreeSet<u32>) -> Result<Self, Fault> {
         let sql = format!("{USED_TYPES} {TYPE_NODES}");
-        let rows = session
-            .query(&sql, &[&oids.into_iter().collect::<Vec<_>>()])
-            .await?;
+        let oids: Vec<u32> = oids.into_iter().collect();
+        let rows = session.query(&sql, &[&oids]).await?;
         let nodes = rows.iter().map(|row| {
             let node = TypeNode {
-                sends: row.get(1),
-                names_object: row.get(2),
-                parts: row.get(3),
-                names_role: row.get(4),
+                sends: row.get("has_send_function"),
+                names_object: row.get("names_object"),
+                parts: row.get("parts"),
+                names_role: row.get("names_role"),
             };
-            (row.get(0), node)
+            (row.get("oid"), node)
         });
         Ok(Self {
             nodes: nodes.collect(),

@@ -12,18 +12,7 @@ use super::types::{MAX_TYPE_DEPTH, USED_TYPES};
 
 /// Selects from [`USED_TYPES`]. The functions' names are those of the server's own code, which types
 /// such as `citext` share.
-const VALUE_TYPES: &str = "
-SELECT t.oid, pg_catalog.format_type(t.oid, NULL), t.typtype, t.typdelim, t.typsend <> 0,
-       coalesce((SELECT prosrc FROM pg_catalog.pg_proc WHERE oid = t.typoutput AND probin IS NULL), ''),
-       coalesce((SELECT prosrc FROM pg_catalog.pg_proc WHERE oid = t.typsend AND probin IS NULL), ''),
-       CASE t.typtype
-         WHEN 'd' THEN ARRAY[t.typbasetype]
-         WHEN 'r' THEN ARRAY(SELECT rngsubtype FROM pg_catalog.pg_range WHERE rngtypid = t.oid)
-         WHEN 'm' THEN ARRAY(SELECT rngtypid FROM pg_catalog.pg_range WHERE rngmultitypid = t.oid)
-         WHEN 'c' THEN ARRAY(SELECT atttypid FROM pg_catalog.pg_attribute
-                             WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)
-         ELSE ARRAY[t.typelem] END
-FROM pg_catalog.pg_type t WHERE t.oid IN (SELECT oid FROM used)";
+const VALUE_TYPES: &str = include_str!("value_types/value_types.sql");
 
 /// Reads those of some types that exist, each with its name as `test_decoding` prints it.
 ///
@@ -37,11 +26,11 @@ pub async fn read_value_types(
     let sql = format!("{USED_TYPES} {VALUE_TYPES}");
     let rows = session.query(&sql, &[&numbers]).await?;
     let mut builder = TypeBuilder {
-        rows: rows.iter().map(|row| (row.get(0), row)).collect(),
+        rows: rows.iter().map(|row| (row.get("oid"), row)).collect(),
         built: BTreeMap::new(),
     };
     let named = numbers.into_iter().filter_map(|oid| {
-        let name = builder.rows.get(&oid)?.get(1);
+        let name = builder.rows.get(&oid)?.get("name");
         Some((name, builder.build(oid, MAX_TYPE_DEPTH)?))
     });
     Ok(named.collect())
@@ -59,21 +48,24 @@ impl TypeBuilder<'_> {
         }
         let row = *self.rows.get(&oid)?;
         let depth_left = depth_left.checked_sub(1)?;
-        let letter = |index: usize| row.get::<_, i8>(index).cast_unsigned();
-        let parts = row.get::<_, Vec<u32>>(7).into_iter();
+        let letter = |column: &str| row.get::<_, i8>(column).cast_unsigned();
+        let parts = row.get::<_, Vec<u32>>("parts").into_iter();
         let mut parts = parts.map(|part| self.build(part, depth_left));
-        let form = match (letter(2), row.get(5)) {
-            _ if !row.get::<_, bool>(4) => Form::Text,
+        let form = match (letter("kind"), row.get("output_function")) {
+            _ if !row.get::<_, bool>("has_send_function") => Form::Text,
             (b'd', _) => parts.next()??.form.clone(),
             (b'r', _) => Form::Range(parts.next()??),
             (b'm', _) => Form::Multirange(parts.next()??),
             (b'c', _) => Form::Record(parts.collect::<Option<_>>()?),
             (_, "array_out") => Form::Array(parts.next()??),
-            (_, output) => Form::Scalar(Oid(oid), Scalar::of_functions(output, row.get(6))),
+            (_, output) => Form::Scalar(
+                Oid(oid),
+                Scalar::of_functions(output, row.get("send_function")),
+            ),
         };
         let built = Arc::new(ValueType {
             oid: Oid(oid),
-            delimiter: letter(3),
+            delimiter: letter("delimiter"),
             form,
         });
         self.built.insert(oid, Arc::clone(&built));

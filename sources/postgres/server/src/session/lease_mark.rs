@@ -10,16 +10,7 @@ use super::Session;
 
 /// Ends the role's sessions that have an earlier mark of the task than `$1`. The application name of a
 /// pg_dump ends with the pid of the session that watches it.
-const END_EARLIER: &str = "
-WITH mark AS MATERIALIZED (
-    SELECT pid, classid::int8 << 32 | objid::int8 AS key FROM pg_catalog.pg_locks
-    WHERE locktype = 'advisory' AND objsubid = 1 AND mode = 'ShareLock'
-), earlier AS (
-    SELECT pid FROM mark WHERE key >> 16 = $1::int8 >> 16 AND (($1 & 65535) - (key & 65535)) & 65535 BETWEEN 1 AND 32767
-)
-SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a
-WHERE a.usename = session_user
-  AND EXISTS (SELECT FROM earlier e WHERE a.pid = e.pid OR a.application_name LIKE '% dump ' || e.pid)";
+const END_EARLIER: &str = include_str!("lease_mark/end_earlier_sessions.sql");
 
 /// The key of the advisory lock that marks the sessions of one lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

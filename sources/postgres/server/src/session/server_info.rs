@@ -14,12 +14,7 @@ pub const NEWEST: u32 = 19;
 
 /// An expression that changes with all that a session gets only at login, and with the server's
 /// configuration.
-pub(super) const LOGIN_DIGEST: &str = "pg_catalog.hashtextextended(pg_catalog.concat(
-    pg_catalog.encode(pg_catalog.timestamptz_send(pg_catalog.pg_conf_load_time()), 'hex'),
-    (SELECT pg_catalog.concat(rolname, rolsuper) FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) session_user),
-    (SELECT pg_catalog.sum(pg_catalog.hashtextextended(s.xmin::pg_catalog.text, 0)) FROM pg_catalog.pg_db_role_setting AS s
-     WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_database AS d
-         WHERE d.oid OPERATOR(pg_catalog.=) s.setdatabase AND d.datname OPERATOR(pg_catalog.<>) pg_catalog.current_database()))), 0)";
+pub(super) const LOGIN_DIGEST: &str = include_str!("server_info/login_digest.sql");
 
 /// The properties of a server and a session.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -63,34 +58,27 @@ impl ServerInfo {
 /// Queries the server's properties. This is the first statement of a session, so it runs under the
 /// database's search path and must qualify every name.
 pub(super) async fn read_server_info(session: &Session) -> Result<ServerInfo, Fault> {
-    let row = session
-        .query_one(
-            &format!("SELECT pg_catalog.current_setting('server_version_num')::pg_catalog.int8,
-                    pg_catalog.current_setting('server_encoding'),
-                    pg_catalog.current_setting('client_encoding'),
-                    pg_catalog.current_database()::pg_catalog.text, current_user::pg_catalog.text, pg_catalog.pg_backend_pid(),
-                    pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('is_superuser')::pg_catalog.bool,
-                    pg_catalog.current_setting('block_size')::pg_catalog.int8,
-                    pg_catalog.date_part('epoch', pg_catalog.current_setting('deadlock_timeout')::pg_catalog.interval),
-                    {LOGIN_DIGEST}, pg_catalog.current_setting('application_name')"),
-            &[],
-        )
-        .await?;
-    let pid = row.get(5);
+    let sql = format!(
+        include_str!("server_info/server_info.sql"),
+        login_digest = LOGIN_DIGEST
+    );
+    let row = session.query_one(&sql, &[]).await?;
+    let pid = row.get("pid");
     let info = ServerInfo {
-        version: u32::try_from(row.get::<_, i64>(0)).unwrap_or(0),
-        server_encoding: row.get(1),
-        client_encoding: row.get(2),
-        database: row.get(3),
-        user: row.get(4),
+        version: u32::try_from(row.get::<_, i64>("version")).unwrap_or(0),
+        server_encoding: row.get("server_encoding"),
+        client_encoding: row.get("client_encoding"),
+        database: row.get("database"),
+        user: row.get("role"),
         pid,
         is_direct: session.connection.block_queue.announced_pid() == Some(pid),
-        in_recovery: row.get(6),
-        superuser: row.get(7),
-        page_bytes: u64::try_from(row.get::<_, i64>(8)).unwrap_or(0),
-        deadlock_timeout: Duration::try_from_secs_f64(row.get(9)).unwrap_or_default(),
-        login_digest: row.get(10),
-        application_name: row.get(11),
+        in_recovery: row.get("in_recovery"),
+        superuser: row.get("is_superuser"),
+        page_bytes: u64::try_from(row.get::<_, i64>("block_size")).unwrap_or(0),
+        deadlock_timeout: Duration::try_from_secs_f64(row.get("deadlock_seconds"))
+            .unwrap_or_default(),
+        login_digest: row.get("login_digest"),
+        application_name: row.get("application_name"),
     };
     if info.major() < OLDEST {
         return Err(Fault::unsupported(format!(

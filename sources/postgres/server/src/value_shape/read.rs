@@ -12,18 +12,6 @@ use crate::text_row::query_rows;
 /// itself.
 const MAX_NESTING_DEPTH: u32 = 32;
 
-/// Selects each type's kind, its parts and its send function. A list of OIDs follows.
-const STRUCTURES: &str = "SELECT t.oid,
-    CASE WHEN t.typtype = 'b' AND t.typsend = 'pg_catalog.array_send'::pg_catalog.regproc THEN 'a' ELSE t.typtype END,
-    CASE t.typtype WHEN 'd' THEN t.typbasetype::pg_catalog.text
-      WHEN 'r' THEN (SELECT rngsubtype::pg_catalog.text FROM pg_catalog.pg_range WHERE rngtypid = t.oid)
-      WHEN 'm' THEN (SELECT rngtypid::pg_catalog.text FROM pg_catalog.pg_range WHERE rngmultitypid = t.oid)
-      WHEN 'c' THEN (SELECT pg_catalog.string_agg(a.atttypid::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute AS a
-        WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped)
-      ELSE t.typelem::pg_catalog.text END,
-    (SELECT prosrc FROM pg_catalog.pg_proc WHERE oid = t.typsend)
-FROM pg_catalog.pg_type AS t WHERE t.oid IN";
-
 /// A type, with the OIDs of its parts.
 enum TypeStructure {
     Base(Option<ScalarKind>),
@@ -47,24 +35,27 @@ pub async fn read_shapes(
     unread.retain(|oid| ValueShape::of_built_in(*oid).is_none());
     while !unread.is_empty() {
         let list: Vec<_> = unread.iter().map(ToString::to_string).collect();
-        let sql = format!("{STRUCTURES} ({})", list.join(", "));
+        let sql = format!(
+            include_str!("read/type_structures.sql"),
+            oids = list.join(", ")
+        );
         unread.clear();
         for row in query_rows(session, "cannot read types", &sql).await? {
-            let parts = row.text(2);
+            let parts = row.text("parts");
             let parts = parts
                 .split_whitespace()
                 .filter_map(|part| part.parse().ok());
             let parts: Vec<_> = parts.map(Oid).filter(|oid| *oid != Oid(0)).collect();
             unread.extend(&parts);
-            let structure = match (row.text(1).as_str(), parts.as_slice()) {
+            let structure = match (row.text("kind").as_str(), parts.as_slice()) {
                 ("d", [base]) => TypeStructure::Domain(*base),
                 ("a", [element]) => TypeStructure::Array(*element),
                 ("r", [bound]) => TypeStructure::Range(*bound),
                 ("m", [range]) => TypeStructure::Multirange(*range),
                 ("c", _) => TypeStructure::Record(parts),
-                _ => TypeStructure::Base(ScalarKind::of_function(&row.text(3))),
+                _ => TypeStructure::Base(ScalarKind::of_function(&row.text("send_function"))),
             };
-            structures.insert(row.oid(0)?, structure);
+            structures.insert(row.oid("oid")?, structure);
         }
         unread
             .retain(|oid| !structures.contains_key(oid) && ValueShape::of_built_in(*oid).is_none());
