@@ -233,14 +233,14 @@ impl RelationEntry {
     /// Returns the size of the relation's rows in the database's own objects, or `None` if that is
     /// zero or was not counted.
     fn held(&self) -> Option<HeldRows> {
-        let whole = self.sum.filter(|_| self.content.is_whole());
-        let whole = whole
-            .map(|sum| (sum.rows.0, sum.bytes.0))
-            .unwrap_or_default();
+        let (whole_rows, whole_bytes) = match self.sum {
+            Some(sum) if self.content.is_whole() => (sum.rows.0, sum.bytes.0),
+            _ => (0, 0),
+        };
         let changed = self.changes.unwrap_or_default();
         let held = HeldRows {
-            rows: whole.0 + changed.rows,
-            bytes: whole.1 + changed.bytes,
+            rows: whole_rows + changed.rows,
+            bytes: whole_bytes + changed.bytes,
         };
         (held.rows > 0).then_some(held)
     }

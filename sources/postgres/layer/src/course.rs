@@ -462,10 +462,14 @@ impl TableCourse {
 
     /// Returns the layout with the key, and with the known columns that pass a test.
     pub fn select_columns(&self, is_wanted: impl Fn(&ColumnSpan) -> bool) -> Layout {
-        let key: Vec<i16> = (self.first.key_columns())
+        let key: Vec<i16> = self
+            .first
+            .key_columns()
             .map(|column| column.attnum)
             .collect();
-        let columns: Vec<Column> = (self.columns.values())
+        let columns: Vec<Column> = self
+            .columns
+            .values()
             .filter(|column| key.contains(&column.span.attnum) || is_wanted(&column.span))
             .filter_map(|column| column.definition.clone())
             .collect();

@@ -67,7 +67,10 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
     }
     let exclude = base.left_out.exclude.read()?;
     let database = base.facts.name.as_str();
-    let excluded = (now.schema.relations.iter())
+    let excluded = now
+        .schema
+        .relations
+        .iter()
         .filter(|(_, relation)| exclude.has_table(database, &relation.schema, &relation.name))
         .map(|(oid, _)| ObjectKey::new(PG_CLASS, *oid));
     let marks = DefinitionState {
@@ -101,7 +104,8 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
 
     let named = |oid: Oid| match now.schema.relations.get(&oid) {
         Some(relation) => Some((relation.schema.clone(), relation.name.clone())),
-        None => (base.relation(oid))
+        None => base
+            .relation(oid)
             .map(|entry| (entry.layout.schema.clone(), entry.layout.name.clone())),
     };
     for key in changed {
@@ -137,7 +141,11 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
     }
 
     // `REFRESH` changes only the file, even if it empties a view or fills an empty one.
-    for view in (base.matviews.iter()).filter(|matview| !now.schema.matviews.contains(matview)) {
+    for view in base
+        .matviews
+        .iter()
+        .filter(|matview| !now.schema.matviews.contains(matview))
+    {
         let mut relations = now.schema.relations.iter();
         let same = relations
             .find(|(_, relation)| relation.schema == view.schema && relation.name == view.name);
@@ -155,9 +163,9 @@ pub fn find_gaps(base: &DatabaseCatalog, now: &Description) -> Result<Vec<Gap>, 
         }
     }
 
-    gaps.retain(|gap| {
-        let partition = gap.relation.as_ref().filter(|_| gap.is_of_partition);
-        !partition.is_some_and(|(schema, name)| exclude.omits_rows(database, schema, name))
+    gaps.retain(|gap| match &gap.relation {
+        Some((schema, name)) if gap.is_of_partition => !exclude.omits_rows(database, schema, name),
+        _ => true,
     });
     Ok(gaps)
 }
@@ -175,8 +183,10 @@ pub fn has_own_lines(
     let is_altered = stamp.is_none_or(|stamp| {
         !stamp.has_definition_of(&entry.standing) || !stamp.is_in_log_since(&entry.standing)
     });
-    let is_published =
-        (layer.hold.as_ref()).is_some_and(|hold| hold.publication == now.schema.publication);
+    let is_published = layer
+        .hold
+        .as_ref()
+        .is_some_and(|hold| hold.publication == now.schema.publication);
     table_gap(entry, now, end, is_altered, is_published).is_none()
 }
 
@@ -234,7 +244,7 @@ pub fn new_databases<'a>(
     now: &'a Description,
 ) -> Result<Vec<&'a String>, Fault> {
     let exclude = base.left_out.exclude.read()?;
-    let new = (now.databases.iter()).filter(|(oid, name)| {
+    let new = now.databases.iter().filter(|(oid, name)| {
         !known.contains(*oid) && !missing.contains(*name) && !exclude.has_database(name)
     });
     Ok(new.map(|(_, name)| name).collect())
@@ -336,7 +346,8 @@ impl GapReport {
         Ok(Self {
             needs_layer: all.first().is_some_and(|(is_lasting, ..)| !is_lasting),
             lacks_database,
-            objects: (all.into_iter())
+            objects: all
+                .into_iter()
                 .map(|(_, name, reason)| (name, reason))
                 .collect(),
         })
@@ -351,7 +362,7 @@ impl GapReport {
         closed: &BTreeMap<String, Closure>,
     ) -> Result<(), Fault> {
         let is_open = |name: &String| !closed.contains_key(name);
-        let mut followed = (base.databases.iter()).filter(|oid| {
+        let mut followed = base.databases.iter().filter(|oid| {
             now.databases
                 .get(oid)
                 .is_some_and(|name| is_open(name) && !base.missing.contains_key(name))

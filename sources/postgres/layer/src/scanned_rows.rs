@@ -69,12 +69,16 @@ impl Bitmap {
 
     fn add(&mut self, other: &[u8]) {
         self.0.resize(self.0.len().max(other.len()), 0);
-        (self.0.iter_mut().zip(other)).for_each(|(own, other)| *own |= other);
+        for (own, other) in self.0.iter_mut().zip(other) {
+            *own |= other;
+        }
     }
 
     fn intersect(&mut self, other: &Self) {
         self.0.truncate(other.0.len());
-        (self.0.iter_mut().zip(&other.0)).for_each(|(own, other)| *own &= other);
+        for (own, other) in self.0.iter_mut().zip(&other.0) {
+            *own &= other;
+        }
     }
 }
 
@@ -93,7 +97,11 @@ impl CopyEncoder {
     }
 
     pub fn keep_row(&mut self, address: Address) {
-        if (self.kept.as_ref()).is_some_and(|(range, _)| *range != address.range()) {
+        if self
+            .kept
+            .as_ref()
+            .is_some_and(|(range, _)| *range != address.range())
+        {
             self.end_range();
         }
         let new = || (address.range(), Bitmap::default());
@@ -185,7 +193,9 @@ impl LiveRows {
             let own = kept.remove(&range).unwrap_or_default();
             match self.allowed.get_mut(&range) {
                 Some(allowed) => allowed.intersect(&own),
-                None => drop(self.allowed.insert(range, own)),
+                None => {
+                    self.allowed.insert(range, own);
+                }
             }
         }
         Ok(())

@@ -102,7 +102,8 @@ impl SharedWriter {
         if self.object_bytes > 0 {
             self.names.extend(layer_writer.end_rows().await?);
         }
-        (self.object_bytes, self.last) = (0, None);
+        self.object_bytes = 0;
+        self.last = None;
         Ok(())
     }
 }

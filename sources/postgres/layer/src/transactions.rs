@@ -54,7 +54,9 @@ impl TransactionWriter {
         transaction: TransactionSummary,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let commit = (transaction.commit.map(WalPosition))
+        let commit = transaction
+            .commit
+            .map(WalPosition)
             .ok_or_else(|| Fault::internal("a counted transaction has no commit"))?;
         if self.lines.is_empty() {
             self.window.start = commit;

@@ -10,10 +10,10 @@ use tokio::process::Command;
 /// Returns the URL of a database.
 pub fn format_address(dsn: &Dsn, has_password: bool) -> String {
     let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-    let password = dsn.password.as_ref().filter(|_| has_password);
-    let password = password.map_or(String::new(), |password| {
-        format!(":{}", encode(password.expose()))
-    });
+    let password = match &dsn.password {
+        Some(password) if has_password => format!(":{}", encode(password.expose())),
+        _ => String::new(),
+    };
     let server = match &dsn.host {
         Host::Tcp(_) => dsn.address(),
         Host::Local(directory) => format!("{}:{}", encode(directory), dsn.port),

@@ -193,7 +193,9 @@ impl ServerDirectory {
             let mut output = supervisor.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
             tokio::select! {
                 biased;
-                _ = output.read_u8() => drop(supervisor.wait().await?),
+                _ = output.read_u8() => {
+                    supervisor.wait().await?;
+                }
                 () = self.wait_until_ready() => {
                     fs::write(self.path.join("data/started"), "")?;
                     return Ok((supervisor, port));

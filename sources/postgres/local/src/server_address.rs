@@ -507,8 +507,10 @@ impl AddressParts {
                 _ => fault,
             });
         }
-        let is_variable = matches!(origins.get("dbname"), Some(SettingOrigin::Variable(_)));
-        let database = self.get("dbname").filter(|_| !is_variable);
+        let database = match origins.get("dbname") {
+            Some(SettingOrigin::Variable(_)) => None,
+            _ => self.get("dbname"),
+        };
         // A host that was added to `hostaddr` only names the certificate, and does not select a
         // different server.
         let is_other_server = origins.contains_key("hostaddr") || origins.contains_key("port");

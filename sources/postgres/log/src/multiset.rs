@@ -95,28 +95,30 @@ pub async fn merge(
     };
     let (mut all, mut replaced, has_removals) = env.blocking(splitting).await?;
     let mut count = 0;
-    while has_removals && let Some(block) = base.try_next().await? {
-        let identity = identity.clone();
-        let adding = move || {
-            let mut buffer = Vec::new();
-            for range in &block.rows {
-                let row = Tuple::parse(block.bytes.slice(range.clone()), columns)?;
-                let logged = identity.convert(row.bytes(), &mut buffer);
-                if replaced.contains(relation, &content_key(logged)?)? {
-                    count += 1;
-                    // No change has this commit. A copy of the row does not keep its block in memory.
-                    let position = ChangePosition {
-                        commit: WalPosition::ZERO,
-                        ordinal: count,
-                    };
-                    let key = change_key(logged, true, position)?;
-                    let row = Tuple::parse(row.bytes().to_vec().into(), columns)?;
-                    all.put(make_entry(relation, key, Op::Put { row, origin: None }))?;
+    if has_removals {
+        while let Some(block) = base.try_next().await? {
+            let identity = identity.clone();
+            let adding = move || {
+                let mut buffer = Vec::new();
+                for range in &block.rows {
+                    let row = Tuple::parse(block.bytes.slice(range.clone()), columns)?;
+                    let logged = identity.convert(row.bytes(), &mut buffer);
+                    if replaced.contains(relation, &content_key(logged)?)? {
+                        count += 1;
+                        // No change has this commit. A copy of the row does not keep its block in memory.
+                        let position = ChangePosition {
+                            commit: WalPosition::ZERO,
+                            ordinal: count,
+                        };
+                        let key = change_key(logged, true, position)?;
+                        let row = Tuple::parse(row.bytes().to_vec().into(), columns)?;
+                        all.put(make_entry(relation, key, Op::Put { row, origin: None }))?;
+                    }
                 }
-            }
-            Ok::<_, Fault>((all, replaced, count))
-        };
-        (all, replaced, count) = env.blocking(adding).await?;
+                Ok::<_, Fault>((all, replaced, count))
+            };
+            (all, replaced, count) = env.blocking(adding).await?;
+        }
     }
     let own = scratch.clone();
     let cancelling = move || cancel_out(&all.finish()?, new_fold(&own, "remaining")?);
@@ -138,7 +140,9 @@ fn cancel_out(all: &NetChanges, mut remaining: Fold) -> Result<(NetChanges, i64)
     while let Some(entry) = entries.next_entry()? {
         let own = Some(content_of(&entry.version.key)?);
         if own != content {
-            (content, surplus) = (own, surplus + std::mem::take(&mut removals));
+            content = own;
+            surplus += removals;
+            removals = 0;
         }
         match entry.op {
             Op::Delete => removals += 1,

@@ -79,19 +79,19 @@ impl Summary {
         }
         let place = self.largest.partition_point(outweighs);
         self.largest.insert(place, transaction);
-        if self.largest.len() > MAX_NAMED
-            && let Some(smallest) = self.largest.pop()
-        {
+        if self.largest.len() <= MAX_NAMED {
+            return;
+        }
+        if let Some(smallest) = self.largest.pop() {
             self.add_other(smallest);
         }
     }
 
     /// Adds the summary of another part.
     pub fn merge(&mut self, other: Self) {
-        other
-            .largest
-            .into_iter()
-            .for_each(|transaction| self.add(transaction));
+        for transaction in other.largest {
+            self.add(transaction);
+        }
         self.stand_ins.extend(other.stand_ins);
         self.migrations.extend(other.migrations);
         if let Some(others) = other.others {

@@ -27,7 +27,9 @@ impl SnapshotIds {
     /// Whether the snapshot sees a committed top-level transaction, given the low 32 bits of its id.
     pub fn sees(&self, xid: u32) -> bool {
         let distance = xid.wrapping_sub(low_bits(self.xmax)).cast_signed();
-        (self.xmax.checked_add_signed(distance.into())).is_none_or(|xid| self.has_ended(xid))
+        self.xmax
+            .checked_add_signed(distance.into())
+            .is_none_or(|xid| self.has_ended(xid))
     }
 
     fn has_ended(&self, xid: u64) -> bool {

@@ -80,9 +80,12 @@ impl<Id: Copy + Ord> CallGraph<Id> {
         let mut seen = BTreeSet::new();
         let mut open: Vec<_> = functions.into_iter().collect();
         while let Some(id) = open.pop() {
-            let Some(node) = self.nodes.get(&id).filter(|_| seen.insert(id)) else {
+            let Some(node) = self.nodes.get(&id) else {
                 continue;
             };
+            if !seen.insert(id) {
+                continue;
+            }
             if node.kind == NodeKind::Relation {
                 reads.relations.insert(id);
             }

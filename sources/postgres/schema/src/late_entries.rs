@@ -78,7 +78,11 @@ impl Archive {
         let mut open: Vec<_> = needed.iter().copied().collect();
         while let Some(id) = open.pop() {
             let needs = by_id.get(&id).into_iter().flat_map(|entry| &entry.needs);
-            open.extend(needs.filter(|need| needed.insert(**need)));
+            for need in needs {
+                if needed.insert(*need) {
+                    open.push(*need);
+                }
+            }
         }
         needed
     }

@@ -210,7 +210,8 @@ fn assign_expressions(
     archive: &Archive,
     expressions: &[Expression],
 ) -> (BTreeMap<EntryId, ExpressionUses>, BTreeMap<EntryId, String>) {
-    let (mut known, mut running) = (BTreeMap::<EntryId, ExpressionUses>::new(), BTreeMap::new());
+    let mut known: BTreeMap<EntryId, ExpressionUses> = BTreeMap::new();
+    let mut running = BTreeMap::new();
     if expressions.is_empty() {
         return (known, running);
     }

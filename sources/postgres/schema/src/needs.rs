@@ -30,9 +30,10 @@ impl Archive {
         let mut open: Vec<EntryId> = first.map(|entry| entry.id).collect();
         let mut vital = BTreeSet::new();
         while let Some(id) = open.pop() {
-            if let Some(entry) = by_id.get(&id)
-                && vital.insert(id)
-            {
+            let Some(entry) = by_id.get(&id) else {
+                continue;
+            };
+            if vital.insert(id) {
                 open.extend(entry.needs.iter().copied());
             }
         }

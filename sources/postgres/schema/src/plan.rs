@@ -66,7 +66,10 @@ impl PlanOptions {
     /// Returns the statement that sets an entry's owner, in a block that [lends](Self::lends_schemas) the
     /// schema if necessary, or for a publication the database.
     pub fn wrap_owner_statement(&self, entry: &Entry, statement: String) -> String {
-        let Some(owner) = entry.owner.as_ref().filter(|_| self.lends_schemas) else {
+        if !self.lends_schemas {
+            return statement;
+        }
+        let Some(owner) = &entry.owner else {
             return statement;
         };
         let (function, place, name) = match &entry.schema {
@@ -337,7 +340,9 @@ fn index(entry: &Entry, tables: &BTreeMap<EntryId, &Entry>, options: &PlanOption
         },
         None => IndexStep {
             step: whole,
-            table: (entry.needs.iter())
+            table: entry
+                .needs
+                .iter()
                 .find_map(|need| tables.get(need))
                 .and_then(|table| Some(qualified(table.schema.as_deref()?, &table.name))),
             split: None,

@@ -265,14 +265,14 @@ pub async fn restore(session: &Session, values: &[SequenceValue]) -> Result<Vec<
             continue;
         }
         for (value, sql) in batch.iter().zip(&sql) {
-            refused.extend(try_to_run(session, sql).await?.map(|fault| {
+            if let Some(fault) = try_to_run(session, sql).await? {
                 let name = value.name.escape_debug();
                 let last = value.last_value;
-                format!(
+                refused.push(format!(
                     "sequence {name} does not have its value {last}: {}",
                     fault.message
-                )
-            }));
+                ));
+            }
         }
     }
     for sql in values.iter().filter_map(raise_statement) {
@@ -376,7 +376,8 @@ impl SequenceValue {
             )
         };
         if !self.is_unknown && !earlier.is_unknown && place(self) < place(earlier) {
-            (self.last_value, self.is_called) = (earlier.last_value, earlier.is_called);
+            self.last_value = earlier.last_value;
+            self.is_called = earlier.is_called;
             self.mode = SequenceMode::AtLeastColumn;
         }
     }

@@ -74,7 +74,8 @@ pub enum PrintedValue<'a> {
 /// # Errors
 /// `Corrupted` if it is malformed. The error never contains a value.
 pub fn parse(line: &[u8]) -> Result<Line<'_>, Fault> {
-    (LineRest(line).line())
+    LineRest(line)
+        .line()
         .ok_or_else(|| Fault::corrupted("test_decoding printed a malformed line"))
 }
 

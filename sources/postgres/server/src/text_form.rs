@@ -113,10 +113,13 @@ impl ServerValues {
     /// A transient error of the server.
     pub async fn fetch(&mut self, session: &Session) -> Result<(), Fault> {
         for ((base, delimiter), values) in &mut self.types {
-            let mut values: Vec<_> = values.into_iter().collect();
+            let mut values: Vec<_> = values.iter_mut().collect();
             let mut batches = vec![values.as_mut_slice()];
             let mut rejections = 0;
-            while let Some(batch) = batches.pop().filter(|_| rejections < MAX_REJECTIONS) {
+            while let Some(batch) = batches.pop() {
+                if rejections >= MAX_REJECTIONS {
+                    break;
+                }
                 let array =
                     containers::array_literal(batch.iter().map(|(text, _)| *text), *delimiter);
                 let row = match session.query_one(CONVERT, &[&array, &base.0]).await {

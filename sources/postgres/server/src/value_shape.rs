@@ -141,7 +141,9 @@ impl ValueShape {
             Self::Scalar(kind) if !self.has_form(value, form) => {
                 return kind.convert(value, form, converter.out);
             }
-            Self::Plain | Self::Scalar(_) => drop(converter.keep(value.len())),
+            Self::Plain | Self::Scalar(_) => {
+                converter.keep(value.len());
+            }
             Self::Array(element) => converter.convert_array(element)?,
             Self::Record(fields) => converter.convert_record(fields)?,
             Self::Range(bound) => converter.convert_range(bound)?,

@@ -24,8 +24,12 @@ pub struct TableCheck {
 impl TableCheck {
     pub fn of(state: &DatabaseState, relation: &SelectedRelation) -> Result<Self, Fault> {
         let oid = relation.layout.oid;
-        let entry = state.newest()?.relation(oid);
-        let entry = entry.filter(|_| state.upto.is_none());
+        let newest = state.newest()?;
+        // A layer's counts describe its end, so they say nothing about a moment inside the layer.
+        let entry = match state.upto {
+            Some(_) => None,
+            None => newest.relation(oid),
+        };
         let of_point = state.point().and_then(|point| point.sums.get(&oid));
         let sum = of_point.copied().or(entry.and_then(|entry| entry.sum));
         Ok(Self {

@@ -101,7 +101,9 @@ impl DatabaseState {
     }
 
     pub fn relation(&self, oid: Oid) -> Option<&SelectedRelation> {
-        let place = (self.relations).binary_search_by_key(&oid, |relation| relation.layout.oid);
+        let place = self
+            .relations
+            .binary_search_by_key(&oid, |relation| relation.layout.oid);
         self.relations.get(place.ok()?)
     }
 
@@ -126,7 +128,8 @@ impl DatabaseState {
 
     /// Whether a relation has rows that only a complete point has. They are loaded like changes.
     pub fn has_scanned_rows(&self, relation: &SelectedRelation) -> bool {
-        (self.point()).is_some_and(|point| point.has_scanned_rows(relation.layout.oid))
+        self.point()
+            .is_some_and(|point| point.has_scanned_rows(relation.layout.oid))
     }
 
     /// Whether any layer may have changes for this relation.
@@ -154,7 +157,8 @@ impl DatabaseState {
 
     /// Returns the moment if it lies inside the layer at `place`.
     pub fn history_of(&self, place: usize) -> Option<WalPosition> {
-        self.upto.filter(|_| place + 1 == self.layers.len())
+        let is_last = place + 1 == self.layers.len();
+        if is_last { self.upto } else { None }
     }
 
     /// Makes some tables readable. Call it once the state is at its moment.

@@ -223,7 +223,10 @@ async fn find_dated_end(
     cut: &TimeCut,
     time: Timestamp,
 ) -> Result<Option<DatedEnd>, Fault> {
-    let Some(undated) = cut.undated().filter(|_| time != Timestamp::MAX) else {
+    if time == Timestamp::MAX {
+        return Ok(None);
+    }
+    let Some(undated) = cut.undated() else {
         return Ok(None);
     };
     // A follower that has caught up dates all commits of its segment.
@@ -328,14 +331,16 @@ impl LoggedChanges {
     pub fn record_in(&self, catalog: &mut DatabaseCatalog, is_counted: bool) {
         let truncated = self.rows.truncated();
         catalog.history = true;
-        catalog.truncations = (truncated.iter())
+        catalog.truncations = truncated
+            .iter()
             .map(|(oid, last)| (*oid, last.position))
             .collect();
         let relations = catalog.relations.iter_mut();
         for entry in relations.filter(|entry| entry.content.continues()) {
             let range = self.range_of(entry.layout.oid);
             entry.truncated = truncated.get(&entry.layout.oid).map(|last| last.position);
-            (entry.rows, entry.sum) = (None, None);
+            entry.rows = None;
+            entry.sum = None;
             let tally = self.tallies.get(&entry.layout.oid);
             entry.net_rows = (is_counted && entry.layout.is_tracked())
                 .then(|| tally.map_or(0, |tally| tally.net_rows));

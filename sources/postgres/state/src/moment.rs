@@ -160,10 +160,9 @@ impl TableStates {
             if gap.is_lasting && self.state.known.is_some() {
                 continue;
             }
-            if let Some((_, oid)) = gap
-                .key
-                .parts()
-                .filter(|_| gap.relation.is_some() && !gap.is_of_partition)
+            if gap.relation.is_some()
+                && !gap.is_of_partition
+                && let Some((_, oid)) = gap.key.parts()
             {
                 gaps.insert(oid, gap.reason);
             }

@@ -72,7 +72,10 @@ impl DatabaseState {
         let Some(place) = self.layers.iter().rposition(is_continued) else {
             return Ok(Probe::TooEarly);
         };
-        let segments = (chain.log.segments_to(database, details.base_end.0, segment)).await?;
+        let segments = chain
+            .log
+            .segments_to(database, details.base_end.0, segment)
+            .await?;
         if segments.last().map_or(details.base_end.0, |last| last.end) < end {
             return Ok(Probe::TooLate);
         }
@@ -193,7 +196,10 @@ impl RestoredPoint {
     }
 
     pub fn has_scanned_rows(&self, table: Oid) -> bool {
-        (self.contents.tables.get(&table)).is_some_and(|table| table.rows > 0)
+        self.contents
+            .tables
+            .get(&table)
+            .is_some_and(|table| table.rows > 0)
     }
 
     /// Adds the rows of a table to a fold of last versions, if the point scanned it.

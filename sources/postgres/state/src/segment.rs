@@ -72,7 +72,8 @@ impl SegmentState {
 
     fn revive(&mut self, oid: Oid, mark: DefinitionMark, relation: RelationState) {
         let schema = &mut self.description.schema;
-        (self.revived).insert((relation.schema.clone(), relation.name.clone()));
+        self.revived
+            .insert((relation.schema.clone(), relation.name.clone()));
         schema.marks.insert(ObjectKey::new(PG_CLASS, oid), mark);
         schema.relations.insert(oid, relation);
     }

@@ -346,7 +346,9 @@ impl SharedBase {
         let mut picked = [Vec::new(), Vec::new()];
         let mut cursor = self.keys.cursor();
         let mut buffers = KeyBuffers::default();
-        let mut filters = (self.tables.each_ref())
+        let mut filters = self
+            .tables
+            .each_ref()
             .map(|table| table.changes.as_ref().map(RelationChanges::row_filter));
         for range in &block.rows {
             let row = whole_row(block.bytes.get(range.clone()), columns)?;

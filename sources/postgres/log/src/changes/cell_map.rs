@@ -36,11 +36,14 @@ impl CarriedColumns {
     /// numbers of all columns whose definitions were written in between, with the dropped ones.
     pub fn are_distinct(then: &Layout, now: &Layout, written: &[i16]) -> bool {
         let is_lasting = |attnum: &i16| then.column(*attnum).or(now.column(*attnum)).is_some();
-        let (kept, dropped): (Vec<_>, Vec<_>) =
-            (then.columns.iter()).partition(|column| now.column(column.attnum).is_some());
+        let (kept, dropped): (Vec<_>, Vec<_>) = then
+            .columns
+            .iter()
+            .partition(|column| now.column(column.attnum).is_some());
         // Names are in the database's encoding in the log, and in UTF-8 here.
-        let have_names =
-            (kept.iter()).all(|column| column.name.is_ascii() && !written.contains(&column.attnum));
+        let have_names = kept
+            .iter()
+            .all(|column| column.name.is_ascii() && !written.contains(&column.attnum));
         let ends_alike = then.columns.last() == kept.last().copied();
         written.iter().all(is_lasting)
             && (dropped.is_empty() || have_names && (ends_alike || kept.len() == now.columns.len()))
@@ -65,7 +68,11 @@ impl CellMap {
     /// Finds only the key, and marks all other values as unknown. The relation must have had the
     /// same key throughout. With replica identity `FULL`, its columns must have kept their names.
     pub(super) fn of_key(layout: &Layout, relation: &Relation) -> Option<Self> {
-        let mut flagged = (relation.columns.iter().enumerate()).filter(|(_, column)| column.is_key);
+        let mut flagged = relation
+            .columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| column.is_key);
         let mut sources = Vec::with_capacity(layout.columns.len());
         for (index, planned) in layout.columns.iter().enumerate() {
             if !layout.key.contains(&index) {

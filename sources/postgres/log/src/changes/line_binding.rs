@@ -102,7 +102,10 @@ impl LineBinding {
     ) -> bool {
         let mut ranges = self.unseen_names.iter();
         let has_seen_columns = line.columns.is_empty()
-            || (line.columns.iter()).any(|column| self.is_seen_column(&column.name));
+            || line
+                .columns
+                .iter()
+                .any(|column| self.is_seen_column(&column.name));
         ranges.any(|commits| commits.contains(&commit))
             && !self.seen_names.contains(name)
             && has_seen_columns
@@ -134,7 +137,9 @@ impl LineBinding {
                 is_seen: self.is_seen_column(name),
             })
             .collect();
-        let columns: Vec<&ColumnSpan> = (self.columns.iter())
+        let columns: Vec<&ColumnSpan> = self
+            .columns
+            .iter()
             .filter(|span| span.possible.contains(&commit))
             .collect();
         // A deletion has only the columns of the replica identity.

@@ -54,13 +54,15 @@ pub(super) fn multiset_change(
 ) -> Result<Event, Fault> {
     let keyed = |cells, adds| {
         let row = tuple(layout, cells, None)?;
-        row.is_whole()
-            .then_some(())
-            .ok_or_else(|| out_of_order_error("a row lacks values"))?;
+        if !row.is_whole() {
+            return Err(out_of_order_error("a row lacks values"));
+        }
         Ok::<_, Fault>((change_key(row.bytes(), adds, position)?, row))
     };
-    let old = old.filter(|_| layout.logs_old_rows());
-    let removed = old.map(|old| keyed(old.cells(), false)).transpose()?;
+    let removed = match old {
+        Some(old) if layout.logs_old_rows() => Some(keyed(old.cells(), false)?),
+        _ => None,
+    };
     let added = new.map(|cells| keyed(cells, true)).transpose()?;
     let (key, old_key, new) = match (kind, removed, added) {
         (LineAction::Insert, _, Some((key, row))) => (key, None, Some(row)),

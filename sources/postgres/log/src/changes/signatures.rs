@@ -109,7 +109,8 @@ impl Signatures {
         let types = columns.map(|column| column.type_oid).collect();
         self.read_types(session, &types).await?;
         let name = |layout: &Layout| (layout.schema.clone(), layout.name.clone());
-        self.tables = (layouts.iter())
+        self.tables = layouts
+            .iter()
             .map(|layout| (name(layout), Arc::clone(layout)))
             .collect();
         self.known.clear();
@@ -155,7 +156,9 @@ impl Signatures {
         let schema = to_utf8(session, &unquote(table.schema)).await?;
         let name = (schema, to_utf8(session, &unquote(table.name)).await?);
         let layout = self.tables.get(&name).cloned();
-        let is_unknown = (self.known_names.as_ref())
+        let is_unknown = self
+            .known_names
+            .as_ref()
             .is_some_and(|known| !known.contains(&QualifiedName::new(&name.0, &name.1)));
         let mut columns = Vec::new();
         let mut sources = Vec::new();
@@ -200,10 +203,8 @@ impl Signatures {
             && fields.is_empty()
             && layout.as_ref().is_some_and(|layout| layout.is_tracked());
         let spoils = match table {
-            Some(_) => table
-                .filter(|_| lacks_key || !has_types)
-                .into_iter()
-                .collect::<Vec<_>>(),
+            Some(table) if lacks_key || !has_types => vec![table],
+            Some(_) => Vec::new(),
             None => self.find_namesakes(session, &name.0, &name.1).await?,
         };
         let relation = Relation {
@@ -267,7 +268,8 @@ impl Signatures {
 
     async fn read_types(&mut self, session: &Session, oids: &BTreeSet<Oid>) -> Result<(), Fault> {
         let types = read_value_types(session, oids).await?.into_iter();
-        (self.types).extend(types.map(|(name, value_type)| ((name, value_type.oid), value_type)));
+        self.types
+            .extend(types.map(|(name, value_type)| ((name, value_type.oid), value_type)));
         Ok(())
     }
 }

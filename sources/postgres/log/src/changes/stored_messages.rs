@@ -209,21 +209,25 @@ impl CollectedMessages {
             let Some(message) = self.stored().await? else {
                 break;
             };
-            let beyond = begun_by(&message)?.filter(|begun| {
-                // Overlapping segments repeat transactions.
-                let is_new = begun.commit >= self.filter.next;
-                begun.commit >= self.window.end
-                    || is_new && !self.cut.take(begun.commit, begun.time)
-            });
-            if let Some(begun) = beyond {
-                self.window.end = self.window.end.min(begun.commit);
-                self.is_over = true;
-            } else {
-                let [description, message] = self.filter.pass(message)?;
-                self.ahead = message;
-                if description.is_some() {
-                    return Ok(description);
+            if let Some(begun) = begun_by(&message)? {
+                let is_inside = if begun.commit >= self.window.end {
+                    false
+                } else if begun.commit < self.filter.next {
+                    // Overlapping segments repeat transactions. The cut must take each commit only once.
+                    true
+                } else {
+                    self.cut.take(begun.commit, begun.time)
+                };
+                if !is_inside {
+                    self.window.end = self.window.end.min(begun.commit);
+                    self.is_over = true;
+                    break;
                 }
+            }
+            let [description, message] = self.filter.pass(message)?;
+            self.ahead = message;
+            if description.is_some() {
+                return Ok(description);
             }
         }
         Ok(self.ahead.take())
@@ -277,8 +281,14 @@ mod tests {
     /// Reads stored messages that arrive three bytes at a time.
     async fn read(stored: &[Bytes], window: Range<u64>, until: u64) -> Vec<Bytes> {
         let mut bytes = BytesMut::new();
-        stored.iter().for_each(|message| frame(message, &mut bytes));
-        let chunks: Vec<_> = (bytes.chunks(3).map(Bytes::copy_from_slice).map(Ok)).collect();
+        for message in stored {
+            frame(message, &mut bytes);
+        }
+        let chunks: Vec<_> = bytes
+            .chunks(3)
+            .map(Bytes::copy_from_slice)
+            .map(Ok)
+            .collect();
         let window = WalPosition(window.start)..WalPosition(window.end);
         let until = Timestamp::from_micros(EPOCH + until);
         let mut messages = CollectedMessages::new(stream::iter(chunks).boxed(), window, until);

@@ -183,7 +183,9 @@ impl TextDecoder {
                         LineAction::Delete => LineKind::Deletion,
                         _ => LineKind::Row,
                     };
-                    let found = (self.signatures).find(session, change.table, &change.fields, line);
+                    let found = self
+                        .signatures
+                        .find(session, change.table, &change.fields, line);
                     let signature = describe(found.await?, &mut converted);
                     let misses = server.misses;
                     self.unusable.extend(&signature.spoils);
@@ -266,7 +268,9 @@ fn describe(
     (signature, is_new): (Arc<Signature>, bool),
     converted: &mut Vec<Converted<'_>>,
 ) -> Arc<Signature> {
-    converted.extend(is_new.then(|| Converted::Message(encode::relation(&signature.relation))));
+    if is_new {
+        converted.push(Converted::Message(encode::relation(&signature.relation)));
+    }
     signature
 }
 

@@ -33,7 +33,10 @@ impl TimeCut {
     pub fn take(&mut self, commit: WalPosition, time: Option<Timestamp>) -> bool {
         match time {
             Some(time) if time > self.until => return false,
-            Some(time) => (self.latest, self.undated) = (self.latest.max(time), None),
+            Some(time) => {
+                self.latest = self.latest.max(time);
+                self.undated = None;
+            }
             None if self.latest == self.until => return false,
             None => {
                 let first = self

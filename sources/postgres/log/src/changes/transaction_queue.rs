@@ -122,7 +122,10 @@ impl Spill {
         let file = Arc::clone(&self.file);
         let offset = self.unread.end;
         self.unread.end += bytes.len() as u64;
-        let writing = (self.scratch.env()).blocking(move || file.write_all_at(offset, &bytes));
+        let writing = self
+            .scratch
+            .env()
+            .blocking(move || file.write_all_at(offset, &bytes));
         writing
             .await
             .map_err(|error| disk_fault(&self.path, &error))

@@ -239,9 +239,9 @@ impl Translator {
             Relation::NAMED | Relation::NAMED_KEY if layout.is_multiset() => {
                 let is_whole = relation.identity == Relation::NAMED_KEY
                     || relation.columns.len() == layout.columns.len();
-                return match CellMap::of_old_row(&layout, &relation).filter(|_| is_whole) {
-                    Some(map) => (LayoutMatch::Mapped(layout, map), false),
-                    None => (LayoutMatch::Unusable, false),
+                return match CellMap::of_old_row(&layout, &relation) {
+                    Some(map) if is_whole => (LayoutMatch::Mapped(layout, map), false),
+                    _ => (LayoutMatch::Unusable, false),
                 };
             }
             Relation::NAMED_KEY => {
@@ -455,7 +455,8 @@ impl Translator {
             is_truncated: true,
             ..RowTally::default()
         };
-        (self.tallies).extend(relations.iter().map(|relation| (*relation, emptied)));
+        self.tallies
+            .extend(relations.iter().map(|relation| (*relation, emptied)));
         relations.append(&mut bound);
         Ok(
             (!relations.is_empty()).then_some(Event::Truncate(Truncation {
@@ -482,7 +483,8 @@ fn note_change(relation: &mut UnplannedRelation, position: ChangePosition) {
 /// Gives a description from `test_decoding` what it lacks. The table's stamp must show that its key
 /// had these names throughout, and whether a modifier has changed.
 fn complete_named(relation: &mut Relation, layout: &Layout) {
-    (relation.oid, relation.identity) = (layout.oid, b'i');
+    relation.oid = layout.oid;
+    relation.identity = b'i';
     for (column, planned) in relation.columns.iter_mut().zip(&layout.columns) {
         column.typmod = planned.typmod;
     }

@@ -164,7 +164,8 @@ impl RunReader {
             self.used = used;
         } else {
             self.buffer.clear();
-            (self.offset, self.used) = (offset, 0);
+            self.offset = offset;
+            self.used = 0;
         }
     }
 

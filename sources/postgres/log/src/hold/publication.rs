@@ -380,8 +380,12 @@ pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), F
             alter(session, &name, "DROP TABLE ", &tables).await?;
             execute_ddl(session, &sql).await
         }
-        // Retrying cannot help. The preflight check reports the publication as orphaned.
-        Err(fault) if !fault.is_retryable() && event_triggers::exist(session).await? => {
+        Err(fault) if !fault.is_retryable() => {
+            if !event_triggers::exist(session).await? {
+                return Err(fault);
+            }
+            // An event trigger may reject the statement, so retrying cannot help. The preflight check reports the
+            // publication as orphaned.
             tracing::warn!(publication, %fault, "cannot drop a publication");
             Ok(())
         }

@@ -87,7 +87,8 @@ impl ResultSettings {
             names.join(", ")
         );
         let defaults = query_rows(session, CONTEXT, &sql).await?;
-        let mut common: Vec<StoredSetting> = (defaults.iter())
+        let mut common: Vec<StoredSetting> = defaults
+            .iter()
             .filter_map(|row| relevant(&row.text(0), row.text(1)))
             .collect();
         let mut stored: BTreeMap<Option<String>, Vec<StoredSetting>> = BTreeMap::new();

@@ -317,9 +317,9 @@ mod tests {
         for part in [1, 2, 3, 4, 5, 126, 0] {
             bytes.extend(int(part));
         }
-        ["shop", "15.18", "16.1"]
-            .iter()
-            .for_each(|name| bytes.extend(text(name)));
+        for name in ["shop", "15.18", "16.1"] {
+            bytes.extend(text(name));
+        }
         bytes.extend(int(1));
         bytes.extend(int(7));
         bytes.extend(int(0));

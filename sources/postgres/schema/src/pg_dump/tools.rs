@@ -166,9 +166,13 @@ async fn directories(env: &Env, preferred: Option<&str>) -> Vec<String> {
 /// Removes duplicates, so that no program is asked for its version twice.
 fn without_duplicates(list: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    list.into_iter()
-        .filter(|directory| seen.insert(directory.clone()))
-        .collect()
+    let mut distinct = Vec::new();
+    for directory in list {
+        if seen.insert(directory.clone()) {
+            distinct.push(directory);
+        }
+    }
+    distinct
 }
 
 /// Returns the major version in the name of a directory of Debian's or Red Hat's packages. This

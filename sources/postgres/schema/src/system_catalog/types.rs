@@ -81,7 +81,10 @@ impl Types {
         self.nodes.get(&oid).is_some_and(|node| {
             node.names_role
                 || depth_left > 0
-                    && (node.parts.iter()).any(|part| self.names_role(*part, depth_left - 1))
+                    && node
+                        .parts
+                        .iter()
+                        .any(|part| self.names_role(*part, depth_left - 1))
         })
     }
 

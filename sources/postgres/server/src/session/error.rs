@@ -105,8 +105,10 @@ pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
 /// Recognises the errors that no wait can cure, although others with their SQLSTATE pass. Every
 /// translation of a message keeps the names of settings and plugins, and poolers have no translations.
 fn find_lasting(error: &ServerError, message: &str) -> Option<(ErrorCode, Option<&'static str>)> {
-    let is_of_wal =
-        (error.routine.as_deref()).is_some_and(|routine| WAL_READERS.contains(&routine));
+    let is_of_wal = error
+        .routine
+        .as_deref()
+        .is_some_and(|routine| WAL_READERS.contains(&routine));
     let (code, hint) = match error.state.code() {
         "53400" if message.contains("temp_file_limit") => (
             ErrorCode::FailedPrecondition,

@@ -26,12 +26,18 @@ pub(super) async fn check_files(env: &Env, dsn: &Dsn) -> Result<(), Fault> {
     let paths = env.paths.clone();
     env.blocking(move || {
         let places = [
-            (dsn.root_certificates.as_deref()).filter(|place| *place != "system"),
+            dsn.root_certificates
+                .as_deref()
+                .filter(|place| *place != "system"),
             dsn.client_certificate.as_deref(),
             dsn.client_key.as_ref().map(|key| key.expose()),
         ];
-        let mut files = (places.into_iter().flatten()).filter(|place| !is_pem_text(place));
-        files.try_for_each(|file| paths.check(&*disk, file, PathUse::File).map(drop))
+        for place in places.into_iter().flatten() {
+            if !is_pem_text(place) {
+                paths.check(&*disk, place, PathUse::File)?;
+            }
+        }
+        Ok(())
     })
     .await
 }

@@ -41,10 +41,13 @@ fn take_item<'a>(rest: &mut &'a [u8], ends: &[u8]) -> Option<Cow<'a, [u8]>> {
     }
 }
 
-/// Takes a field of a record or a bound of a range. Without any text, that is absent.
-fn take_optional<'a>(rest: &mut &'a [u8], ends: &[u8]) -> Option<Option<Cow<'a, [u8]>>> {
-    let item = take_item(rest, ends)?;
-    Some((!matches!(item, Cow::Borrowed([]))).then_some(item))
+/// Returns `None` for a null field of a record or an absent bound of a range. Both are printed as no text at all,
+/// while an empty string is printed in quotes.
+fn keep_present(item: Cow<'_, [u8]>) -> Option<Cow<'_, [u8]>> {
+    match item {
+        Cow::Borrowed([]) => None,
+        present => Some(present),
+    }
 }
 
 /// Converts an array such as `{{1,2},{3,NULL}}` or `[0:1]={a,b}`.
@@ -60,7 +63,9 @@ pub(super) fn put_array(
     let mut elements = BytesMut::new();
     let mut depth = 0_usize;
     let mut has_null = false;
-    while let Some(next) = rest.first().copied().filter(|_| !lengths.is_empty()) {
+    while !lengths.is_empty()
+        && let Some(&next) = rest.first()
+    {
         match next {
             b'{' => {
                 *lengths.get_mut(depth)? = 1;
@@ -110,7 +115,7 @@ pub(super) fn put_record(
             rest = rest.strip_prefix(b",")?;
         }
         out.put_u32(field.oid.0);
-        match take_optional(&mut rest, b",)")? {
+        match keep_present(take_item(&mut rest, b",)")?) {
             Some(item) => field.put_value(&item, out, server)?,
             None => out.put_i32(NULL),
         }
@@ -123,9 +128,9 @@ type RangeParts<'a> = (u8, [Option<Cow<'a, [u8]>>; 2]);
 
 fn take_range<'a>(rest: &mut &'a [u8]) -> Option<RangeParts<'a>> {
     let is_closed = *rest.split_off_first()? == b'[';
-    let lower = take_optional(rest, b",")?;
+    let lower = keep_present(take_item(rest, b",")?);
     *rest = rest.strip_prefix(b",")?;
-    let upper = take_optional(rest, b")]")?;
+    let upper = keep_present(take_item(rest, b")]")?);
     let flags = [
         (is_closed, LOWER_INCLUSIVE),
         (*rest.split_off_first()? == b']', UPPER_INCLUSIVE),
@@ -148,8 +153,10 @@ pub(super) fn put_range(
         _ => take_range(&mut text)?,
     };
     out.put_u8(flags);
-    let mut bounds = bounds.iter().flatten();
-    bounds.try_for_each(|item| bound.put_value(item, out, server))
+    for text in bounds.iter().flatten() {
+        bound.put_value(text, out, server)?;
+    }
+    Some(())
 }
 
 /// Converts a multirange such as `{[1,5),[7,9)}`.
@@ -168,7 +175,10 @@ pub(super) fn put_multirange(
         rest = rest.strip_prefix(b",").unwrap_or(rest);
     }
     out.put_u32(u32::try_from(ranges.len()).ok()?);
-    (ranges.iter()).try_for_each(|text| range.put_value(text, out, server))
+    for text in ranges {
+        range.put_value(text, out, server)?;
+    }
+    Some(())
 }
 
 /// Writes values as the text of an array.

@@ -78,8 +78,9 @@ impl Scalar {
             }
             Self::Bytea => put_hex(text.strip_prefix(b"\\x")?, out)?,
             Self::Uuid => {
-                let mut groups = text.split(|byte| *byte == b'-');
-                groups.try_for_each(|group| put_hex(group, out))?;
+                for group in text.split(|byte| *byte == b'-') {
+                    put_hex(group, out)?;
+                }
             }
             Self::Date => {
                 let hours = parse::<Date>(text)?.duration_since(EPOCH).as_hours();
@@ -144,6 +145,8 @@ fn put_numeric(text: &[u8], out: &mut BytesMut) -> Option<()> {
     out.put_i16(i16::try_from(weight).ok()?);
     out.put_u16(sign);
     out.put_u16(u16::try_from(fraction.len()).ok()?);
-    digits.iter().for_each(|digit| out.put_u16(*digit));
+    for digit in digits {
+        out.put_u16(*digit);
+    }
     Some(())
 }

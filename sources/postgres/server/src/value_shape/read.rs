@@ -85,8 +85,9 @@ pub async fn read_recorded_shapes(
 }
 
 fn build_shape(oid: Oid, structures: &BTreeMap<Oid, TypeStructure>, depth: u32) -> ValueShape {
-    let Some(structure) = structures.get(&oid).filter(|_| depth < MAX_NESTING_DEPTH) else {
-        return ValueShape::of_built_in(oid).unwrap_or(ValueShape::Plain);
+    let structure = match structures.get(&oid) {
+        Some(structure) if depth < MAX_NESTING_DEPTH => structure,
+        _ => return ValueShape::of_built_in(oid).unwrap_or(ValueShape::Plain),
     };
     let build = |part: &Oid| build_shape(*part, structures, depth + 1);
     // A range has other forms only if its bounds do.

@@ -51,7 +51,10 @@ impl StateTable<'_> {
         let oid = self.relation.layout.oid;
         let entry = self.state.newest()?.relation(oid);
         Ok(entry.is_some_and(|entry| entry.net_rows.is_some())
-            && (self.state.point()).is_some_and(|point| point.doubted.contains(&oid)))
+            && self
+                .state
+                .point()
+                .is_some_and(|point| point.doubted.contains(&oid)))
     }
 
     fn allows_lookup(self) -> Result<bool, Fault> {
@@ -59,7 +62,9 @@ impl StateTable<'_> {
         Ok(relation.layout.is_tracked()
             && matches!(relation.base, Base::Spans(_) | Base::Named(..))
             && !state.has_scanned_rows(relation)
-            && (TableCheck::of(state, relation)?.check_later_layers()).is_ok())
+            && TableCheck::of(state, relation)?
+                .check_later_layers()
+                .is_ok())
     }
 
     /// Returns the layers all of whose changes apply, oldest first.
@@ -81,9 +86,11 @@ impl RowLookup<'_> {
     ) -> Result<Arc<TableReader>, Fault> {
         if let Some(keys) = keys
             && table.allows_lookup()?
-            && let Some([reader]) = Box::pin(self.look_up([table], keys)).await?
         {
-            return Ok(reader);
+            let readers = Box::pin(self.look_up([table], keys)).await?;
+            if let Some([reader]) = readers {
+                return Ok(reader);
+            }
         }
         self.open_reader(table.state, table.relation).await
     }
@@ -104,7 +111,9 @@ impl RowLookup<'_> {
             return Ok(None);
         }
         // The layers that both states have cannot make a row differ.
-        let shared = (one.list_whole_layers().zip(other.list_whole_layers()))
+        let shared = one
+            .list_whole_layers()
+            .zip(other.list_whole_layers())
             .take_while(|(one, other)| one == other)
             .count();
         let mut readers = Vec::new();
@@ -193,7 +202,9 @@ impl RowLookup<'_> {
         let Some(lookup) = table.describe_lookup(keys) else {
             return Ok(None);
         };
-        let names: Vec<String> = (table.objects.iter())
+        let names: Vec<String> = table
+            .objects
+            .iter()
             .map(|(BaseObject::Own(name) | BaseObject::Shared(name))| name.clone())
             .collect();
         let finding = self.layer_reader.find_tuples(table.layer, &names, lookup);

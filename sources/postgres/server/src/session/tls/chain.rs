@@ -44,7 +44,10 @@ impl<'a> LinkCertificate<'a> {
     }
 
     fn extensions(&self) -> impl Iterator<Item = &ParsedExtension<'a>> {
-        (self.x509.extensions().iter()).map(|extension| extension.parsed_extension())
+        self.x509
+            .extensions()
+            .iter()
+            .map(|extension| extension.parsed_extension())
     }
 
     /// Checks what every certificate of a chain must satisfy.
@@ -102,7 +105,7 @@ impl<'a> LinkCertificate<'a> {
         let key = &issuer.x509.public_key().subject_public_key.data;
         let signed = self.x509.tbs_certificate.as_ref();
         let signature = &self.x509.signature_value;
-        (algorithms.all.iter()).any(|algorithm| {
+        algorithms.all.iter().any(|algorithm| {
             algorithm
                 .verify_signature(key, signed, &signature.data)
                 .is_ok()
@@ -166,7 +169,9 @@ pub(super) fn verify(
     let listed = trusted
         .iter()
         .filter_map(|der| LinkCertificate::read(der, true));
-    let sent = (intermediates.iter()).filter_map(|der| LinkCertificate::read(der, false));
+    let sent = intermediates
+        .iter()
+        .filter_map(|der| LinkCertificate::read(der, false));
     let candidates: Vec<_> = listed.chain(sent).collect();
     let mut search = TrustSearch {
         candidates: &candidates,
@@ -179,7 +184,9 @@ pub(super) fn verify(
         // The server's certificate is self-signed, and in the root file.
         return Ok(false);
     };
-    let is_constrained = (between.iter().chain([root]))
+    let is_constrained = between
+        .iter()
+        .chain([root])
         .flat_map(|link| link.extensions())
         .any(|extension| matches!(extension, ParsedExtension::NameConstraints(_)));
     let suits_webpki = server.x509.version() == X509Version::V3 && !server.x509.is_ca();
