@@ -204,12 +204,13 @@ pub struct RelationEntry {
     /// not count them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<HeldRows>,
-    /// The rows that the window inserted, less those that it deleted, since its last truncation. Only
-    /// a log without a publication needs this. See [`crate::row_balance`].
+    /// The number of rows that the window inserted, minus the number that it deleted, since the
+    /// table's last truncation. Only a log without a publication needs this count. See
+    /// [`crate::row_balance`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub net_rows: Option<i64>,
-    /// The last layer that copied all its rows under its final snapshot, or found them equal to the
-    /// server's.
+    /// The last layer that copied all rows of the relation under the final snapshot, or found the
+    /// stored rows equal to the server's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equal: Option<LayerEnd>,
     /// Whether the relation is only covered as a partition of a covered table. If so, it leaves the

@@ -1,4 +1,5 @@
-//! Follows a table through its [revisions](crate::revisions), from a state that has its rows.
+//! Follows a table through its [revisions](crate::revisions), starting from a state in which the
+//! table's rows are known. The result is the table's *course*.
 //!
 //! Most DDL changes no row: a column is added, renamed or dropped, or the table gets another name. The
 //! log's lines then continue the table, once they are bound to its columns. Other DDL is a **break**,
@@ -39,9 +40,9 @@ pub struct CourseStart<'a> {
 /// DDL after which the log alone does not give a table's rows.
 #[derive(Debug, Clone)]
 pub struct Break {
-    /// It committed in this range.
+    /// The range of the log in which the DDL committed.
     pub commits: Range<WalPosition>,
-    /// The only column whose values it may have changed.
+    /// The column whose values the DDL may have changed, if the DDL affects only one column.
     pub column: Option<i16>,
     pub revision: Revision,
 }
@@ -50,21 +51,23 @@ pub struct Break {
 #[derive(Debug, Clone)]
 struct ColumnCourse {
     span: ColumnSpan,
-    /// Its last definition before any break. `None` if the values that it began with are unknown.
+    /// The column's last definition before any break. `None` if the column's initial values are
+    /// unknown.
     definition: Option<Column>,
 }
 
-/// A table from a whole state on.
+/// The history of a table's definition, from a state that has all rows of the table.
 #[derive(Debug, Clone)]
 pub struct TableCourse {
-    /// As it was seen first, with its last name.
+    /// The table's first known layout, but with the table's last name.
     first: Layout,
-    /// As it was seen last.
+    /// The table's last known layout.
     last: Layout,
-    /// The labels of its enum types before any break, if a revision has them.
+    /// The labels of the table's enum types before any break, if a revision has recorded the
+    /// labels.
     pub labels: Option<BTreeMap<String, String>>,
     columns: BTreeMap<i16, ColumnCourse>,
-    /// It lacks its columns.
+    /// The binding without the spans of the columns, which are kept in `columns`.
     binding: LineBinding,
     breaks: Vec<Break>,
 }
@@ -265,16 +268,17 @@ impl Courses {
         let list_key = |layout: &Layout| -> Vec<i16> {
             layout.key_columns().map(|column| column.attnum).collect()
         };
-        // A schema is altered without a lock on its tables, so lines may have any of its names.
+        // A schema is renamed without a lock on its tables, so log lines may show any name that the
+        // schema has had.
         let has_schema_name = old.schema_xid == new.schema_xid
             || now.name_writer.is_some()
             || course.last.schema == now.layout.schema && !self.unusable.contains(&now.layout.oid);
-        // A new file that no column explains may be that of `SET UNLOGGED`.
+        // If no altered column explains a new file, `SET UNLOGGED` may have created the file.
         let was_logged = !revision.has_new_file(&course.last)
             || now.is_truncated
             || !now.column_writers.is_empty()
             || new.was_logged_since(&old);
-        // The statement that changes the type of a key makes its constraint again.
+        // A statement that changes the type of a key column also recreates the key's constraint.
         let list_types = |layout: &Layout| -> Vec<String> {
             layout
                 .key_columns()

@@ -61,7 +61,7 @@ pub struct SchemaState {
 pub struct RelationState {
     pub schema: String,
     pub name: String,
-    /// Whether it is an ordinary or a partitioned table.
+    /// Whether the relation is an ordinary or a partitioned table.
     pub is_table: bool,
     /// Only ordinary tables have a stamp.
     pub stamp: Option<RelationStamp>,
@@ -110,9 +110,9 @@ pub enum PartitionState {
     /// The follower has just connected, or is of an earlier release.
     #[default]
     Unwatched,
-    /// None did.
+    /// No table gained or lost a partition.
     Steady,
-    /// One may have.
+    /// A table may have gained or lost a partition.
     Unsteady,
 }
 

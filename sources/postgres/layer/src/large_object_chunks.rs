@@ -23,8 +23,8 @@ const BLOCK: usize = 256 << 10;
 /// Chunks, sorted by OID and offset.
 pub type Chunks<'a> = BoxStream<'a, Result<LargeObjectChunk, Fault>>;
 
-/// Streams each large object from the newest of the layers that has it. If none of them has all, it
-/// also returns the objects that they changed.
+/// Streams each large object from the newest layer that has the object. If no layer has a complete
+/// set of large objects, also returns the OIDs of the objects that the layers changed.
 ///
 /// # Errors
 /// The layer reader's error.

@@ -68,7 +68,8 @@ pub struct PointContents {
 pub struct ScannedTable {
     pub file_node: FileNode,
     pub stamp: RelationStamp,
-    /// Whether the addresses of rows are those in the file. Otherwise they only count the rows.
+    /// Whether each row's address is its real place in the table's file. Otherwise the addresses
+    /// only number the rows.
     pub has_addresses: bool,
     pub rows: u64,
     /// A full copy, and then the copies of what changed.
@@ -84,7 +85,7 @@ pub struct TableCopy {
     pub xmin: u64,
     /// The ranges of pages that it covers.
     pub ranges: Vec<Range<u32>>,
-    /// Its records, which may be split anywhere.
+    /// The bytes of the copy's records. A piece may end in the middle of a record.
     pub pieces: Vec<Piece>,
 }
 

@@ -115,7 +115,8 @@ pub fn groups(
 /// functions, whose names may not resolve under the session's empty search path. These relations
 /// are therefore read without a query.
 ///
-/// So are the chunks of TimescaleDB. In a `UNION ALL` it adds their compressed rows, despite `ONLY`.
+/// The chunks of TimescaleDB are also read without a query. In a `UNION ALL`, TimescaleDB adds a
+/// chunk's compressed rows, despite `ONLY`.
 pub async fn with_expressions(session: &Session) -> Result<BTreeSet<Oid>, Fault> {
     const EXPRESSIONS: &str =
         "SELECT indrelid FROM pg_catalog.pg_index WHERE indexprs IS NOT NULL OR indpred IS NOT NULL

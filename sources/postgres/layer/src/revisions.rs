@@ -1,8 +1,8 @@
 //! What DDL did to the tables of a database, as a follower has seen it.
 //!
-//! A **revision** is the difference of one table between two descriptions. It names the transactions
-//! that wrote the table's rows in the system catalogs, and where the log has their commits. A reader
-//! makes a [course](crate::course) of them.
+//! A **revision** is the difference of one table between two descriptions. A revision names the
+//! transactions that wrote the table's rows in the system catalogs, and the positions of their
+//! commits in the log. A reader combines a table's revisions into a [course](crate::course).
 
 use holdfast_postgres_log::carry::{AddedValue, keeps_form};
 use holdfast_postgres_log::visibility::SnapshotIds;
@@ -87,15 +87,16 @@ pub struct TableDefinition {
     pub stamp: RelationStamp,
     /// The values that older rows have in the new columns. `None` if they could not be read.
     pub added: Option<Vec<AddedValue>>,
-    /// By the columns' numbers, with the dropped columns.
+    /// The transactions that wrote the columns' catalog rows, by column number. Dropped columns are
+    /// included.
     pub column_writers: BTreeMap<i16, u32>,
-    /// The writer of its name, which is also that of a new table.
+    /// The transaction that gave the table its name, by creating or renaming the table.
     pub name_writer: Option<u32>,
-    /// Whether it was created under its name.
+    /// Whether the table was created under its present name.
     pub has_first_name: bool,
-    /// The transaction that gave it another file, or a later one.
+    /// The transaction that gave the table another file, or a later transaction.
     pub file_writer: Option<u32>,
-    /// Whether that transaction has truncated it.
+    /// Whether `file_writer` has truncated the table.
     pub is_truncated: bool,
 }
 
@@ -110,7 +111,8 @@ impl Revisions {
         }
     }
 
-    /// Whether this build can read them, and they have all DDL from a position on.
+    /// Whether this build can read the revisions, and the revisions cover all DDL from `position`
+    /// on.
     pub fn are_whole_since(&self, position: WalPosition) -> bool {
         self.version <= VERSION && self.since <= position
     }

@@ -1,9 +1,10 @@
 //! Checks that a table ends with as many rows as its base had, plus insertions, less deletions.
 //!
-//! An update of a key needs the old key. `test_decoding` does not show that a table had no replica
-//! identity for a while, and such an update then leaves the old row behind. Only the rows before it
-//! can prove that, so whoever merges them with the changes keeps this balance. Each base row and the
-//! changes have a *surplus*, and all of those must add up to zero.
+//! To apply an update of a key, a reader needs the old key. If a table had no replica identity for
+//! a while, the log lacks the old key, and `test_decoding` gives no sign of that. The update then
+//! leaves the old row behind. Only the earlier rows can reveal the extra row, so the code that
+//! merges the base rows with the changes keeps this balance. Each base row has a *surplus*, and so
+//! do the changes. All surpluses must add up to zero.
 
 use holdfast_postgres_log::fold::{ChangedKeys, KeyCursor, NetChanges};
 use holdfast_postgres_server::layout::{Layout, Oid};
@@ -35,7 +36,7 @@ impl CountedChanges {
 pub struct RowBalance {
     /// The changes that make page ranges exact.
     pub first: CountedChanges,
-    /// Those and all later ones.
+    /// The changes in `first`, and all later changes.
     pub all: CountedChanges,
 }
 

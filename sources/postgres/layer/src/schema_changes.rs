@@ -93,7 +93,7 @@ impl NamedMarks {
 #[derive(Debug, Clone)]
 pub struct ChangedObject {
     pub key: ObjectKey,
-    /// Its earlier name, or else its later one.
+    /// The object's name before the change, or else its name after the change.
     pub name: Option<String>,
     pub change: SchemaChange,
 }

@@ -19,7 +19,7 @@ const OBJECT_BYTES: usize = 8 << 20;
 pub struct TransactionPart {
     /// The object, with one line of JSON for each transaction.
     pub object: String,
-    /// It contains their commits.
+    /// The range of the log that contains the commits of these transactions.
     pub window: Range<WalPosition>,
     pub summary: Summary,
 }

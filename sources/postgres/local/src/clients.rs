@@ -1,4 +1,5 @@
-//! Lets the user's own clients into a scratch database: `psql`, or any other by its address.
+//! Connects the user's own clients to a scratch database. Runs `psql`, or formats an address for
+//! any other client.
 
 use holdfast_env::Env;
 use holdfast_postgres::schema::{find_postgres_program, libpq_environment};
@@ -39,7 +40,8 @@ pub async fn find_psql(env: &Env, major: u32, tools: Option<&str>) -> Result<Str
 
 /// Runs `psql` in the user's terminal until it ends. Its prompt shows `database`.
 pub async fn run_psql(path: &str, dsn: &Dsn, database: &str) -> Result<(), Fault> {
-    // A prompt can run commands.
+    // psql runs shell commands that it finds in a prompt, so special characters must not reach the
+    // prompt.
     let name = database.replace(|letter: char| !letter.is_alphanumeric(), "_");
     let mut psql = Command::new(path);
     psql.env_remove("PGSERVICE")

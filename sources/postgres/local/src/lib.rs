@@ -1,8 +1,9 @@
-//! What a command does with PostgreSQL on its own machine. It completes an address as libpq does,
-//! tries a login, and opens a backup in a scratch database, if need be on a private server. It also
-//! carries an application's traffic over in a cutover.
+//! The PostgreSQL work that a command does on the user's machine. This crate completes an address
+//! as libpq does, tries a login, and opens a backup in a scratch database, on a private server if
+//! necessary. The crate also moves an application's traffic during a cutover.
 //!
-//! No process of a cluster uses this, so it may reach the operating system without an `Env`.
+//! No process of a cluster uses this crate, so the code may call the operating system without an
+//! `Env`.
 
 pub mod clients;
 mod open_server;

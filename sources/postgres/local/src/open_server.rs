@@ -98,7 +98,8 @@ impl OpenServer {
         let row = self.session.query_one(sql, &[]).await.ok()?;
         let system: i64 = row.try_get(0).ok()?;
         let text = if self.server.is_here() {
-            // A local server is the same however it is reached.
+            // A local server has several addresses, so the machine's name identifies the server
+            // instead.
             format!(
                 "{system}\n{}\n{}",
                 self.dsn.port,

@@ -1,7 +1,7 @@
 //! A temporary PostgreSQL server from this machine's own programs.
 //!
-//! A shell watches a pipe from this process. When that closes, even by `kill -9`, the shell stops the
-//! server and removes its files.
+//! A shell watches a pipe from this process. When the pipe closes, even after `kill -9`, the shell
+//! stops the server and removes the server's files.
 
 use holdfast_env::Env;
 use holdfast_postgres::export::Contents;
@@ -19,7 +19,8 @@ use tokio::io::AsyncReadExt;
 use tokio::process::{Child, Command};
 
 const ROLE: &str = "holdfast";
-/// Runs its arguments until its input ends. Its output closes when they end.
+/// A shell script that runs the server, given as arguments, until the script's input ends. The
+/// script's output closes when the server exits.
 const SUPERVISOR: &str = r#"
 "$@" 2>log &
 server=$!
@@ -28,7 +29,7 @@ read -r _
 while kill -QUIT "$server" 2>/dev/null; do sleep 0.01; done
 [ -e data/started ] && rm -rf "$PWD" "${PWD%/*}" 2>/dev/null
 "#;
-/// Nothing has to outlive the server.
+/// The server's settings. No data has to outlive the server, so durability is not needed.
 const SETTINGS: [&str; 11] = [
     "listen_addresses=127.0.0.1",
     "unix_socket_directories=",
@@ -106,7 +107,7 @@ impl PrivateServer {
 
     /// Stops the server, and removes its files.
     pub async fn stop(mut self) {
-        // Waiting closes its input.
+        // `wait` closes the supervisor's input, which tells the supervisor to stop the server.
         let _ = self.supervisor.wait().await;
     }
 }

@@ -24,10 +24,11 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(300);
 pub struct TrafficOptions {
     /// The admin consoles of PgBouncers.
     pub poolers: Vec<Dsn>,
-    /// Their configuration file on this machine, if that is not the path which they report.
+    /// The poolers' configuration file on this machine, if its path differs from the path that the
+    /// poolers report.
     pub pooler_file: Option<PathBuf>,
     pub pause_command: Option<String>,
-    /// With it, the poolers' files are not edited.
+    /// If this command is given, Holdfast does not edit the poolers' files.
     pub switch_command: Option<String>,
     pub resume_command: Option<String>,
 }
@@ -138,7 +139,7 @@ impl Traffic {
         Ok(())
     }
 
-    /// Lets the requests go on. One failure does not keep the others paused.
+    /// Lets the requests continue. If one pooler fails, the other poolers are still resumed.
     ///
     /// # Errors
     /// The first failure.

@@ -1,7 +1,8 @@
-//! Carries the rows of a table across DDL that rewrote none of them.
+//! Converts a table's stored rows to the layout after DDL that did not rewrite the table. This is
+//! called *carrying* the rows.
 //!
-//! Columns are matched by number, never by name. A dropped column is cut. An added one gets the value
-//! that the server gives to older rows, which is not always its default.
+//! Columns are matched by number, never by name. A dropped column is removed. An added column gets
+//! the value that the server gives to older rows, which is not always the column's default.
 
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_server::layout::{Column, Layout, Oid};
@@ -17,7 +18,8 @@ use crate::fold::{FoldEntry, Op};
 /// The bytes before the value in the binary form of an array with one element.
 pub const ARRAY_HEADER: usize = 24;
 
-/// The value of an added column in the rows that are older than it. Without one, that is null.
+/// The value of an added column in the rows that are older than the column. A column without an
+/// `AddedValue` is null in those rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedValue {
     pub attnum: i16,
@@ -25,13 +27,15 @@ pub struct AddedValue {
     pub value: Vec<u8>,
 }
 
-/// Whether the binary form of one type is also that of a type which replaces it without a rewrite.
+/// Whether values keep their binary form when a column's type changes from `then` to `now` without
+/// a rewrite.
 pub fn keeps_form(then: Oid, now: Oid) -> bool {
     let is_text = |oid: Oid| [Type::TEXT.oid(), Type::VARCHAR.oid()].contains(&oid.0);
     then == now || is_text(then) && is_text(now)
 }
 
-/// Whether the layouts allow to carry a table's rows. Its stamps must allow it too.
+/// Whether the layouts allow a table's rows to be carried. The caller must also check the table's
+/// stamps.
 pub fn can_carry(then: &Layout, last_generated: Option<i16>, now: &Layout) -> bool {
     let attnum = |column: &Column| column.attnum;
     // A column that is no longer generated looks like an added one, but its values were never stored.
@@ -164,7 +168,8 @@ impl RowCarrier {
         let added_bytes: usize = self.sources.iter().map(ValueSource::count_new_bytes).sum();
         let mut bytes = BytesMut::with_capacity(block.bytes.len() + block.rows.len() * added_bytes);
         let mut rows = Vec::with_capacity(block.rows.len());
-        // Blocks are carried side by side, and an allocation for each row would make them wait for each other.
+        // The buffer is reused. Several threads carry blocks at once, and an allocation for each
+        // row would make the threads wait for each other.
         let mut fields = Vec::with_capacity(self.old_columns);
         for range in &block.rows {
             let old = block.bytes.get(range.clone());

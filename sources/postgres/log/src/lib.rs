@@ -1,5 +1,6 @@
-//! The change log: the hold that retains it, its changes and their fold, and the snapshots and page
-//! ranges that it makes exact.
+//! The change log. This crate has the hold that retains the log, the readers of changes, and the
+//! fold that reduces changes by key. It also reads snapshots and page ranges, which the changes
+//! make exact.
 
 pub mod carry;
 pub mod changes;

@@ -1,9 +1,9 @@
 //! Follows a table without a key as a multiset, in which equal rows cannot be told apart.
 //!
 //! An insertion adds a row. Under `REPLICA IDENTITY FULL`, a deletion removes one equal row, and an
-//! update does both. Each change gets a key of its own: the digest of its row, then whether it adds
-//! that, and its position. So folds and layers keep all of them, like the changes of any table. Only
-//! whoever merges them with the base lets them cancel out.
+//! update does both. Each change gets a unique key: the digest of the row, whether the change adds
+//! the row, and the change's position. So folds and layers keep every change, without special code.
+//! Additions and removals cancel out only when the changes are merged with the base.
 
 mod difference;
 
@@ -29,7 +29,7 @@ pub const KEY_PARTS: usize = 2;
 /// The bytes that are sorted in memory before they spill to disk.
 const SORT_MEMORY: usize = 16 << 20;
 
-/// Returns the key of a change. Those of equal rows are adjacent, with the removals first.
+/// Returns the key of a change. The keys of equal rows sort together, with the removals first.
 pub(crate) fn change_key(row: &[u8], adds: bool, position: ChangePosition) -> Result<Key, Fault> {
     join_change_key(digest(&SHA256, row).as_ref(), adds, position)
 }
@@ -105,7 +105,8 @@ pub async fn merge(
                     let logged = identity.convert(row.bytes(), &mut buffer);
                     if replaced.contains(relation, &content_key(logged)?)? {
                         count += 1;
-                        // No change has this commit. A copy of the row does not keep its block in memory.
+                        // No real change has commit zero, so the key is unique. The row is copied,
+                        // because a slice would keep the whole block in memory.
                         let position = ChangePosition {
                             commit: WalPosition::ZERO,
                             ordinal: count,

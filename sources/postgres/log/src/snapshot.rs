@@ -62,9 +62,10 @@ pub struct HeldSnapshot {
 /// A standby's times just before its snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct StandbyClock {
-    /// The time of its own clock.
+    /// The time of the standby's own clock.
     pub now: Timestamp,
-    /// The time of the last commit that it has replayed since its start, if it tells.
+    /// The time of the last commit that the standby has replayed since it started, if the standby
+    /// reports that time.
     pub last_commit: Option<Timestamp>,
 }
 
@@ -94,7 +95,7 @@ enum Holders {
     Exporting(Vec<Holder>),
     /// A standby's snapshot that must not be exported.
     Lending(Arc<SessionLender>),
-    /// A standby's exact snapshot, which its slot exports for as long as that lives.
+    /// A standby's exact snapshot. A temporary slot exports the snapshot, so the slot must be kept.
     Slot {
         holder: Box<Holder>,
         _exporter: Opaque<tokio::sync::Mutex<SnapshotSlot>>,
@@ -229,7 +230,8 @@ impl HeldSnapshot {
             let second = Holder::join(second, &first.snapshot).await?;
             return Ok((hold(lsn, Holders::Exporting(vec![first, second])), None));
         }
-        // A heartbeat would end the export.
+        // Any further statement, even a heartbeat, would end the snapshot's export. So the session
+        // must be allowed to stay idle.
         slot.owner
             .query_value("SET idle_in_transaction_session_timeout = 0")
             .await?;

@@ -1,4 +1,5 @@
-//! What differs when the log is decoded on a standby.
+//! Reads times, positions and snapshots in ways that also work when the log is decoded on a
+//! standby.
 //!
 //! | on a standby | so |
 //! |---|---|
@@ -50,8 +51,8 @@ pub async fn read_visible_end(session: &Session) -> Result<WalPosition, Fault> {
     Ok(end.max(parse_lsn(session.query_one(sql, &[]).await?.get(0))?))
 }
 
-/// Checks that the server shows all that it has ever shown. A standby asks its primary for WAL only after it
-/// has replayed its own.
+/// Checks that a restarted standby again shows every commit that it showed before. Streaming proves
+/// this, because a standby asks its primary for WAL only after replaying all local WAL.
 ///
 /// # Errors
 /// `Unavailable` if it may not, or a server error.
@@ -71,7 +72,8 @@ pub async fn check_recovered(session: &Session) -> Result<(), Fault> {
 /// snapshot, it holds for the snapshot.
 #[derive(Debug, Default)]
 pub struct SnapshotTaker {
-    /// The last answer. One old transaction would otherwise make each question cover millions of ids.
+    /// The last result, which limits the next query. Otherwise one old transaction would make each
+    /// query test millions of ids.
     last: RunningIds,
 }
 

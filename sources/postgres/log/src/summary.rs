@@ -1,7 +1,7 @@
 //! Summaries of the change log, so that its transactions can be listed without reading their rows.
 //!
-//! A summary names its largest transactions, and bounds all others. Whoever looks for something
-//! that the bounds exclude need not look further.
+//! A summary names its largest transactions, and records upper bounds for all other transactions.
+//! If the bounds rule out a match, a search can skip the summarised part of the log.
 
 mod counter;
 mod migrations;
@@ -43,20 +43,21 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherTransactions {
     pub total: RowCounts,
-    /// The weight of the largest.
+    /// The weight of the largest of these transactions.
     pub max_weight: u64,
-    /// For each table, the most that one of them did to it.
+    /// For each table, the highest counts of any single transaction.
     pub maxima: BTreeMap<String, RowCounts>,
     /// The lowest and the highest of their numbers.
     pub numbers: (u32, u32),
 }
 
-/// The summary of several segments. It is in the first segment after each multiple of five minutes,
-/// and ends with it.
+/// The summary of several segments. A rollup is stored in the first segment after each multiple of
+/// five minutes, and ends with that segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollup {
     pub window: Range<WalPosition>,
-    /// The time of the segment before them, or zero if its writer started after that.
+    /// The time of the segment before the summarised segments, or zero if the rollup's writer
+    /// started later.
     pub since: Timestamp,
     pub summary: Summary,
 }
@@ -72,7 +73,8 @@ impl Summary {
     /// Adds a transaction.
     pub fn add(&mut self, transaction: TransactionSummary) {
         let weight = transaction.total().weight();
-        // They are in descending order, so that most are dismissed by one comparison.
+        // `largest` is in descending order, so one comparison with its last element dismisses most
+        // transactions.
         let outweighs = |named: &TransactionSummary| named.total().weight() >= weight;
         if self.largest.get(MAX_NAMED - 1).is_some_and(outweighs) {
             return self.add_other(transaction);
@@ -99,7 +101,7 @@ impl Summary {
         }
     }
 
-    /// Gives one of its transactions what that did to definitions.
+    /// Adds to a transaction the schema changes that this summary has recorded for the same commit.
     pub fn add_definitions(&self, mut transaction: TransactionSummary) -> TransactionSummary {
         let mut migrations = self.migrations.iter().map(|own| &own.transaction);
         if let Some(migration) = migrations.find(|own| own.commit == transaction.commit) {

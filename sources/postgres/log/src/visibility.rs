@@ -1,8 +1,8 @@
 //! The transactions that a snapshot sees.
 //!
-//! They are no prefix of the commit order, because a transaction becomes visible some time after
-//! its commit record. Commit order is still right for them: a row's second writer waits until the
-//! first is visible.
+//! The visible transactions are not a prefix of the commit order, because a transaction becomes
+//! visible some time after its commit record. Applying them in commit order is still correct: a
+//! row's second writer waits until the first writer is visible.
 
 use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};

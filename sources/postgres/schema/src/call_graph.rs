@@ -1,7 +1,8 @@
 //! Finds the tables that a function may read, although it claims to be immutable.
 //!
-//! The server does not record what a body in quotes uses, and that may be in any language. So every name in it
-//! counts. The result may have too many tables, which only costs time.
+//! The server records no dependencies for a function body in quotes, and the body may be in any
+//! language. So every name in the body counts as a use. The result may have too many tables, which
+//! only costs time.
 
 mod archive;
 
@@ -39,19 +40,20 @@ pub enum NodeKind {
 #[derive(Debug)]
 pub struct CallNode<Id> {
     pub kind: NodeKind,
-    /// Without its schema and arguments.
+    /// The name, without schema and arguments.
     pub name: String,
-    /// Only a function has one.
+    /// A function's body. Empty for other objects.
     pub body: String,
-    /// What the server knows that it uses.
+    /// The dependencies that the server has recorded for the object.
     pub needs: Vec<Id>,
 }
 
-/// What some functions may read, directly or through others.
+/// The relations that some functions may read, directly or through other objects.
 #[derive(Debug, PartialEq, Eq)]
 pub struct PossibleReads<Id> {
     pub relations: BTreeSet<Id>,
-    /// Whether one builds a query or opens a large object, and so may read anything else too.
+    /// Whether any of the functions builds a query or opens a large object, and so may read
+    /// anything else too.
     pub is_dynamic: bool,
 }
 
@@ -109,7 +111,7 @@ impl<Id: Copy + Ord> CallGraph<Id> {
 struct FunctionBody<'a> {
     text: &'a str,
     words: BTreeSet<String>,
-    /// Those before a parenthesis, or after a dot: `row.f` also calls a function.
+    /// The words before a parenthesis or after a dot. The notation `row.f` also calls a function.
     called: BTreeSet<String>,
 }
 

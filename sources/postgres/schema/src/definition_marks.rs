@@ -305,8 +305,9 @@ const OTHER_CATALOGS: [&str; 7] = [
     "pg_shdescription",
 ];
 
-/// Returns a digest of all rows that the marks depend on, including those of Holdfast's own
-/// publications. If it is unchanged, so are the marks. It needs no joins, so it is much cheaper.
+/// Returns a digest of all catalog rows that the marks depend on, and of the rows of Holdfast's own
+/// publications. If the digest is unchanged, the marks are unchanged. The query needs no joins, so
+/// it is much cheaper than [`read`].
 ///
 /// # Errors
 /// The query fails.

@@ -1,8 +1,9 @@
-//! Finds the objects that a database can be used without, while some of its tables are still loaded.
+//! Finds the objects that a restore can create late, so that the database is usable while some
+//! tables are still loading.
 //!
 //! No table may be visible with a part of its rows, or without one of its constraints, triggers or
-//! policies. So a table that comes first brings all tables that those need, and its whole family of
-//! partitions or heirs.
+//! policies. So a table that is restored first brings along all tables that its constraints,
+//! triggers and policies need, and all tables that are related by partitioning or inheritance.
 
 use holdfast_postgres_server::layout::Oid;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use crate::pg_dump::entry::{Entry, EntryId, Kind};
 pub struct LateEntries {
     pub tables: BTreeSet<Oid>,
     pub all: BTreeSet<EntryId>,
-    /// Those that do not come with the tables, but after them: views, for example.
+    /// The late objects that are created after the late tables, such as views.
     pub last: BTreeSet<EntryId>,
 }
 
@@ -32,7 +33,8 @@ impl Archive {
                 break;
             }
         }
-        // These would act on the late objects while those are created.
+        // Event triggers and default privileges come late too, because they would act on the
+        // creation of the late objects.
         let mut all =
             self.ids(|entry| entry.kind() == Kind::EventTrigger || entry.label == "DEFAULT ACL");
         all.extend(&late);

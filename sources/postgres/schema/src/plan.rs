@@ -247,7 +247,7 @@ impl Plan {
             let step = || step(entry, options, "", &entry.definition);
             match (entry.kind(), entry.section) {
                 (Kind::Session | Kind::Database | Kind::Rows, _) => {}
-                // The object that they refer to is not restored.
+                // The object that this privilege or comment refers to is not restored.
                 (Kind::Rights | Kind::Remark, _)
                     if entry.needs.iter().any(|need| left_out.contains(need)) => {}
                 (Kind::Remark, _)

@@ -17,7 +17,7 @@ const BATCH: usize = 200;
 pub struct SequenceValue {
     /// The sequence's OID in its database.
     pub oid: Oid,
-    /// Its schema.
+    /// The sequence's schema.
     pub schema: String,
     pub name: String,
     /// The last value issued, or the first one to issue.
@@ -35,7 +35,7 @@ pub struct SequenceValue {
     /// The reason, if the read failed although the role has the privilege. For display only.
     #[serde(skip)]
     pub why_unknown: Option<String>,
-    /// How a restore sets it.
+    /// How a restore sets the sequence.
     #[serde(skip)]
     pub mode: SequenceMode,
 }
@@ -45,13 +45,14 @@ pub struct SequenceValue {
 pub struct SequenceFacts {
     /// The sequence, with its value not yet read.
     value: SequenceValue,
-    /// The tables that own it or use it in a default, as `schema.table`.
+    /// The tables that own the sequence or use it in a default, as `schema.table`.
     users: Vec<String>,
-    /// Whether the role may use its schema.
+    /// Whether the role may use the sequence's schema.
     pub schema: bool,
-    /// Whether the role may read it.
+    /// Whether the role may read the sequence.
     pub select: bool,
-    /// Whether it is unlogged and the server is a standby. Only the primary has its value then.
+    /// Whether the sequence is unlogged and the server is a standby. Only the primary has the value
+    /// then.
     pub is_elsewhere: bool,
 }
 
@@ -62,19 +63,19 @@ impl SequenceFacts {
         self.value.oid
     }
 
-    /// Returns whether it counts downwards.
+    /// Returns whether the sequence counts downwards.
     #[must_use]
     pub fn is_descending(&self) -> bool {
         self.value.increment < 0
     }
 
-    /// Returns its schema and name.
+    /// Returns the sequence's schema and name.
     #[must_use]
     pub fn name(&self) -> (&str, &str) {
         (&self.value.schema, &self.value.name)
     }
 
-    /// Returns its name in the same format as for tables: `schema.name`.
+    /// Returns the name in the same format as for tables: `schema.name`.
     #[must_use]
     pub fn display_name(&self) -> String {
         format!("{}.{}", self.value.schema, self.value.name)
@@ -86,8 +87,8 @@ impl SequenceFacts {
     }
 }
 
-/// Lists sequences. One that has since been dropped has no privileges, and needs none. Two names
-/// are hex-encoded, because they may not be valid UTF-8.
+/// Lists sequences. A sequence that was dropped after the snapshot has null privileges, which count
+/// as granted. Two names are hex-encoded, because they may not be valid UTF-8.
 const SEQUENCES: &str = include_str!("sequences/sequences.sql");
 
 /// Lists all sequences of the database. An extension's sequences are included only if user rows
@@ -125,7 +126,8 @@ pub async fn list(session: &Session) -> Result<Vec<SequenceFacts>, Fault> {
         })
     };
     let mut sequences: Vec<SequenceFacts> = rows.iter().map(facts).collect::<Result<_, Fault>>()?;
-    // A backup omits a table whose column has such a name, and with it the column's sequence.
+    // A backup omits a table with a column name that is not valid UTF-8. The column's sequence is
+    // omitted too, unless another table uses the sequence.
     sequences.retain(|facts| {
         let owner = facts.value.owned_by.as_ref();
         facts.users.len() > 1 || !owner.is_some_and(|(.., column)| text::has_bytes(column))
@@ -197,7 +199,7 @@ async fn read_values(
         if session.attempt(read(session, batch)).await?.is_ok() {
             continue;
         }
-        // One of them is damaged. Read them one by one.
+        // A sequence in the batch is damaged. Reading each sequence separately finds out which.
         for sequence in batch.chunks_mut(1) {
             let why = session.attempt(read(session, sequence)).await?.err();
             if let (Some(fault), [sequence]) = (why, sequence) {
@@ -311,8 +313,9 @@ fn set_statement(value: &SequenceValue) -> String {
     )
 }
 
-/// Returns the statement that advances a sequence past its column's values, if its mode asks for
-/// that. Only values count that the sequence could give out, and that leave it another one.
+/// Returns the statement that advances a sequence past its column's values, if the mode requires
+/// that. A value in the column counts only if the sequence could have issued the value, and can
+/// issue another value afterwards.
 fn raise_statement(value: &SequenceValue) -> Option<String> {
     let (schema, table, column) = value.owned_by.as_ref()?;
     let table = qualified(schema, table);

@@ -9,7 +9,7 @@ const CLAUSES: [&str; 5] = ["COLLATE", "CONSTRAINT", "DEFAULT", "GENERATED", "NO
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DumpedColumn {
     pub name: String,
-    /// With its collation, if it has one of its own.
+    /// The column's type, followed by the collation if the column has its own.
     pub type_name: String,
     pub default: Option<String>,
     /// The whole clause, from `GENERATED` on.
@@ -30,7 +30,7 @@ pub struct DumpedConstraint {
 pub struct TableItems {
     pub columns: Vec<DumpedColumn>,
     pub constraints: Vec<DumpedConstraint>,
-    /// What follows them, such as storage options and further statements.
+    /// The text after the columns and constraints, such as storage options and further statements.
     pub rest: String,
 }
 

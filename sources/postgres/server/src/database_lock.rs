@@ -1,8 +1,9 @@
-//! Gives way to a statement that needs a database for itself: one that drops, renames, copies or moves
-//! it.
+//! Gives way to a statement that needs exclusive use of a database, in order to drop, rename, copy
+//! or move the database.
 //!
 //! Such a statement waits 5 s for the other sessions to leave, and then fails. New connections wait
-//! behind it. So whoever keeps one session while opening another would make it fail.
+//! behind the statement. So if Holdfast kept one session while opening another, the statement would
+//! fail.
 //!
 //! `DROP DATABASE` even fails at once if a slot of the database is in use. A follower therefore holds
 //! the weakest lock on the database while it uses its slot, which makes the statement wait instead.
@@ -36,7 +37,8 @@ impl Session {
     /// Begins a transaction that holds the lock. Returns `false`, outside a transaction, if a statement
     /// wants the database.
     pub async fn try_lock_database(&self) -> Result<bool, Fault> {
-        // The savepoint keeps the lock if a statement is cancelled, which frees its slot only later.
+        // A cancelled statement aborts the transaction before it frees the slot. With the
+        // savepoint, the lock survives that abort.
         let sql = format!(
             "{LOCK_DATABASE}; SET LOCAL lock_timeout = {}; SAVEPOINT locked",
             LOCK_TIMEOUT.as_millis()
@@ -72,8 +74,8 @@ impl Session {
         Ok(!self.query(DATABASE_IS_WANTED, &[]).await?.is_empty())
     }
 
-    /// Waits for `work`, unless a statement wants the database meanwhile. That is needed to open another
-    /// session, and for long work in one.
+    /// Waits for `work`, unless a statement wants the database meanwhile. Use this while opening
+    /// another session, and during long work in another session.
     ///
     /// # Errors
     /// Its own, or `Unavailable` if this session is in the way. The caller must then close it.

@@ -1,4 +1,5 @@
-//! Tells the follower of a database that the application waits for its log, as it does in a cutover.
+//! Tells the follower of a database that the application is waiting for the log to be collected, as
+//! in a cutover.
 //!
 //! The signal is an advisory lock, so it ends with the session that has raised it.
 

@@ -251,13 +251,15 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Whether its changes make its page ranges exact. If the hold has a publication, it belongs there.
+    /// Whether the log's changes make the relation's page ranges exact. If the hold has a
+    /// publication, the relation must be published.
     #[must_use]
     pub fn is_tracked(&self) -> bool {
         self.handling == Handling::Keyed
     }
 
-    /// Whether it has no usable key, but a log without a publication can still add rows to it.
+    /// Whether the table has no usable key, but a log without a publication can still add rows to
+    /// the table.
     pub fn is_multiset(&self) -> bool {
         use WholeReason::{DeferrableKey, IdentityFull, IdentityIndex, IdentityNothing, NoKey};
         matches!(
@@ -267,7 +269,7 @@ impl Layout {
             && !self.has_text_columns()
     }
 
-    /// Whether it is a multiset from which the log can also remove rows.
+    /// Whether the table is a multiset from which the log can also remove rows.
     pub fn logs_old_rows(&self) -> bool {
         self.is_multiset() && self.handling == Handling::Whole(WholeReason::IdentityFull)
     }

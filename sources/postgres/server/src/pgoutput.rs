@@ -114,15 +114,16 @@ pub struct Relation {
 }
 
 impl Relation {
-    /// It describes lines of `test_decoding`, which has only names. They are in UTF-8, the OID just
-    /// numbers the description, and the columns have neither flags nor modifiers.
+    /// Marks a description of lines from `test_decoding`, which prints only names. The names are in
+    /// UTF-8, the OID just numbers the description, and the columns have neither flags nor
+    /// modifiers.
     pub const NAMED: u8 = b'N';
     /// Like [`Self::NAMED`], with only the columns of a deletion, or none for a truncation.
     pub const NAMED_KEY: u8 = b'K';
     /// Like [`Self::NAMED`], for changes whose values were not kept.
     pub const NAMED_EMPTY: u8 = b'E';
 
-    /// Whether only its name says which table it is.
+    /// Whether the description identifies its table only by name.
     pub fn is_named(&self) -> bool {
         self.identity.is_ascii_uppercase()
     }

@@ -85,7 +85,8 @@ impl Plugin {
     /// exceeds the server's limit of 1 GiB, or a new column's type has a part without a binary form.
     pub fn cannot_print(self, fault: &Fault) -> bool {
         let is_too_large = match sql_state(fault) {
-            // The server translates no internal error.
+            // Matching the English text is safe, because the server does not translate internal
+            // errors.
             Some("XX000") => fault.message.contains("invalid memory alloc request size"),
             state => state == Some("54000"),
         };

@@ -84,8 +84,8 @@ impl ValueType {
     }
 }
 
-/// The values that the server converts, by their type and its delimiter. A first pass over some rows
-/// asks for them, and a second one finds them.
+/// The values that the server converts, grouped by type and array delimiter. A first pass over some
+/// rows registers the values, and a second pass looks up the results.
 #[derive(Debug, Default)]
 pub struct ServerValues {
     types: BTreeMap<(Oid, u8), BTreeMap<Vec<u8>, Option<Bytes>>>,
@@ -106,8 +106,8 @@ impl ServerValues {
         Some(())
     }
 
-    /// Has the server convert the values, with one statement for each type. Those that it rejects stay
-    /// unknown, as do all of a type that was dropped.
+    /// Lets the server convert the values, with one statement for each type. Rejected values stay
+    /// unknown, as do all values of a type that was dropped.
     ///
     /// # Errors
     /// A transient error of the server.
@@ -127,7 +127,8 @@ impl ServerValues {
                     Err(fault) if fault.is_retryable() || session.is_spoilt() => return Err(fault),
                     Err(_) => {
                         rejections += 1;
-                        // The other values may be those of other tables.
+                        // The batch is halved to isolate the rejected value, because the other
+                        // values may belong to other tables.
                         if batch.len() > 1 {
                             let (first, second) = batch.split_at_mut(batch.len() / 2);
                             batches.extend([first, second]);

@@ -18,10 +18,11 @@ pub const SETTLING: usize = 2;
 /// relations and catalogs.
 const SETTLING_SESSIONS: usize = 6;
 
-/// The available connections with which two databases are settled at once.
+/// The number of available connections that is needed to settle two databases at once.
 const SETTLING_ROOM: i64 = 20;
 
-/// Those with which one is settled at all, beside its first session.
+/// The number of available connections that is needed to settle one database, in addition to the
+/// first session.
 const LEAST_SETTLING_ROOM: i64 = 6;
 
 /// The burst allowance after a pause.
@@ -151,7 +152,8 @@ fn closed() -> Fault {
 #[derive(Debug, Clone, Copy)]
 pub struct Connections {
     pub usable: i64,
-    /// How many of them Holdfast may still take. It is negative if it should give some back.
+    /// The number of connections that Holdfast may still open. Negative if Holdfast should close
+    /// some.
     pub available: i64,
 }
 

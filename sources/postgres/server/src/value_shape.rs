@@ -1,7 +1,8 @@
 //! The structure of binary values, and the other forms that a value can be given.
 //!
-//! One value may have several binary forms, and binary input rejects some that a table can hold. The
-//! measure is the value that the server reads back from its own text, as after `pg_dump`.
+//! One value may have several binary forms, and binary input rejects some forms that a table can
+//! hold. The canonical form is the value that the server reads back from its own text, as after
+//! `pg_dump`.
 
 mod read;
 mod scalar_kind;
@@ -39,13 +40,14 @@ pub enum ValueShape {
 /// A form of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValueForm {
-    /// As it is stored, but without the OIDs of types, which differ between databases.
+    /// The stored form, but without the OIDs of types, which differ between databases.
     Neutral,
-    /// As the server reads it back from its text.
+    /// The form that results when the server reads the value back from text.
     Canonical,
     /// Both canonical and neutral.
     Comparable,
-    /// As binary input accepts it. It may have [placeholders](ScalarKind::placeholder).
+    /// A form that binary input accepts. The value may contain
+    /// [placeholders](ScalarKind::placeholder).
     Loadable,
 }
 
@@ -167,8 +169,8 @@ impl ValueShape {
     }
 }
 
-/// Returns a validated row with its values in a form. It uses `buffer` unless they have that form.
-/// Returns `None` if a value is missing, or does not have its shape.
+/// Converts the values of a validated row to a form. Writes to `buffer`, unless the values already
+/// have that form. Returns `None` if a value is missing, or does not match its shape.
 pub fn convert_row<'a>(
     row: &'a [u8],
     shapes: &[ValueShape],
@@ -230,7 +232,8 @@ impl<'a> Converter<'a> {
         Some(length < 0)
     }
 
-    /// An array keeps its flag for nulls when the last one is overwritten or cut off.
+    /// Converts an array. The stored flag for nulls is unreliable: the server keeps the flag when
+    /// the last null is overwritten or cut off.
     fn convert_array(&mut self, element: &ValueShape) -> Option<()> {
         let start = self.out.len();
         let dimensions = self.keep_number()?;

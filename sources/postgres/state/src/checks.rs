@@ -1,4 +1,5 @@
-//! Checks the rows that a state gives of a table against all that the chain knows of them.
+//! Checks a table's rows in one state against the counts, sums and comparisons that the chain has
+//! recorded.
 
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_layer::fingerprint::TableSum;

@@ -1,4 +1,4 @@
-//! The changes that lead from a state that a reader has to a later one.
+//! Increments: the changes that lead from a state that a reader already has to a later state.
 //!
 //! There is one increment to the end of each layer in between, and one from there into the log. Each
 //! covers only the tables for which a restore would trust the same changes.
@@ -169,19 +169,20 @@ impl DatabaseState {
         &self.layers[..self.layers.len() - usize::from(self.log.is_some())]
     }
 
-    /// Returns those of them that end after a position.
+    /// Returns the stored layers that end after a position.
     pub fn layers_after(&self, position: WalPosition) -> &[LayerCatalog] {
         let layers = self.stored_layers();
         &layers[layers.partition_point(|layer| layer.catalog.end <= position)..]
     }
 
-    /// Returns what the log adds to those layers and the known state, if the state is in the log.
+    /// Returns the changes that the log adds to the stored layers and the known state, if the state
+    /// is in the log.
     pub fn increment_of_log(&self) -> Result<Option<Increment>, Fault> {
         let rows = self.log.clone().map(IncrementRows::OfLog);
         rows.map(|rows| self.make_increment(rows)).transpose()
     }
 
-    /// Whether a relation cannot be read, because only its increment was.
+    /// Whether a relation cannot be read in full, because only its increment was read from the log.
     pub fn lacks_known_changes(&self, relation: &SelectedRelation) -> bool {
         self.known.is_some() && self.log.is_some() && !relation.changes.is_empty()
     }

@@ -67,9 +67,11 @@ pub struct SelectedRelation {
 pub struct DatabaseState {
     /// The database's layers, oldest first.
     pub layers: Vec<LayerCatalog>,
-    /// The state has the commits before this LSN. With `None`, it has all.
+    /// The state has the commits before this LSN. With `None`, the state has all commits of its
+    /// layers.
     pub upto: Option<WalPosition>,
-    /// Whether it stands for a later time than the end of its layers, because the log has nothing since.
+    /// Whether the state stands for a time after the end of its layers, because the log has no
+    /// changes in between.
     pub is_after_idle_time: bool,
     /// The changes of the last layer, if they are not in the collection's layers.
     pub log: Option<Arc<LoggedState>>,
@@ -183,8 +185,8 @@ impl DatabaseState {
         Ok(())
     }
 
-    /// Like [`Self::resolve`], for layers that may continue others. It ignores what other layers
-    /// have found.
+    /// Like [`Self::resolve`], but the oldest layer may continue a layer that is not part of the
+    /// state. Mismatches that other layers have found are ignored.
     pub fn resolve_part(&mut self, tables: &BTreeSet<Oid>) -> Result<(), Fault> {
         let newest = self.newest()?;
         let entries = tables.iter().filter_map(|oid| newest.relation(*oid));

@@ -27,7 +27,7 @@ pub struct LoggedState {
     pub end: LogEnd,
 }
 
-/// What knows the rest of the state, such as the values of sequences.
+/// The source of the rest of the state, such as the values of sequences.
 #[derive(Debug)]
 pub enum LogEnd {
     Segment(Box<SegmentState>),
@@ -58,8 +58,8 @@ pub struct FoldedLog {
     pub(crate) upto: WalPosition,
     /// The changed relations that were not asked for.
     pub unplanned: Vec<UnplannedRelation>,
-    /// The time that it reaches, if it ends early. It ends before replicated commits that may be
-    /// later than the moment.
+    /// The time that the folded log reaches, if the log ends early. That happens before replicated
+    /// commits that may be later than the requested moment.
     pub reached: Option<Timestamp>,
 }
 
@@ -131,8 +131,8 @@ impl DatabaseState {
         })
     }
 
-    /// Moves to the moment of a folded log. That becomes one more layer, which continues every
-    /// relation and shares the newest layer's schema.
+    /// Moves the state to the moment of a folded log. The log becomes one more layer, which
+    /// continues every relation and shares the newest layer's schema.
     pub fn add_log(&mut self, log: FoldedLog, end: SegmentState) -> Result<(), Fault> {
         let newest = self.newest()?;
         let base = &newest.catalog;
@@ -229,7 +229,8 @@ async fn find_dated_end(
     let Some(undated) = cut.undated() else {
         return Ok(None);
     };
-    // A follower that has caught up dates all commits of its segment.
+    // If the follower had caught up when it wrote a segment, the segment's time bounds all commits
+    // in the segment, including replicated commits.
     let mut end = *undated.start();
     let earlier = segments.iter().rev().filter(|id| id.until <= time);
     for id in earlier.take_while(|id| id.end > undated.start().0) {
@@ -308,11 +309,11 @@ impl LoggedVersions {
 pub struct LoggedChanges {
     rows: NetChanges,
     ranges: BTreeMap<Oid, RelationRange>,
-    /// Those of the whole stream.
+    /// The tally of each relation over the whole stream.
     tallies: BTreeMap<Oid, RowTally>,
-    /// Those of the state that they lead to.
+    /// The commits of the state that these changes lead to.
     pub(crate) commits: Commits,
-    /// Dropped after the files.
+    /// Declared last, so that the directory is dropped after its files.
     _scratch: ScratchDir,
 }
 

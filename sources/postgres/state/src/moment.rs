@@ -20,14 +20,14 @@ use crate::logged_state::LogSelection;
 use crate::point::Probe;
 use crate::segment::SegmentState;
 
-/// A moment, and what has the state then.
+/// A moment, and the part of the chain that has the state at that moment.
 #[derive(Debug, Clone)]
 pub enum Moment<'a> {
     /// The end of the last layer.
     LayerEnd,
-    /// The last layer's history has it.
+    /// The moment lies in the last layer's history.
     InLayer(Position),
-    /// These segments continue the last layer, and the last of them contains it.
+    /// The moment lies in the last of these segments, which continue the last layer.
     InLog(Position, &'a [SegmentId]),
     /// The complete point with this time, which this segment names. It continues the last layer.
     Point(Timestamp, SegmentId),

@@ -1,7 +1,7 @@
 //! The period in which a database stayed the same.
 //!
-//! The segments of a quiet database replace each other, and so do their complete points. The last whole
-//! state that is left then stands for those.
+//! Each segment of a quiet database replaces the previous segment, and the same holds for complete
+//! points. The last whole state that remains then stands for the replaced points.
 
 use holdfast_postgres_layer::point::PointDetails;
 use holdfast_source::LogReader;

@@ -274,7 +274,8 @@ impl RelationChanges {
         }
     }
 
-    /// Returns the last change of each changed row, sorted by key. One with an origin is incomplete.
+    /// Returns the last change of each changed row, sorted by key. An entry with an origin is
+    /// incomplete.
     pub(crate) fn entries(&self) -> FoldedRows {
         self.rows.rows()
     }

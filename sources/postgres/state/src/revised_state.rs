@@ -1,7 +1,8 @@
-//! The state of some tables at a commit after DDL, which no layer has the definitions of.
+//! The state of some tables at a commit after DDL, when no layer has the tables' new definitions.
 //!
-//! A complete point of the same definitions gives those, even if it is later. The rows come from the newest
-//! layer and the log, through each table's [course](holdfast_postgres_layer::course).
+//! The definitions come from a complete point that has the same definitions, even if the point is
+//! later. The rows come from the newest layer and the log, through each table's
+//! [course](holdfast_postgres_layer::course).
 
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, end_after, from_json};
 use holdfast_postgres_layer::course::{CourseStart, Courses};

@@ -111,7 +111,8 @@ impl SegmentState {
             own.revive_former(|until| upto <= until.end);
             return Ok(Some(own));
         }
-        // Any of them is proof, but an early one has fewer unrelated gaps.
+        // Any later segment that sees all commits before `upto` serves as proof, but an early
+        // segment has fewer unrelated gaps. So the search goes forward in doubling steps.
         let later = log.segments_after(database, segment).await?;
         for (number, id) in (1..=later.len()).zip(&later) {
             if !number.is_power_of_two() && number < later.len() {

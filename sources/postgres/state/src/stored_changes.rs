@@ -25,15 +25,15 @@ pub fn new_fold(scratch: &ScratchDir, keep: KeepVersions, part: &str) -> Result<
 pub(crate) struct LayerFolds {
     /// The changes of all those layers.
     pub(crate) all: Fold,
-    /// Those that make page ranges exact. The [balance of rows](holdfast_postgres_layer::row_balance) starts
-    /// after them.
+    /// The changes that make page ranges exact. The [balance of
+    /// rows](holdfast_postgres_layer::row_balance) starts after these changes.
     pub(crate) first: Fold,
 }
 
 /// How one layer stores a relation's changes.
 struct LayerChanges {
     stored: StoredLayout,
-    /// Whether they belong into both folds.
+    /// Whether the changes also belong in [`LayerFolds::first`].
     is_first: bool,
 }
 

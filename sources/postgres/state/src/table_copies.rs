@@ -1,7 +1,8 @@
 //! The rows by which a scanned table differs between two complete points.
 //!
-//! Both have the same oldest copies, and a row of those that is gone never comes back. So once both take
-//! equally many rows from the copies that are left, these are the same rows, and need not be read.
+//! Both points share their oldest copies, and a row that has left those copies never comes back. So
+//! once both points take equally many rows from the remaining copies, the rows are the same and
+//! need not be read.
 
 use holdfast_env::Env;
 use holdfast_postgres_layer::point::TableCopy;

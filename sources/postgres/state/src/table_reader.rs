@@ -27,12 +27,13 @@ use crate::{DatabaseState, RowBlock, SelectedRelation, StoredChanges, TableCheck
 /// The number of blocks that are worked on at once.
 const AT_ONCE: usize = 4;
 
-/// What reading a table gives.
+/// An item of the stream that reads a table.
 #[derive(Debug)]
 pub enum TableItem<T> {
-    /// What was made of some rows, and the fraction of the table that is done.
+    /// Some rows in the form that the caller chose, and the fraction of the table that is done.
     Rows(T, f64),
-    /// The last item: the sum of all rows, or how they differ from what the chain knows of them.
+    /// The last item: the sum of all rows, or the mismatch between the rows and the chain's
+    /// records.
     End(Result<TableSum, Fault>),
 }
 
@@ -276,7 +277,8 @@ impl TableReader {
         self.layer == other.layer && self.objects == other.objects
     }
 
-    /// Returns the last change of each changed row, sorted by key. One with an origin is incomplete.
+    /// Returns the last change of each changed row, sorted by key. An entry with an origin is
+    /// incomplete.
     pub fn entries(&self) -> Option<FoldedRows> {
         self.changes.as_ref().map(RelationChanges::entries)
     }
@@ -332,13 +334,13 @@ impl TableReader {
 /// One pass over the base of two states.
 struct SharedBase {
     tables: [Arc<TableReader>; 2],
-    /// They are those of relation zero.
+    /// The keys of the rows to pick. All keys are filed under relation zero.
     keys: ChangedKeys,
     sums: Mutex<[TableSum; 2]>,
 }
 
 impl SharedBase {
-    /// Blocking.
+    /// Returns, for each state, the rows of a block that have the wanted keys. Blocking.
     fn pick(&self, block: TupleBlock) -> Result<[Vec<Tuple>; 2], Fault> {
         let first = &self.tables[0];
         let block = first.stored.read_block(block)?;
@@ -372,7 +374,8 @@ impl SharedBase {
         Ok(picked)
     }
 
-    /// Checks both states. Without `has_base`, only what later layers have found is known. Blocking.
+    /// Checks both states. Without `has_base`, only the mismatches that later layers have found are
+    /// checked. The inner error is a mismatch, and the outer error is a failed read. Blocking.
     fn check(&self, has_base: bool) -> Result<Result<TableSum, Fault>, Fault> {
         let mut sums = *self.sums.lock();
         for (table, sum) in self.tables.iter().zip(&mut sums) {

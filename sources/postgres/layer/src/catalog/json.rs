@@ -22,7 +22,8 @@ pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
 /// Decodes one field of a JSON object, without reading what follows it.
 pub(crate) fn field<T: DeserializeOwned>(bytes: &[u8], name: &'static str) -> Result<T, Fault> {
     let mut search = FieldSearch { name, found: None };
-    // The parser fails if it is left inside an object, so the value is not passed through it.
+    // The search stops in the middle of the object, which the parser reports as an error. The value
+    // is therefore returned in `search`, and not through the parser.
     let parsed = serde_json::Deserializer::from_slice(bytes).deserialize_map(&mut search);
     search
         .found

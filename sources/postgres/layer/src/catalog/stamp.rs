@@ -26,20 +26,22 @@ pub struct RelationStamp {
     /// The part of `columns` that stems from each composite or base type, by its OID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub types: BTreeMap<String, String>,
-    /// If it is unchanged, the same key was unique and in the log throughout. It is empty without a
-    /// key, and in layers before release 0.3.0.
+    /// If this value is unchanged, the same key was unique and in the log the whole time. Empty for
+    /// a table without a key, and in layers before release 0.3.0.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub key: String,
-    /// The number of its last generated column. Older layers do not record it.
+    /// The number of the table's last generated column. Older layers do not record this number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_generated: Option<i16>,
     /// Without a publication, this takes the place of `membership` for a logged table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named: Option<NameStamp>,
-    /// Why the lines after this moment may still show an earlier name of its schema, label or type.
+    /// The reason why log lines after this moment may still show an earlier name of the table's
+    /// schema, of an enum label or of a type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<NameLag>,
-    /// It tells harmless DDL from other DDL. Older layers do not record it.
+    /// The evidence that distinguishes harmless DDL from other DDL. Older layers do not record this
+    /// evidence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<StampContent>,
 }
@@ -60,18 +62,22 @@ pub enum NameLag {
 pub struct NameStamp {
     /// The transaction that wrote its row type, as a new name, schema or owner does.
     pub name_xid: u32,
-    /// The transaction that wrote its schema, as a new name, owner or privilege does.
+    /// The transaction that last wrote the catalog row of the table's schema. A new name, owner or
+    /// privilege writes that row.
     pub schema_xid: u32,
-    /// The transaction that wrote its row in `pg_class`, as another replica identity does.
+    /// The transaction that last wrote the table's row in `pg_class`. A change of the replica
+    /// identity writes that row.
     pub class_xid: u32,
     /// A hash of that row's fields.
     pub class: i64,
-    /// The file of its rows. `SET UNLOGGED` makes a new one, and hides changes from the log.
+    /// The file of the table's rows. `SET UNLOGGED`, which hides changes from the log, creates a
+    /// new file.
     pub file: FileNode,
-    /// Its TOAST table, or zero. `SET UNLOGGED` replaces it, while `TRUNCATE` and `VACUUM FULL` do not.
+    /// The OID of the TOAST table, or zero. `SET UNLOGGED` replaces the TOAST table, while
+    /// `TRUNCATE` and `VACUUM FULL` do not.
     pub toast: Oid,
-    /// Whether `TRUNCATE` made the file, because an index has the next number. A rewrite uses that
-    /// number for a type.
+    /// Whether `TRUNCATE` created the file. The sign is that an index has the next file number,
+    /// because a rewrite uses that number for a type.
     pub is_emptied: bool,
 }
 

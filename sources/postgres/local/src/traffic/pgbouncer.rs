@@ -31,7 +31,8 @@ struct Entry {
     name: String,
     /// The database's name on the new server.
     new_database: String,
-    /// Whether a client keeps its server connection until it disconnects. A pause would never begin.
+    /// Whether a client keeps its server connection until the client disconnects. A pause would
+    /// then wait for ever.
     has_sessions: bool,
 }
 
@@ -48,7 +49,8 @@ fn read_cell<'a>(row: &'a ConsoleRow, column: &str) -> &'a str {
     row.get(column).map_or("", String::as_str)
 }
 
-/// Resolves a host. A local one stands for the machine `own_host`, on which it was named.
+/// Resolves a host. A local address refers to `own_host`, the machine on which the address was
+/// configured.
 async fn resolve(host: &str, own_host: &str) -> BTreeSet<IpAddr> {
     let is_local = |host: &str| host.is_empty() || host.starts_with('/') || is_this_machine(host);
     let host = if is_local(host) { own_host } else { host };
@@ -184,8 +186,8 @@ impl PgBouncer {
                 .await
     }
 
-    /// Lists the names that lead to a database, each with its own pool mode. Those that an earlier attempt has
-    /// switched count too, because they may still be paused.
+    /// Lists the entries that lead to a database, each with its own pool mode. Entries that an
+    /// earlier attempt has switched are included, because they may still be paused.
     async fn find_entries(
         &self,
         databases: &[ConsoleRow],
@@ -243,7 +245,8 @@ impl PgBouncer {
                 .find(|row| read_cell(row, "name") == entry.name);
             let host = line.find_value("host").unwrap_or_default();
             let port = line.find_value("port").unwrap_or(DEFAULT_PORT);
-            // An earlier attempt may have edited the file, and left the pooler paused before it has read that.
+            // A paused entry may differ from the file: an earlier attempt may have edited the file,
+            // and stopped before the pooler reloaded it.
             let is_other = |row: &ConsoleRow| {
                 (read_cell(row, "host"), read_cell(row, "port")) != (host, port)
                     && read_cell(row, "paused") != "1"
@@ -359,7 +362,8 @@ impl PgBouncer {
         }
         let console = self.open().await?;
         self.ask(&console, "RELOAD").await?;
-        // The user's command may name the new server differently, so only the old one is a failure.
+        // The user's command may use another name for the new server. So the check fails only if an
+        // entry still leads to the old server.
         for row in self.ask(&console, "SHOW DATABASES").await? {
             for names in &route.databases {
                 if self.row_leads_to(&row, &route.old, &names.old).await {
@@ -377,7 +381,8 @@ impl PgBouncer {
         Ok(())
     }
 
-    /// Opens a console of its own, because that of a pause may still wait for its answer.
+    /// Resumes the entries over a new admin console, because the console that sent `PAUSE` may
+    /// still wait for the answer.
     pub(super) async fn resume(&self) -> Result<(), Fault> {
         let console = self.open().await?;
         for row in self.ask(&console, "SHOW DATABASES").await? {

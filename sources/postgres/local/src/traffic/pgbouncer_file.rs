@@ -136,7 +136,8 @@ fn quote_value(value: &str) -> String {
     value.to_owned()
 }
 
-/// Adds the new line after the old one, which becomes a comment unless it is the wildcard's. So the text only grows.
+/// Adds the new line after the old line, so the text only grows. The old line becomes a comment,
+/// unless it is the wildcard entry.
 fn redirect_text(
     text: &str,
     entry: &EntryLine,

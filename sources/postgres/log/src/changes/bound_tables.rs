@@ -13,12 +13,13 @@ use super::line_binding::{ColumnSpan, LineBinding, Ownership};
 use super::row_changes::{multiset_change, row_change};
 use crate::carry::keeps_form;
 
-/// What a reader needs of a line. For a line that does not give it, it gets [`Event::Reshaped`].
+/// The values that a reader needs from each line. If a line lacks these values, the reader gets
+/// [`Event::Reshaped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NeededValues {
     /// All values that stay in the table. The layout must have a column for each.
     All,
-    /// Those of the layout's columns.
+    /// The values of the layout's columns.
     OfLayout,
     /// The key. Other values count as unchanged if they have another type.
     Key,
@@ -44,9 +45,10 @@ pub(super) struct RowLine<'a> {
 /// How some lines with one description are read.
 #[derive(Debug, Default)]
 struct Reading {
-    /// The index of their table, and where its columns are if that is known.
+    /// The index of the table that the lines belong to, and the places of the table's columns if
+    /// these are known.
     owner: Option<(usize, Option<CellMap>)>,
-    /// The tables that they may belong to.
+    /// The tables that the lines may or may not belong to.
     unclear: Vec<Oid>,
 }
 
@@ -54,7 +56,7 @@ struct Reading {
 #[derive(Debug)]
 struct DescribedLines {
     relation: Relation,
-    /// By the number of limits before their commits, and whether they are updates.
+    /// The key is the number of limits before a line's commit, and whether the line is an update.
     readings: BTreeMap<(usize, bool), Reading>,
 }
 
@@ -112,7 +114,8 @@ impl BoundTables {
             position,
         };
         let mut line = line;
-        // Such an update removes a row that the log does not name, and adds one that it does.
+        // Without old rows, the log does not say which row an update removes. So the table is
+        // reported as reshaped, and the new row counts as an insertion.
         if layout.is_multiset() && !layout.logs_old_rows() && line.action == LineAction::Update {
             self.events.push_back(doubt.clone());
             line.action = LineAction::Insert;

@@ -1,7 +1,8 @@
 //! Reads the changes that a relation had while its columns were not those of its layout.
 //!
-//! The log names columns but does not number them, and names can pass from one column to another.
-//! So each way of matching them states what else must be known for it to be right.
+//! The log names columns but does not number them, and a name can pass from one column to another.
+//! So each function that matches columns states what the caller must know for the match to be
+//! right.
 
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::pgoutput::{Cell, Column, OldRow, Relation};
@@ -12,9 +13,9 @@ use crate::carry::{AddedValue, find_value, keeps_form};
 /// What a table was like before DDL added, renamed or dropped columns.
 #[derive(Debug, Clone)]
 pub struct CarriedColumns {
-    /// The number of the present columns that it had. They come first.
+    /// The number of present columns that the table already had. These columns come first.
     kept: usize,
-    /// Whether it had others too.
+    /// Whether the table also had columns that are now dropped.
     has_dropped: bool,
     added: Vec<AddedValue>,
 }
@@ -127,8 +128,9 @@ impl CellMap {
         logged.peek().is_none().then_some(Self(sources))
     }
 
-    /// Finds all columns, which must be [distinct](CarriedColumns::are_distinct). Added ones come
-    /// last and in order. So without dropped ones their places tell, and otherwise their names.
+    /// Finds all columns, which must be [distinct](CarriedColumns::are_distinct). Added columns
+    /// come last and in order. So columns are matched by position if none was dropped, and
+    /// otherwise by name.
     pub(super) fn of_all(
         layout: &Layout,
         carried: &CarriedColumns,

@@ -89,7 +89,7 @@ pub struct UnplannedRelation {
     pub first: WalPosition,
     /// The commit of the last change.
     pub last: WalPosition,
-    /// If the log has only its name, the columns of its first change.
+    /// The columns of the first change, if the log identifies the relation only by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub columns: Option<Vec<String>>,
 }

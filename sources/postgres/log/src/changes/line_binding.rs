@@ -1,5 +1,5 @@
-//! Says which lines of `test_decoding` are a table's own while DDL changes it, and which column each of
-//! their values belongs to.
+//! Decides which lines of `test_decoding` belong to a table while DDL changes the table, and which
+//! column each value belongs to.
 //!
 //! A line has the names that its table and columns had at that moment. The catalogs are read later, and
 //! only show the last transaction that wrote each of their rows. So the commits of DDL are known as
@@ -29,15 +29,15 @@ pub struct NameSpan {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnSpan {
     pub attnum: i16,
-    /// The names under which it was seen.
+    /// The names under which the column was seen.
     pub names: BTreeSet<String>,
-    /// Whether it may have had a name that was never seen.
+    /// Whether the column may have had a name that was never seen.
     pub has_unseen_names: bool,
     /// The commits whose lines may have the column.
     pub possible: Range<WalPosition>,
-    /// The commits whose lines all have it.
+    /// The commits whose lines all have the column.
     pub certain: Range<WalPosition>,
-    /// Its value in the rows that are older than the column. `None` is null.
+    /// The column's value in the rows that are older than the column. `None` is null.
     pub first_value: Option<Bytes>,
 }
 
@@ -55,11 +55,11 @@ pub struct LineBinding {
     pub generated: BTreeSet<String>,
 }
 
-/// Whose a line is.
+/// Whether a line belongs to a given table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ownership {
     Own,
-    /// It may be the table's own, or another's.
+    /// The line may belong to this table or to another table.
     Unclear,
     Other,
 }

@@ -274,7 +274,8 @@ fn split_row(row: &Tuple) -> Result<(WalPosition, Bytes), Fault> {
     Err(Fault::corrupted("the change stream has an empty message"))
 }
 
-/// A slot's messages from the start of a window. Those before it may describe a table as it was before DDL.
+/// A slot's messages from the start of a window. Earlier messages are skipped, because they may
+/// describe a table as it was before DDL.
 #[derive(Debug)]
 struct WindowMessages<'a> {
     messages: SlotMessages<'a>,

@@ -1,9 +1,10 @@
 //! Describes the changes that `test_decoding` prints, by their table and the names and types of their
 //! columns.
 //!
-//! The catalogs are read later than the changes were made, so they only advise: they say which values
-//! are worth keeping, and how to convert them. Whoever reads the description compares it with a
-//! layout, so wrong advice costs a new copy of the table, and never gives a wrong row.
+//! The catalogs are read after the changes were made, so they may be out of step with a line. They
+//! only suggest which values to keep, and how to convert the values. Every reader compares the
+//! resulting description with a layout. A wrong suggestion therefore costs a new copy of the table,
+//! and never gives a wrong row.
 
 use bytes::Bytes;
 use holdfast_postgres_schema::system_catalog::read_value_types;
@@ -30,7 +31,7 @@ const SCHEMA_NAMED: &str = "SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname 
 /// The oldest transaction whose catalog rows the decoding of a slot may see as new.
 const HORIZON: &str = "SELECT catalog_xmin::pg_catalog.text FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
 
-/// Those of the tables `$1` whose schemas are older than the transaction `$2`.
+/// Selects the tables in `$1` whose schemas were last written before the transaction `$2`.
 const IN_OLD_SCHEMAS: &str = "
 SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace,
     pg_catalog.age($2::pg_catalog.text::pg_catalog.xid) AS horizon (age)
@@ -42,11 +43,11 @@ const TYPE_NAMED: &str =
 /// Which of a table's columns a line has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LineKind {
-    /// All of them.
+    /// The line has all columns.
     Row,
-    /// Those of the replica identity.
+    /// The line has the columns of the replica identity.
     Deletion,
-    /// None.
+    /// The line has no columns.
     Truncation,
 }
 
@@ -117,7 +118,8 @@ impl Signatures {
         Ok(())
     }
 
-    /// Returns the signature of a change, and whether it is new. Its number may have been another's.
+    /// Returns the signature of a change, and whether the signature is new. A new signature may
+    /// reuse the number of an earlier signature.
     pub(super) async fn find(
         &mut self,
         session: &Session,
@@ -227,8 +229,9 @@ impl Signatures {
         })
     }
 
-    /// Returns the kept tables that a line in a schema that no longer exists may belong to. Those whose
-    /// schemas were not written since decoding began have had no other name in it.
+    /// Returns the kept tables that a line may belong to, if the line's schema no longer exists. A
+    /// table is ruled out if its schema was not written since decoding began, because that schema
+    /// cannot have been renamed.
     async fn find_namesakes(
         &self,
         session: &Session,

@@ -71,11 +71,11 @@ pub fn erase_time(stored: &mut [u8]) {
 pub struct MessageFilter {
     /// Transactions that committed before this position are skipped.
     next: WalPosition,
-    /// If it is given, the transactions that it does not see are skipped too.
+    /// If a snapshot is given, the transactions that are invisible in the snapshot are skipped too.
     snapshot: Option<SnapshotIds>,
-    /// The commits of those.
+    /// The commits that were skipped because `snapshot` does not see them.
     unseen: BTreeSet<WalPosition>,
-    /// These are skipped because the reader has them.
+    /// The commits that are skipped because the reader already has them.
     known: Commits,
     is_wanted: bool,
     /// Each relation's description, and whether it was passed on.
@@ -122,7 +122,8 @@ impl MessageFilter {
             self.next = self.next.max(begun.commit.plus(1));
         }
         let relation = || {
-            // A truncation starts with a count and flags. A table that has only a name is alone in one.
+            // A truncation starts with a count and flags. Reading the first OID suffices, because a
+            // table that is known only by name has a truncation message of its own.
             let start = if message.first() == Some(&b'T') { 6 } else { 1 };
             let oid = message.get(start..).and_then(<[u8]>::first_chunk::<4>);
             oid.map(|oid| u32::from_be_bytes(*oid)).ok_or_else(cut_off)

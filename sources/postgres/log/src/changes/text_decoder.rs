@@ -60,14 +60,15 @@ pub struct TextDecoder {
     pub unusable: BTreeSet<Oid>,
     /// Whether the open transaction has changed a row.
     has_rows: bool,
-    /// The transactions without rows, by their commits, if the caller takes them. They give no messages.
+    /// The transactions that changed no rows, by commit. They give no messages. `None` unless the
+    /// caller collects them.
     empty: Option<BTreeMap<WalPosition, Transaction>>,
 }
 
 /// The result of the first pass over a line.
 enum Converted<'a> {
     Message(Bytes),
-    /// It needs values from the server.
+    /// A change with values that the server must convert.
     Pending(PrintedChange<'a>, Arc<Signature>),
     Commit {
         begin: Bytes,
@@ -238,8 +239,8 @@ impl TextDecoder {
         }))
     }
 
-    /// Adds a change with the server's values. If its type has changed since, it is added as one whose
-    /// values were not kept.
+    /// Adds a change with the values that the server has converted. If a value's type has changed
+    /// in the meantime, the change is added without values.
     fn complete(
         &mut self,
         change: &PrintedChange<'_>,

@@ -19,7 +19,7 @@ pub(super) struct TransactionQueue {
     scratch_dirs: Arc<ScratchDirs>,
     /// The earlier messages of the open transaction.
     spilled: Option<Spill>,
-    /// Its later ones.
+    /// The later messages of the open transaction, which are still in memory.
     open: BytesMut,
     committed: VecDeque<QueueChunk>,
     /// The start of the committed messages.

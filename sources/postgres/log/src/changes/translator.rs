@@ -20,10 +20,10 @@ const POSTGRES_EPOCH: i64 = 946_684_800_000_000;
 #[derive(Debug)]
 enum LayoutMatch {
     Planned(Arc<Layout>),
-    /// They have other columns, among which the planned ones are found.
+    /// The changes have other columns, among which the planned columns are found.
     Mapped(Arc<Layout>, CellMap),
     Reshaped,
-    /// They lack values, or have only a name and no key. Each is reported.
+    /// The changes lack values, or have only a table name and no key. Each such change is reported.
     Unusable,
     /// With the index of the relation among the unplanned ones.
     Unplanned(usize),
@@ -63,14 +63,15 @@ pub struct Translator {
     /// The same layouts, by their schemas and names.
     by_name: BTreeMap<(String, String), Arc<Layout>>,
     shapes: BTreeMap<Oid, Shape>,
-    /// Those without changes so far have no `last` commit.
+    /// The relations without a layout. The `last` commit is zero until a relation has a change.
     unplanned: Vec<UnplannedRelation>,
-    /// Their indexes.
+    /// The index of each relation in `unplanned`.
     unplanned_places: BTreeMap<RelationKey, usize>,
     tallies: BTreeMap<Oid, RowTally>,
-    /// If it is given, reshaped relations yield the keys of their changes, except for these.
+    /// If this set is given, reshaped relations that are not in the set yield the keys of their
+    /// changes.
     keyless: Option<BTreeSet<Oid>>,
-    /// Whether they also yield the values of the columns that have kept their names.
+    /// Whether reshaped relations also yield the values of the columns that have kept their names.
     keeps_named: bool,
     /// The relations whose layouts are those after DDL in the window.
     carried: BTreeMap<Oid, CarriedColumns>,
@@ -173,7 +174,8 @@ impl Translator {
                 ..
             } => self.truncate(relations, restart_identity),
             Message::Origin { .. } => {
-                // The transaction's time is that of its origin.
+                // A replicated transaction carries the commit time of its origin, so the local time
+                // is unknown.
                 if let Some(open) = &mut self.open {
                     open.transaction.time = None;
                 }
@@ -395,7 +397,8 @@ impl Translator {
             }
             LayoutMatch::Unusable => Err(out_of_order_error("a change has no values")),
             LayoutMatch::Reshaped => {
-                // Its tally shows that its name had changes, which may be another table's.
+                // An empty tally records that the log has changes under this table's name. The
+                // changes may belong to another table.
                 self.tallies
                     .entry(shape.relation.unwrap_or_default())
                     .or_default();
@@ -480,8 +483,9 @@ fn note_change(relation: &mut UnplannedRelation, position: ChangePosition) {
     relation.last = position.commit;
 }
 
-/// Gives a description from `test_decoding` what it lacks. The table's stamp must show that its key
-/// had these names throughout, and whether a modifier has changed.
+/// Copies the OID, the key and the type modifiers from the layout, because `test_decoding` does not
+/// print them. The table's stamp must show that the key columns had these names throughout, and
+/// whether a modifier has changed.
 fn complete_named(relation: &mut Relation, layout: &Layout) {
     relation.oid = layout.oid;
     relation.identity = b'i';

@@ -29,7 +29,8 @@ const READ_AHEAD: usize = 4 << 10;
 /// Filter bits per key.
 const BITS_PER_KEY: u64 = 16;
 
-/// The number of filter bits that each key sets. They share one word, and so one cache miss.
+/// The number of filter bits that each key sets. The bits lie in one word, so a lookup costs one
+/// cache miss.
 const PROBES: u32 = 5;
 
 /// The set of changed keys: an in-memory Bloom filter in front of the fold's indexed file.
@@ -42,7 +43,8 @@ pub struct ChangedKeys {
     index: Vec<(Oid, Key, u64)>,
 }
 
-/// A series of lookups. One whose key follows the previous one continues where that has stopped.
+/// A series of lookups. If the keys ascend, each lookup continues where the previous lookup
+/// stopped.
 #[derive(Debug)]
 pub struct KeyCursor<'a> {
     keys: &'a ChangedKeys,

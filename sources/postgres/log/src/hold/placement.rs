@@ -249,7 +249,8 @@ pub async fn wait_for_writers(
     wait_for_end(session, &waited, deadline, reason, show).await
 }
 
-/// Waits until a standby has replayed the end of each transaction that it knows. Those hold no locks there.
+/// Waits until a standby has replayed the end of each transaction that the standby knows of. Locks
+/// cannot show this, because the primary's transactions do not lock their ids on a standby.
 async fn wait_for_replayed_writers(session: &Session) -> Result<(), Fault> {
     const OLDEST_AND_NEXT: &str =
         "SELECT x::text::int8, x::text::int8 + pg_catalog.age(x::pg_catalog.xid)

@@ -310,8 +310,9 @@ async fn bad_pages(session: &Session, publication: &str) -> Result<BTreeMap<Oid,
 /// Adds or drops relations. The locks conflict with `VACUUM` and DDL, but not with the
 /// application's reads and writes.
 ///
-/// A statement for several tables waits only briefly, and is then split. One for a single table
-/// holds nothing while it waits, so it may wait until autovacuum gives way.
+/// Adds or drops tables. A statement for several tables waits only briefly for locks, and is then
+/// split. A statement for a single table holds no other table's lock, so it may wait until
+/// autovacuum gives way.
 async fn alter(
     session: &Session,
     publication: &str,
@@ -373,7 +374,8 @@ pub(super) async fn remove(session: &Session, publication: &str) -> Result<(), F
     let name = quote(publication);
     let sql = format!("DROP PUBLICATION IF EXISTS {name}");
     match execute_ddl(session, &format!("{}{sql}", session.wait_briefly())).await {
-        // Each relation takes a lock. The server cannot hold that many at once, or one is taken.
+        // The statement locks each relation. Either the server cannot hold that many locks, or
+        // another session holds one of the locks. So the relations are removed in smaller steps.
         Err(fault) if fault.code == ErrorCode::ResourceExhausted || is_lock_timeout(&fault) => {
             let present = published(session, publication).await?;
             let tables: Vec<PublishedTable> = present.iter().map(PublishedTable::of).collect();

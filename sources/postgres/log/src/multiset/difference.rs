@@ -43,7 +43,8 @@ impl MultisetRows {
         self.fold.put(make_entry(self.relation, key, Op::Delete))
     }
 
-    /// Adds a row that the earlier multiset may lack. It sorts after the equal ones without values.
+    /// Adds a row that the earlier multiset may lack. The row sorts after the equal rows that were
+    /// added only as digests.
     pub fn add_row(&mut self, row: Tuple) -> Result<(), Fault> {
         let key = self.make_key(row.bytes(), true)?;
         let op = Op::Put { row, origin: None };

@@ -68,7 +68,8 @@ impl TransactionCounter {
     fn decode(&mut self, message: &Bytes) -> Result<(), Fault> {
         match decode(message.clone())? {
             Message::Relation(relation) => {
-                // The number may have been another table's.
+                // The OID may have stood for another table until now, so the counts so far are
+                // filed under the old name.
                 self.name_counts();
                 let schema = &relation.schema;
                 let name = &relation.name;

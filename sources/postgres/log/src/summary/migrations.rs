@@ -32,9 +32,9 @@ const ORM_RECORDS: [&str; 22] = [
 /// What one transaction did to definitions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Migration {
-    /// It lacks the counts of rows, which the log has.
+    /// The transaction without its row counts, which come from the log.
     pub transaction: TransactionSummary,
-    /// Whether it changed rows too. If not, the log does not have it.
+    /// Whether the transaction also changed rows. If not, the log does not contain the transaction.
     pub has_rows: bool,
 }
 

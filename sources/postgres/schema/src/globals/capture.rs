@@ -136,7 +136,8 @@ async fn roles(session: &Session, passwords: bool) -> Result<Vec<ServerRole>, Fa
     Ok(roles)
 }
 
-/// Reads the privileges on parameters, by role. A superuser has them all anyway.
+/// Reads the privileges on parameters, by role. Superusers are omitted, because they need no
+/// grants.
 async fn read_parameter_grants(
     session: &Session,
 ) -> Result<BTreeMap<String, Vec<ParameterGrant>>, Fault> {
@@ -265,7 +266,8 @@ impl DatabaseFacts {
                 } else {
                     comment.to_owned()
                 };
-                // Somebody may have opened a moved database again. A restored one has not moved.
+                // A database that was reopened after a cutover may still have the cutover's mark.
+                // The mark is removed, because a restored database has not moved.
                 remove_mark(&comment).map(str::to_owned)
             }),
             grants: parse_rights(row, "grants")?,

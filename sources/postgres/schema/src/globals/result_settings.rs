@@ -18,7 +18,8 @@ const OF_OUTPUT: [&str; 10] = [
     "extra_float_digits",
     "lc_numeric",
     "lc_time",
-    // Statements are escaped for it.
+    // This setting does not affect parsing, because our statements are escaped to work with either
+    // value.
     STANDARD_STRINGS,
     "timezone",
     "timezone_abbreviations",

@@ -1,7 +1,8 @@
 //! Removes the column options that a server keeps for itself from the definition of a table.
 //!
-//! PostgreSQL 15.20 gives each column the option `pg_attver`. Its own pg_dump hides that, but any other prints it.
-//! The value differs between two equal tables, and other servers reject the statement.
+//! PostgreSQL 15.20 gives each column the option `pg_attver`. The pg_dump of that release hides the
+//! option, but any other pg_dump prints it. The value differs between two equal tables, and other
+//! servers reject the statement.
 
 /// The prefix that PostgreSQL reserves for its own names.
 const RESERVED: &str = "pg_";

@@ -76,11 +76,11 @@ pub struct Entry {
     pub name: String,
     /// pg_dump's object type, such as `TABLE` or `FK CONSTRAINT`.
     pub label: String,
-    /// Its position relative to the data.
+    /// The entry's position relative to the data.
     pub section: Section,
-    /// The statements that create it.
+    /// The statements that create the object.
     pub definition: String,
-    /// The statement that drops it. Empty if it is dropped with another object.
+    /// The statement that drops the object. Empty if it is dropped with another object.
     pub drop: String,
     pub schema: Option<String>,
     /// Its tablespace, if different from the database's. `Some("")` means the database's default.
@@ -95,12 +95,12 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it creates a table, local or foreign.
+    /// Whether the entry creates a table, local or foreign.
     pub fn is_table(&self) -> bool {
         matches!(self.kind(), Kind::Table | Kind::ForeignTable)
     }
 
-    /// Whether it makes a backslash an escape character in every string literal.
+    /// Whether the entry makes a backslash an escape character in every string literal.
     pub fn turns_on_escapes(&self) -> bool {
         self.label == "STDSTRINGS" && self.definition.contains("'off'")
     }

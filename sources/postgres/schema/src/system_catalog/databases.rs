@@ -22,9 +22,9 @@ pub struct Database {
     pub name: String,
     /// The database's encoding, such as `UTF8`.
     pub encoding: String,
-    /// Whether it accepts connections at all.
+    /// Whether the database accepts connections at all.
     pub allows_connections: bool,
-    /// Whether it is a template for others.
+    /// Whether the database is a template.
     pub is_template: bool,
     /// Whether the role may connect.
     pub may_connect: bool,
@@ -32,9 +32,9 @@ pub struct Database {
     pub may_create: bool,
     /// Whether the hosting provider owns the database. Users may still have data in it.
     pub is_providers: bool,
-    /// Where it goes on, if a cutover has closed it.
+    /// The database's new location, if a cutover has closed the database.
     pub new_place: Option<String>,
-    /// Where it is to go on, if a cutover has closed it and has not ended.
+    /// The database's planned location, if a cutover has closed the database and has not finished.
     pub unfinished_place: Option<String>,
 }
 
@@ -65,12 +65,12 @@ impl Database {
             && !self.name.starts_with(crate::HIDDEN)
     }
 
-    /// Whether it is a user's template that is closed on purpose, like `template0`.
+    /// Whether the database is a user's template that is closed on purpose, like `template0`.
     pub fn is_frozen_template(&self) -> bool {
         self.is_template && !self.allows_connections && !OWN_TEMPLATES.contains(&self.name.as_str())
     }
 
-    /// Describes the cutover that has closed it, if any.
+    /// Describes the cutover that has closed the database, if any.
     pub fn find_move(&self) -> Option<MovedDatabase> {
         Some(MovedDatabase {
             database: self.name.clone(),

@@ -50,7 +50,7 @@ pub struct RelationFacts {
     pub copy_only: Vec<String>,
     /// The names of the columns of type `oid`, whose values may refer to catalog rows.
     pub oid_columns: Vec<String>,
-    /// The replica identity that it should have, if another one would help.
+    /// The replica identity that the table should have, if a change would help.
     pub better_identity: Option<BetterIdentity>,
     /// The size of the heap, in bytes.
     pub heap_bytes: u64,

@@ -43,7 +43,7 @@ pub async fn keep_smaller(
     Ok(smaller.map(|(oid, _)| oid).collect())
 }
 
-/// Returns the total size of each table, in bytes. That of a locked table is an estimate.
+/// Returns the total size of each table, in bytes. The size of a locked table is an estimate.
 ///
 /// # Errors
 /// A query fails.

@@ -1,4 +1,4 @@
-//! Reads what is needed to convert the values of types from text to binary.
+//! Reads the properties of types that are needed to convert values from text to binary.
 
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
@@ -14,7 +14,8 @@ use super::types::{MAX_TYPE_DEPTH, USED_TYPES};
 /// such as `citext` share.
 const VALUE_TYPES: &str = include_str!("value_types/value_types.sql");
 
-/// Reads those of some types that exist, each with its name as `test_decoding` prints it.
+/// Reads the given types, each with its name as `test_decoding` prints it. Types that do not exist
+/// are omitted.
 ///
 /// # Errors
 /// The query fails.

@@ -1,7 +1,7 @@
-//! What belongs to each provider on its customers' servers.
+//! The roles, databases and other objects that each provider keeps on its customers' servers.
 //!
-//! The lists hold only what no general rule finds. The restore's module `provider_share` has those
-//! rules, which also hold at a provider that is not listed here.
+//! The lists have only the objects that no general rule finds. The general rules are in the
+//! restore's module `provider_share`, and also apply to a provider that is not listed here.
 
 use super::Provider;
 
@@ -26,18 +26,19 @@ impl Names {
 pub struct Profile {
     /// The provider's name in messages.
     pub name: &'static str,
-    /// Its superusers, and the prefixes of its settings. Any of them shows the provider.
+    /// The provider's superusers, and the prefixes of its settings. Any of these names identifies
+    /// the provider.
     pub signs: &'static [&'static str],
-    /// All its roles.
+    /// All roles of the provider.
     pub roles: Names,
-    /// Those of its roles that customers join to administer the server. What these roles own is the
-    /// customer's.
+    /// The provider's roles that customers join to administer the server. Objects of these roles
+    /// belong to the customer.
     pub admin_groups: Names,
-    /// Those of its roles as which the customer's application runs, and which policies name.
+    /// The provider's roles that the customer's application runs as, and that policies name.
     pub application_roles: Names,
-    /// Those of its roles whose members log in with a token instead of a password.
+    /// The provider's roles whose members log in with a token instead of a password.
     pub token_groups: Names,
-    /// Its databases, which customers have no reason to enter.
+    /// The provider's databases, which customers have no reason to enter.
     pub databases: Names,
     /// Whether the application lives in the database `postgres`, which elsewhere only takes connections.
     pub uses_maintenance_database: bool,
@@ -45,17 +46,17 @@ pub struct Profile {
     pub service_database: Option<&'static str>,
     /// The schemas that hold nothing of the customer's.
     pub schemas: Names,
-    /// Its tables in other schemas, as `schema.table`.
+    /// The provider's tables in other schemas, as `schema.table`.
     pub tables: Names,
     /// The schemas of extensions whose tables hold the customer's rows, but take none from the customer.
     pub closed_schemas: Names,
-    /// The extensions that it installs unasked.
+    /// The extensions that the provider installs without being asked.
     pub extensions: Names,
-    /// The publications that it creates.
+    /// The publications that the provider creates.
     pub publications: Names,
-    /// The tablespaces that it creates.
+    /// The tablespaces that the provider creates.
     pub tablespaces: Names,
-    /// The settings that only its servers have, or that differ between its servers.
+    /// The settings that only the provider's servers have, or that differ between those servers.
     pub settings: Names,
     /// Whether a role can be given the hash of a password.
     pub takes_password_hashes: bool,

@@ -13,7 +13,7 @@ use crate::dsn::Dsn;
 /// One row of an answer, by column name. A null is the empty text.
 pub type ConsoleRow = BTreeMap<String, String>;
 
-/// An open admin console. Dropping it cancels nothing that it has ordered.
+/// An open admin console. Dropping the console does not cancel the commands that were sent.
 #[derive(Debug)]
 pub struct AdminConsole {
     connection: Opaque<Connection>,

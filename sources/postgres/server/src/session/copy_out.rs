@@ -101,7 +101,7 @@ impl CopyOut {
                 return Poll::Pending;
             }
             self.stall = None;
-            // A block may fill slowly.
+            // A block may fill slowly, so the copy has stalled only if nothing at all was received.
             if received == self.received {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Lets work that consists of many transactions become a part of one.
+//! Runs work that normally consists of many transactions inside one enclosing transaction.
 
 use holdfast_types::Fault;
 

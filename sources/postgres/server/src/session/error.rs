@@ -18,7 +18,7 @@ const WAL_READERS: [&str; 3] = ["wal_segment_open", "WalSndSegmentOpen", "CheckX
 /// The cause of a login that failed only because no password was given.
 struct PasswordMissing;
 
-/// The cause of a fault that the server reported: those parts that it does not translate.
+/// The parts of a server's error that do not depend on the server's language.
 #[derive(Debug, Clone)]
 pub(crate) struct ServerError {
     pub(crate) state: SqlState,
@@ -47,7 +47,7 @@ impl ServerError {
 #[must_use]
 pub fn fault(error: &tokio_postgres::Error) -> Fault {
     match error.as_db_error() {
-        // The hint for its SQLSTATE would mislead.
+        // User code can raise any SQLSTATE, so the usual hint for that SQLSTATE would mislead.
         Some(db) if is_raised_by_user(db) => Fault {
             hint: None,
             ..server_fault(ServerError::of(db), OF_USER_CODE)

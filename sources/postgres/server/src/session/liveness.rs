@@ -15,7 +15,8 @@ use super::Session;
 /// An empty query. It restarts the idle timeouts, takes no snapshot, and works in a failed transaction.
 pub(super) const HEARTBEAT: &str = "-- Holdfast still uses this session";
 
-/// It is longer than the idle timeouts that single transactions set, so that those still apply.
+/// The time between two heartbeats. The interval is longer than the idle timeouts that single
+/// transactions set, so that those timeouts still apply.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The idle timeout of every session, as `current_setting` shows it.

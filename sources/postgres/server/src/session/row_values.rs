@@ -1,4 +1,4 @@
-//! Keeps the values of rows out of the server's messages, in whatever language it writes them.
+//! Removes the values of rows from the server's messages, whatever language the messages are in.
 
 use holdfast_types::Fault;
 
@@ -9,10 +9,10 @@ const QUOTES: [char; 9] = ['"', '«', '»', '“', '”', '„', '「', '」', '
 
 const COLONS: [char; 2] = [':', '：'];
 
-/// What stands for a quoted value.
+/// The text that replaces a quoted value.
 const HIDDEN: &str = "\"…\"";
 
-/// What stands for a message that user-defined code or an extension wrote.
+/// The text that replaces a message from user-defined code or an extension.
 pub(super) const OF_USER_CODE: &str =
     "a function raised an error; the server's log has its message";
 

@@ -123,7 +123,7 @@ pub(super) fn put_record(
     (rest == b")").then_some(())
 }
 
-/// The flags of a range, and those of its bounds that it has.
+/// The flags of a range, and its lower and upper bound if present.
 type RangeParts<'a> = (u8, [Option<Cow<'a, [u8]>>; 2]);
 
 fn take_range<'a>(rest: &mut &'a [u8]) -> Option<RangeParts<'a>> {

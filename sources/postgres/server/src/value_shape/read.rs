@@ -22,7 +22,7 @@ enum TypeStructure {
     Multirange(Oid),
 }
 
-/// Reads the shapes of some types. One that does not exist is plain.
+/// Reads the shapes of some types. A type that does not exist counts as plain.
 ///
 /// # Errors
 /// A query fails.

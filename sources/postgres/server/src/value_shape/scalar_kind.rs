@@ -1,4 +1,4 @@
-//! The base types whose values have several binary forms, or one that their input rejects.
+//! The base types whose values have several binary forms, or a form that binary input rejects.
 
 use bytes::BufMut;
 use serde::{Deserialize, Serialize};
@@ -75,9 +75,10 @@ impl ScalarKind {
         }
     }
 
-    /// Returns the text of the value that stands for an empty one in binary input. Removing it from
-    /// the text of a whole column gives the empty value back: it has a space, so every array or
-    /// composite around it quotes it.
+    /// Returns the text of the placeholder that stands for an empty value in binary input. Removing
+    /// the placeholder from the text of a whole column gives the empty value back. This works
+    /// inside arrays and composites too, because the placeholder contains a space and is therefore
+    /// always quoted.
     pub(super) fn placeholder(self) -> Option<String> {
         match self {
             Self::TextQuery => Some(text_query::print_placeholder()),

@@ -32,7 +32,7 @@ pub struct StateTable<'a> {
 #[derive(Debug)]
 pub(super) struct KeyedRows {
     keys: Arc<KeySet>,
-    /// They have the state's layout.
+    /// The base rows with these keys, in the state's layout.
     pub(super) base: TupleBlock,
     /// Whether the keys include all changed ones.
     pub(super) has_balance: bool,

@@ -1,8 +1,10 @@
-//! Tells DDL that cannot change a row, such as `GRANT`, from DDL that was taken back.
+//! Distinguishes DDL that cannot change a row, such as `GRANT`, from DDL that was made and then
+//! reverted.
 //!
-//! Both leave a catalog row with a new transaction id and its old meaning. A write is *excused* if a
-//! harmless field of that row has changed too. A window that has both kinds of DDL on one catalog row is
-//! left to the balance of rows, to stray names in the log, and to comparisons.
+//! Both kinds of DDL leave a catalog row with a new transaction id and an unchanged meaning. A
+//! write is *excused* if a harmless field of the catalog row has changed too. If both kinds hit one
+//! catalog row in one window, this module cannot tell. Other checks must then find the damage: the
+//! balance of rows, unexpected names in the log, and comparisons with the server.
 
 use serde::{Deserialize, Serialize};
 

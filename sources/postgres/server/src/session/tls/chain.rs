@@ -20,7 +20,7 @@ const MAX_ATTEMPTS: usize = 64;
 pub(super) struct LinkCertificate<'a> {
     der: &'a CertificateDer<'a>,
     pub(super) x509: X509Certificate<'a>,
-    /// It is in the root file.
+    /// Whether the certificate is in the root file.
     is_listed: bool,
 }
 
