@@ -176,11 +176,13 @@ mod tests {
             all.retain(|transaction| !merged.largest.contains(transaction));
             prop_assert_eq!(merged.others.is_none(), all.is_empty());
             let Some(others) = merged.others else { return Ok(()) };
-            prop_assert_eq!(others.total.deleted, all.iter().map(|transaction| transaction.total().deleted).sum::<u64>());
+            prop_assert_eq!(others.total.deleted, all.iter().map(|other| other.total().deleted).sum::<u64>());
             prop_assert!(merged.largest.iter().all(|transaction| transaction.total().weight() >= others.max_weight));
             for other in all {
                 prop_assert!(other.total().weight() <= others.max_weight);
-                prop_assert!(other.tables.iter().all(|(table, counts)| counts.deleted <= others.maxima[table].deleted));
+                for (table, counts) in &other.tables {
+                    prop_assert!(counts.deleted <= others.maxima[table].deleted);
+                }
                 prop_assert!((Some(others.numbers.0)..=Some(others.numbers.1)).contains(&other.number));
             }
         }
