@@ -79,7 +79,7 @@ impl Restorer {
         let mut relations = Vec::new();
         // The others can wait until these are open.
         plan.databases
-            .sort_by_key(|it| matches!(it.selected.stage, SelectionStage::Only));
+            .sort_by_key(|planned| matches!(planned.selected.stage, SelectionStage::Only));
         for PlannedDatabase {
             selected,
             mut definitions,
@@ -126,7 +126,7 @@ impl Restorer {
         for rest in selection
             .databases
             .iter()
-            .filter(|it| matches!(it.stage, SelectionStage::Rest))
+            .filter(|database| matches!(database.stage, SelectionStage::Rest))
         {
             if self
                 .has_opened_whole(restore, rest, &selection.databases)

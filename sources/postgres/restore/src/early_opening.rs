@@ -280,10 +280,13 @@ impl Restorer {
 
         let plan = tables.plan(&definitions.subset, target).await?;
         let mut findings = plan.findings.iter();
-        if let Some(it) =
-            findings.find(|it| matches!(it.level, PlanLevel::Blocks | PlanLevel::Missing))
+        if let Some(finding) =
+            findings.find(|finding| matches!(finding.level, PlanLevel::Blocks | PlanLevel::Missing))
         {
-            return Err(Fault::precondition(format!("{}: {}", it.object, it.what)));
+            return Err(Fault::precondition(format!(
+                "{}: {}",
+                finding.object, finding.what
+            )));
         }
         let tool = self.tool(target.major).await?;
         let reporter = RestoreReporter::of(restore, &rest.name);

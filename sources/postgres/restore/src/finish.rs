@@ -399,11 +399,11 @@ impl Restorer {
             TableReads::find(session).await?
         };
         // Other rows may need those of extensions, and generated columns may need any.
-        apart.sort_by_cached_key(|it| {
+        apart.sort_by_cached_key(|relation| {
             (
-                !is_of_extension(it),
-                !it.layout.generated.is_empty(),
-                reads.rank(&it.layout),
+                !is_of_extension(relation),
+                !relation.layout.generated.is_empty(),
+                reads.rank(&relation.layout),
             )
         });
         for relation in apart {

@@ -132,7 +132,7 @@ impl Restorer {
         }
         plan.add(None, missing_databases(restore, layer_reader)?);
         let mut selected = selection.databases.iter();
-        if selected.any(|it| matches!(it.into, TargetDatabase::Existing(_)))
+        if selected.any(|database| matches!(database.into, TargetDatabase::Existing(_)))
             && let Err(fault) = self.tool(plan.target.major).await
         {
             plan.add(None, [Finding::of_fault("pg_dump", fault)?]);
@@ -308,7 +308,7 @@ fn lone_partitions(selected: &SelectedDatabase, definitions: &DatabaseSchema) ->
     let mut lone: BTreeMap<EntryId, &Entry> = BTreeMap::new();
     for attach in entries.iter().filter(|entry| entry.label == "TABLE ATTACH") {
         let both = attach.needs.iter().filter_map(|id| tables.get(id).copied());
-        let (own, others): (Vec<_>, Vec<_>) = both.partition(|it| chosen.contains(&it.oid));
+        let (own, others): (Vec<_>, Vec<_>) = both.partition(|table| chosen.contains(&table.oid));
         if !own.is_empty() {
             let partitions = others
                 .into_iter()
@@ -330,8 +330,9 @@ pub fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Find
         return Vec::new();
     };
     let by_id = archive.by_id();
-    let is_left =
-        |it: &&Entry| !chosen.contains(&it.oid) && !selected.without.relations.contains(&it.oid);
+    let is_left = |table: &&Entry| {
+        !chosen.contains(&table.oid) && !selected.without.relations.contains(&table.oid)
+    };
     let heirs = archive.entries.iter();
     let heirs =
         heirs.filter(|heir| heir.kind() == Kind::Table && heir.definition.contains("\nINHERITS ("));

@@ -153,7 +153,7 @@ impl SelectedDatabase {
         layer.catalog.relations.iter().filter(move |entry| {
             let oid = &entry.layout.oid;
             entry.layout.handling.has_rows()
-                && chosen.as_ref().is_none_or(|it| it.contains(oid))
+                && chosen.as_ref().is_none_or(|chosen| chosen.contains(oid))
                 && !self.without.relations.contains(oid)
         })
     }

@@ -119,7 +119,7 @@ impl Restorer {
         };
         let Some(old) = StandbyPosition::read(&session)
             .await?
-            .filter(|it| !it.is_promoted)
+            .filter(|position| !position.is_promoted)
         else {
             return Ok(StandbyStep::Promoted);
         };
@@ -207,13 +207,13 @@ impl Restorer {
         layer_reader: &dyn LayerReader,
     ) -> Result<Option<Timestamp>, Fault> {
         let session = self.enter_standby(find_name(restore)?).await?;
-        let decides = |it: &StandbyPosition| {
-            it.is_promoted || it.offered > find_offered(restore, layer_reader)
+        let decides = |position: &StandbyPosition| {
+            position.is_promoted || position.offered > find_offered(restore, layer_reader)
         };
         Ok(StandbyPosition::read(&session)
             .await?
             .filter(decides)
-            .and_then(|it| it.offered))
+            .and_then(|position| position.offered))
     }
 
     async fn enter_standby(&self, name: &str) -> Result<Session, Fault> {

@@ -241,10 +241,9 @@ impl DatabaseRestore {
         self.set_raw_comment(&session).await?;
         let (first, rest) = split_after_extension(&plan.before);
         if !first.is_empty() {
-            (self
-                .work_db
-                .in_order(&session, "definitions", first, fallback, progress))
-            .await?;
+            self.work_db
+                .in_order(&session, "definitions", first, fallback, progress)
+                .await?;
             self.work_db.enter_timescale_mode(&session).await?;
             session = self.work_db.open().await?;
         }
@@ -260,7 +259,12 @@ impl DatabaseRestore {
 
     /// Sets the database's comment if it is not UTF-8. Any other is set with the database's properties.
     pub(crate) async fn set_raw_comment(&self, session: &Session) -> Result<(), Fault> {
-        if let Some(comment) = self.facts.comment.as_ref().filter(|it| text::has_bytes(it)) {
+        if let Some(comment) = self
+            .facts
+            .comment
+            .as_ref()
+            .filter(|comment| text::has_bytes(comment))
+        {
             let name = quote(self.hidden());
             let comment = literal(comment);
             let step = holdfast_postgres_schema::Step {

@@ -59,7 +59,7 @@ pub(crate) enum StepFallback {
 /// Whether the error is permanent, so that a retry would fail too.
 pub(crate) async fn is_final(session: &Session, fault: &Fault) -> bool {
     match sql_state(fault) {
-        Some(state) if ELSEWHERE.iter().any(|it| state.starts_with(it)) => {
+        Some(state) if ELSEWHERE.iter().any(|prefix| state.starts_with(prefix)) => {
             let context = "cannot continue after an error";
             query_rows(session, context, "SELECT 1").await.is_ok()
         }
@@ -75,7 +75,7 @@ pub fn is_rejection(fault: &Fault) -> bool {
         "0A", "21", "22", "23", "2F", "38", "39", "3F", "42", "55000", "P0", "XX000",
     ];
     sql_state(fault).is_some_and(|state| {
-        STATES.iter().any(|it| state.starts_with(it))
+        STATES.iter().any(|prefix| state.starts_with(prefix))
             && state != SqlState::INSUFFICIENT_PRIVILEGE.code()
     })
 }

@@ -115,7 +115,8 @@ impl TableRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.result_settings(),
                 test_mark: None,
-                joins_live_tables: (tables.iter())
+                joins_live_tables: tables
+                    .iter()
                     .any(|table| table.to_schema == table.schema && table.to_name == table.name),
                 validates: true,
                 spare_sessions: Arc::default(),
@@ -217,7 +218,8 @@ impl TableRestore {
         let mut archive = Archive::parse(&bytes)?;
         open_schemas(session, &mut archive, &self.options);
         let notes = self.work_db.marks.notes(session, EXPRESSIONS).await?;
-        let expressions: Option<Vec<Expression>> = (notes.first())
+        let expressions: Option<Vec<Expression>> = notes
+            .first()
             .map(|(_, note)| from_json(note.as_bytes()))
             .transpose()?;
         let options = PlanOptions {
@@ -253,7 +255,9 @@ impl TableRestore {
     /// Returns the staged table that receives the rows of `layout` until it is published.
     #[must_use]
     pub fn load_target(&self, layout: &Layout) -> Option<LoadTarget> {
-        let place = (self.tables).binary_search_by_key(&layout.oid, |staged| staged.oid);
+        let place = self
+            .tables
+            .binary_search_by_key(&layout.oid, |staged| staged.oid);
         let table = self.tables.get(place.ok()?)?;
         Some(LoadTarget {
             schema: self.stages.get(&table.to_schema)?.clone(),

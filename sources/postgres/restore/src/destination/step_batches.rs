@@ -113,7 +113,7 @@ mod tests {
     fn only_small_things_go_together() {
         let large = SMALL_BYTES + 1;
         let small = |bytes: &u64| (*bytes <= SMALL_BYTES).then_some(());
-        let groups = in_groups([large, large, 1, 2, large, 3, 4], |it| *it, small);
+        let groups = in_groups([large, large, 1, 2, large, 3, 4], |bytes| *bytes, small);
         let expected = [
             vec![large],
             vec![large],
@@ -122,9 +122,9 @@ mod tests {
             vec![3, 4],
         ];
         assert_eq!(groups, expected);
-        let many = in_groups(0..(MAX_BATCH_STEPS as u64 + 1), |it| *it, small);
+        let many = in_groups(0..(MAX_BATCH_STEPS as u64 + 1), |bytes| *bytes, small);
         assert_eq!(many.len(), 2);
-        let heavy = in_groups([MAX_BATCH_BYTES / 4; 9], |it| *it, small);
+        let heavy = in_groups([MAX_BATCH_BYTES / 4; 9], |bytes| *bytes, small);
         assert_eq!(heavy.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 1]);
     }
 

@@ -131,7 +131,7 @@ impl WorkDatabase {
         let strings = settings
             .iter()
             .rfind(|setting| setting.name == STANDARD_STRINGS);
-        session.escapes_literals = strings.is_none_or(|it| it.value != "on");
+        session.escapes_literals = strings.is_none_or(|setting| setting.value != "on");
         let names = ResultSettings::built_in().filter(|name| is_applied(name));
         let mut statements: Vec<String> = names.map(|name| format!("RESET {name};")).collect();
         for setting in settings.iter().filter(|setting| is_applied(&setting.name)) {
@@ -265,7 +265,10 @@ impl WorkDatabase {
         // A transaction with several steps locks several tables. All sessions use the same table
         // order, so they cannot deadlock.
         checks.sort_by_key(|(table, ..)| *table);
-        let checks = Vec::from_iter(checks.into_iter().map(|(_, bytes, step)| (bytes, step)));
+        let checks: Vec<_> = checks
+            .into_iter()
+            .map(|(_, bytes, step)| (bytes, step))
+            .collect();
         let fallback = if self.joins_live_tables {
             StepFallback::Orphans
         } else {

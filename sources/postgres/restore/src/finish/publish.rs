@@ -217,8 +217,9 @@ impl DatabaseRestore {
             return self.set_all(session, &statements, progress).await;
         }
         let texts = self.facts.inside_statements(name, &roles);
-        let (inside, outside): (Vec<_>, Vec<_>) =
-            (statements.into_iter()).partition(|it| name.is_ascii() && texts.contains(&it.sql));
+        let (inside, outside): (Vec<_>, Vec<_>) = statements
+            .into_iter()
+            .partition(|statement| name.is_ascii() && texts.contains(&statement.sql));
         if !inside.is_empty() {
             match self.work_db.target.local_session(name).await {
                 Ok(own) => self.set_all(&own, &inside, progress).await?,

@@ -96,14 +96,16 @@ impl RelatedObjects {
         if restore.options.schema_only || database.name != database.source_name()? {
             return Ok(Self::default());
         }
-        let keeps_name = |it: &&StagedTable| it.schema == it.to_schema && it.name == it.to_name;
+        let keeps_name =
+            |table: &&StagedTable| table.schema == table.to_schema && table.name == table.to_name;
         let (same, renamed): (Vec<_>, Vec<_>) = tables.iter().partition(keeps_name);
         let same: BTreeSet<Oid> = same.into_iter().map(|table| table.oid).collect();
         let archive = &definitions.archive;
-        let is_same = |it: &&Entry| it.is_table() && same.contains(&it.oid);
+        let is_same = |entry: &&Entry| entry.is_table() && same.contains(&entry.oid);
         let homes: Vec<&Entry> = archive.entries.iter().filter(is_same).collect();
         let ids: BTreeSet<EntryId> = homes.iter().map(|entry| entry.id).collect();
-        let schemas: BTreeSet<&str> = (homes.iter())
+        let schemas: BTreeSet<&str> = homes
+            .iter()
             .filter_map(|entry| entry.schema.as_deref())
             .collect();
         let chosen: BTreeSet<Oid> = tables.iter().map(|table| table.oid).collect();
@@ -115,7 +117,8 @@ impl RelatedObjects {
         let renamed = renamed.into_iter();
         let renamed = renamed.filter(|table| is_named(restore, database, table));
         Ok(Self {
-            schemas: (schemas.iter())
+            schemas: schemas
+                .iter()
                 .filter_map(|schema| {
                     let sql = schema_statements(schema, restore, definitions, target)?;
                     Some(((*schema).to_owned(), sql))
@@ -311,16 +314,16 @@ async fn next_steps(
     );
     let has_children = !query_rows(session, CONTEXT, &sql).await?.is_empty();
     let mut steps = RowStatements::of(&old, &new, &columns, has_children)
-        .map_or_else(Vec::new, |it| it.describe(&old));
+        .map_or_else(Vec::new, |statements| statements.describe(&old));
     let sql = format!(
         "SELECT k.conrelid::pg_catalog.regclass::text FROM pg_catalog.pg_constraint AS k \
          WHERE k.confrelid = {living} AND k.conrelid <> k.confrelid AND k.confdeltype IN ('c', 'n', 'd') GROUP BY 1 ORDER BY 1"
     );
-    let cascades: Vec<String> = (query_rows(session, CONTEXT, &sql)
+    let cascades: Vec<String> = query_rows(session, CONTEXT, &sql)
         .await?
         .iter()
-        .map(|row| row.text(0)))
-    .collect();
+        .map(|row| row.text(0))
+        .collect();
     if !cascades.is_empty() {
         let tables = list(&cascades);
         steps.push(format!(
@@ -387,7 +390,10 @@ impl RowStatements {
             let chosen = columns
                 .iter()
                 .filter(|column| is_key.is_none_or(|is_key| column.1 == is_key));
-            Vec::from_iter(chosen.map(|(name, _)| format!("{prefix}{name}"))).join(", ")
+            chosen
+                .map(|(name, _)| format!("{prefix}{name}"))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
         let all = list(None, "");
         let keys = list(Some(true), "");
@@ -451,7 +457,7 @@ fn schema_statements(
     let entries = &definitions.archive.entries;
     let mut found = entries.iter();
     let id = found
-        .find(|it| it.kind() == Kind::Schema && it.name == schema)?
+        .find(|entry| entry.kind() == Kind::Schema && entry.name == schema)?
         .id;
     let own = entries.iter().filter(|entry| {
         let is_annotation = matches!(entry.kind(), Kind::Rights | Kind::Remark);

@@ -100,7 +100,9 @@ pub(super) async fn marked_tables(
 ) -> Result<BTreeSet<Oid>, Fault> {
     let marks = marks.with_prefix(session, prefix).await?;
     let numbers = marks.iter().map(|mark| {
-        let number = mark.strip_prefix(prefix).and_then(|it| it.parse().ok());
+        let number = mark
+            .strip_prefix(prefix)
+            .and_then(|digits| digits.parse().ok());
         number
             .map(Oid)
             .ok_or_else(|| broken("the restore's progress records are damaged"))

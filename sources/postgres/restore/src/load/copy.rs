@@ -216,10 +216,10 @@ pub async fn copy(
     let table = qualified(&target.schema, &target.table);
     // The statement of a `COPY` is read in the rows' encoding.
     let is_foreign =
-        |it: &String| !it.is_ascii() && Spelling::of(&target.encoding) == Spelling::Escaped;
+        |name: &String| !name.is_ascii() && Spelling::of(&target.encoding) == Spelling::Escaped;
     let detours = target.values.list_detours(&target.columns);
     let rows = rows.map(|block| target.values.convert(block?));
-    if detours.iter().any(|it| *it != Detour::None)
+    if detours.iter().any(|detour| *detour != Detour::None)
         || target.condition.as_ref().is_some_and(is_foreign)
         || !find_binary_rejecters(session, &[target], context)
             .await?
@@ -259,13 +259,13 @@ pub(super) async fn find_binary_rejecters(
 ) -> Result<BTreeSet<usize>, Fault> {
     let names = targets
         .iter()
-        .map(|it| literal(&qualified(&it.schema, &it.table)));
+        .map(|target| literal(&qualified(&target.schema, &target.table)));
     let sql = format!(
         "SELECT n.place - 1 FROM pg_catalog.unnest(ARRAY[{}]::pg_catalog.text[]) WITH ORDINALITY AS n (name, place) \
          WHERE (SELECT pg_catalog.bool_or(t.typreceive::pg_catalog.oid = 0) \
            FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
            WHERE a.attrelid = pg_catalog.to_regclass(n.name) AND a.attgenerated <> '')",
-        Vec::from_iter(names).join(", ")
+        names.collect::<Vec<_>>().join(", ")
     );
     let rows = query_rows(session, context, &sql).await?;
     rows.iter().map(|row| row.number(0)).collect()
@@ -392,7 +392,9 @@ async fn insert_empty(
 
 fn where_clause(target: &LoadTarget) -> String {
     let condition = target.condition.as_deref();
-    condition.map_or(String::new(), |it| format!(" WHERE {}", enclose(it)))
+    condition.map_or(String::new(), |condition| {
+        format!(" WHERE {}", enclose(condition))
+    })
 }
 
 fn names(columns: &[Column]) -> String {

@@ -127,7 +127,10 @@ pub async fn compute_unindexed_columns(
 ) -> Result<Vec<String>, Fault> {
     let mut dropping = String::new();
     for ComputedTable { layout, .. } in &tables {
-        let key = Vec::from_iter(layout.key_columns().map(|it| quote(&it.name)));
+        let key: Vec<_> = layout
+            .key_columns()
+            .map(|column| quote(&column.name))
+            .collect();
         let index = format!("holdfast_key_{}", layout.oid);
         let table = qualified(&layout.schema, &layout.name);
         let sql = format!("CREATE INDEX {index} ON {table} ({})", key.join(", "));
@@ -147,8 +150,14 @@ pub(crate) fn report_joining_columns(
     reporter: &RestoreReporter,
 ) -> Result<(), Fault> {
     let reading = archive.rank_reading_tables();
-    let layouts = database.state.relations.iter().map(|it| &it.layout);
-    for layout in layouts.filter(|it| !it.generated.is_empty() && reading.contains_key(&it.oid)) {
+    let layouts = database
+        .state
+        .relations
+        .iter()
+        .map(|relation| &relation.layout);
+    for layout in
+        layouts.filter(|layout| !layout.generated.is_empty() && reading.contains_key(&layout.oid))
+    {
         let what = format!(
             "a generated column of table {} may read other rows, and is computed from those that the database has now",
             layout.display_name().escape_debug()
@@ -171,8 +180,14 @@ impl DatabaseRestore {
         database: &SelectedDatabase,
         session: &Session,
     ) -> Result<(), Fault> {
-        let layouts = database.state.relations.iter().map(|it| &it.layout);
-        let mut layouts = Vec::from_iter(layouts.filter(|it| !it.generated.is_empty()));
+        let layouts = database
+            .state
+            .relations
+            .iter()
+            .map(|relation| &relation.layout);
+        let mut layouts: Vec<_> = layouts
+            .filter(|layout| !layout.generated.is_empty())
+            .collect();
         if layouts.is_empty() {
             return Ok(());
         }
@@ -180,12 +195,12 @@ impl DatabaseRestore {
         if !reads.has_cycle || !self.marks().begin(session, "phase/computed").await? {
             return Ok(());
         }
-        layouts.retain(|it| reads.rank(it).has_reading_column);
-        layouts.sort_by_cached_key(|it| reads.rank(it));
+        layouts.retain(|layout| reads.rank(layout).has_reading_column);
+        layouts.sort_by_cached_key(|layout| reads.rank(layout));
         let catalog = &database.newest()?.catalog;
         let tables = layouts
             .into_iter()
-            .map(|it| ComputedTable::new(it, catalog));
+            .map(|layout| ComputedTable::new(layout, catalog));
         let reporter = RestoreReporter::of(restore, &database.name);
         reporter.phase("computing generated columns", 0, 0);
         for problem in compute_unindexed_columns(session, tables.collect()).await? {

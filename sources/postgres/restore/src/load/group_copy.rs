@@ -58,7 +58,7 @@ pub(crate) async fn load_together(
 }
 
 async fn copy_all(session: &Session, tables: &[TableRows], context: &str) -> Result<u64, Fault> {
-    let targets = Vec::from_iter(tables.iter().map(|table| &table.target));
+    let targets: Vec<_> = tables.iter().map(|table| &table.target).collect();
     let rejecters = find_binary_rejecters(session, &targets, context).await?;
     let mut direct = Vec::new();
     let mut others = Vec::new();

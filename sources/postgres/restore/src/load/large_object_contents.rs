@@ -90,8 +90,8 @@ pub(crate) async fn create_missing(
     session: &Session,
     objects: impl IntoIterator<Item = Oid>,
 ) -> Result<BTreeSet<Oid>, Fault> {
-    let wanted = BTreeSet::from_iter(objects);
-    let wanted = Vec::from_iter(wanted.into_iter().map(|it| it.0));
+    let wanted: BTreeSet<_> = objects.into_iter().collect();
+    let wanted: Vec<_> = wanted.into_iter().map(|oid| oid.0).collect();
     let rows = query(session, CREATE_MISSING, &[&wanted]).await?;
     Ok(rows.iter().map(|row| Oid(row.get(0))).collect())
 }
@@ -165,9 +165,9 @@ impl<'a> ContentWriter<'a> {
 
     async fn send_cuts(&mut self) -> Result<(), Fault> {
         let cuts = std::mem::take(&mut self.cuts);
-        let after = Vec::from_iter(cuts.iter().map(|it| it.objects.after.0));
-        let upto = Vec::from_iter(cuts.iter().map(|it| it.objects.upto.0));
-        let sizes = Vec::from_iter(cuts.iter().map(|it| it.size.cast_signed()));
+        let after: Vec<_> = cuts.iter().map(|cut| cut.objects.after.0).collect();
+        let upto: Vec<_> = cuts.iter().map(|cut| cut.objects.upto.0).collect();
+        let sizes: Vec<_> = cuts.iter().map(|cut| cut.size.cast_signed()).collect();
         let remove = format!(
             "SELECT pg_catalog.lo_unlink(oid) FROM (SELECT oid FROM {CUT_OBJECTS} WHERE size = 0 LIMIT {}) AS emptied",
             MAX_REMOVALS - self.removed
@@ -188,10 +188,13 @@ impl<'a> ContentWriter<'a> {
     async fn send_pieces(&mut self) -> Result<(), Fault> {
         let pieces = std::mem::take(&mut self.pieces);
         self.bytes = 0;
-        create_missing(self.session, pieces.iter().map(|it| it.oid)).await?;
-        let oids = Vec::from_iter(pieces.iter().map(|it| it.oid.0));
-        let offsets = Vec::from_iter(pieces.iter().map(|it| it.offset.cast_signed()));
-        let bytes = Vec::from_iter(pieces.iter().map(|it| it.bytes.as_slice()));
+        create_missing(self.session, pieces.iter().map(|piece| piece.oid)).await?;
+        let oids: Vec<_> = pieces.iter().map(|piece| piece.oid.0).collect();
+        let offsets: Vec<_> = pieces
+            .iter()
+            .map(|piece| piece.offset.cast_signed())
+            .collect();
+        let bytes: Vec<_> = pieces.iter().map(|piece| piece.bytes.as_slice()).collect();
         query(self.session, PUT_DIFFERENT, &[&oids, &offsets, &bytes])
             .await
             .map(drop)

@@ -30,8 +30,8 @@ pub async fn load_large_objects(
     rights: bool,
 ) -> Result<(), Fault> {
     let writing = async {
-        let created = create_missing(session, objects.iter().map(|it| it.oid)).await?;
-        if let Some(object) = objects.iter().find(|it| !created.contains(&it.oid)) {
+        let created = create_missing(session, objects.iter().map(|object| object.oid)).await?;
+        if let Some(object) = objects.iter().find(|object| !created.contains(&object.oid)) {
             let message = format!("cannot create large object {}: it exists", object.oid);
             return Err(Fault::new(ErrorCode::AlreadyExists, message));
         }
@@ -56,7 +56,7 @@ pub(crate) async fn complete_large_objects(
     rights: bool,
 ) -> Result<(), Fault> {
     let writing = async {
-        create_missing(session, objects.iter().map(|it| it.oid)).await?;
+        create_missing(session, objects.iter().map(|object| object.oid)).await?;
         describe(session, objects, owners, rights).await
     };
     write_once(session, marks, part, writing).await

@@ -49,7 +49,7 @@ impl<'a> PeekedChunks<'a> {
         if self.next.is_none() {
             self.next = self.chunks.try_next().await?;
         }
-        Ok(self.next.as_ref().map(|it| it.oid))
+        Ok(self.next.as_ref().map(|chunk| chunk.oid))
     }
 
     /// Returns the next chunk if it begins no later than an offset in an object.
@@ -59,7 +59,9 @@ impl<'a> PeekedChunks<'a> {
         offset: u64,
     ) -> Result<Option<LargeObjectChunk>, Fault> {
         self.peek_oid().await?;
-        Ok(self.next.take_if(|it| (it.oid, it.offset) <= (oid, offset)))
+        Ok(self
+            .next
+            .take_if(|chunk| (chunk.oid, chunk.offset) <= (oid, offset)))
     }
 
     /// Returns the next chunk if its OID is at most `last`.
@@ -202,10 +204,10 @@ impl LargeObjectRoles {
         for name in &database.newest()?.catalog.large_objects.descriptions {
             for object in read_list(database, name, layer_reader).await? {
                 let grants = object.grants.into_iter().flatten();
-                let grantees = grants.filter_map(|it| it.grantee);
+                let grantees = grants.filter_map(|grant| grant.grantee);
                 roles
                     .grantees
-                    .extend(grantees.filter(|it| *it != object.owner));
+                    .extend(grantees.filter(|grantee| *grantee != object.owner));
                 roles.owners.insert(object.owner);
             }
         }
@@ -233,6 +235,6 @@ pub(crate) fn for_roles(
     if let Some(given) = &mut object.grants {
         *given = of_roles(given, roles);
         // If the original owner does not become the owner, it does not get its owner privileges.
-        given.retain(|it| options.owners || it.grantee.as_ref() != Some(&object.owner));
+        given.retain(|grant| options.owners || grant.grantee.as_ref() != Some(&object.owner));
     }
 }

@@ -76,7 +76,7 @@ impl LoadableValues {
 
     /// Gives stored rows the form that their detours expect. Blocking.
     pub fn convert(&self, block: RowBlock) -> Result<RowBlock, Fault> {
-        if self.shapes.iter().all(|it| *it == ValueShape::Plain) {
+        if self.shapes.iter().all(|shape| *shape == ValueShape::Plain) {
             return Ok(block);
         }
         let has_geometry = self.shapes.contains(&GEOMETRY);
@@ -106,11 +106,11 @@ impl LoadableValues {
             }
             _ => None,
         });
-        let texts = Vec::from_iter(texts);
+        let texts: Vec<_> = texts.collect();
         let fields = fields_of(row).zip(&texts).map(|(field, text)| match text {
             Some(text) => Field::Value(text.as_bytes()),
             None => field,
         });
-        Tuple::build(Vec::from_iter(fields).into_iter())
+        Tuple::build(fields.collect::<Vec<_>>().into_iter())
     }
 }

@@ -28,7 +28,9 @@ pub(crate) async fn postpone(
     session: &Session,
     tables: &BTreeSet<Oid>,
 ) -> Result<(), Fault> {
-    let marks = (tables.iter()).map(|table| marks.once(&format!("{POSTPONED}{table}")));
+    let marks = tables
+        .iter()
+        .map(|table| marks.once(&format!("{POSTPONED}{table}")));
     let sql: String = marks.collect();
     run(session, "cannot postpone the rows of a table", &sql).await
 }

@@ -203,7 +203,11 @@ async fn allow_nulls(session: &Session, target: &LoadTarget, context: &str) -> R
     );
     for row in query_rows(session, context, &sql).await? {
         let name = row.text(0);
-        if (target.columns.iter()).any(|column| column.name == name && !column.not_null) {
+        if target
+            .columns
+            .iter()
+            .any(|column| column.name == name && !column.not_null)
+        {
             let sql = format!(
                 "ALTER TABLE ONLY {table} ALTER {} DROP NOT NULL",
                 quote(&name)

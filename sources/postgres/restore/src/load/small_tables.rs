@@ -106,7 +106,7 @@ impl SelectedDatabase {
         );
         let entry = |place: usize| self.state.layers.get(place)?.relation(layout.oid);
         let is_carried = |place: &usize| {
-            entry(*place).is_some_and(|it| matches!(it.content, Content::Carried { .. }))
+            entry(*place).is_some_and(|stored| matches!(stored.content, Content::Carried { .. }))
         };
         if takes_more
             || self.condition.is_some()
@@ -307,7 +307,9 @@ impl GroupLoader<'_> {
         relations.retain(|relation| !self.skipped.contains(&relation.layout.oid));
         let mut targets = Vec::with_capacity(relations.len());
         for relation in &relations {
-            let target = (self.destination).load_target(self.database, &relation.layout)?;
+            let target = self
+                .destination
+                .load_target(self.database, &relation.layout)?;
             targets.push(target);
         }
         let layouts = relations.iter().map(|relation| &relation.layout);
@@ -322,7 +324,10 @@ impl GroupLoader<'_> {
         let mut rows = Vec::with_capacity(targets.len());
         for ((relation, target), forms) in relations.iter().zip(targets).zip(forms) {
             let base = bases.remove(&relation.layout.oid).unwrap_or_default();
-            loaded.read += base.iter().map(|it| it.bytes.len() as u64).sum::<u64>();
+            loaded.read += base
+                .iter()
+                .map(|block| block.bytes.len() as u64)
+                .sum::<u64>();
             let (blocks, sum) = self.rows_of(relation, base, forms).await?;
             loaded.sum.merge(&sum.stored);
             let note = String::from_utf8(to_json(&sum)?.into());
@@ -390,7 +395,9 @@ impl GroupLoader<'_> {
                 start: relation_range(*first).start,
                 end: relation_range(*last).end,
             };
-            let mut blocks = (self.layer_reader).numbered_rows(run.layer, &run.object, range);
+            let mut blocks = self
+                .layer_reader
+                .numbered_rows(run.layer, &run.object, range);
             while let Some((table, block)) = blocks.try_next().await? {
                 if run.tables.contains(&Oid(table)) {
                     found.entry(Oid(table)).or_default().push(block);

@@ -120,7 +120,10 @@ impl TableReads {
 
     /// Says of each table with such a column that its values may differ from the source's.
     pub(crate) fn list_notes(&self) -> impl Iterator<Item = String> {
-        let tables = self.ranks.iter().filter(|(_, it)| it.has_reading_column);
+        let tables = self
+            .ranks
+            .iter()
+            .filter(|(_, rank)| rank.has_reading_column);
         tables.map(|(name, _)| {
             format!(
                 "a generated column of table {} may read other rows, and is computed again from their restored values",

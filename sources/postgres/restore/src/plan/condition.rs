@@ -35,7 +35,10 @@ pub(crate) async fn use_money_locale(
     let Some(locale) = database.newest()?.catalog.facts.money_locale() else {
         return Ok(());
     };
-    let has_money = (layout.columns.iter()).any(|column| column.type_name.starts_with("money"));
+    let has_money = layout
+        .columns
+        .iter()
+        .any(|column| column.type_name.starts_with("money"));
     match session
         .execute(&format!("SET lc_monetary = {}", literal(&locale)))
         .await
@@ -62,7 +65,11 @@ pub(crate) async fn check_condition(
     let Some(condition) = &target.condition else {
         return Ok(());
     };
-    let columns = Vec::from_iter(target.columns.iter().map(|column| quote(&column.name)));
+    let columns: Vec<_> = target
+        .columns
+        .iter()
+        .map(|column| quote(&column.name))
+        .collect();
     let loaded = qualified(&target.schema, &target.table);
     let table = format!(
         "AS SELECT {} FROM ONLY {loaded} WITH NO DATA",
@@ -91,8 +98,8 @@ pub(crate) async fn try_condition(
         let columns = layout
             .columns
             .iter()
-            .map(|it| format!("{} {}", quote(&it.name), it.type_name));
-        let table = format!("({})", Vec::from_iter(columns).join(", "));
+            .map(|column| format!("{} {}", quote(&column.name), column.type_name));
+        let table = format!("({})", columns.collect::<Vec<_>>().join(", "));
         // The restore itself may bring a type.
         if session
             .execute(&create_table(

@@ -36,7 +36,9 @@ impl DatabaseSchema {
     pub(crate) fn keep_created(&self, views: &mut Vec<MaterializedView>) {
         let made = self.subset.entries.iter();
         let made = made.filter(|entry| entry.kind() == Kind::MaterializedView);
-        let made: BTreeSet<_> = made.map(|it| (it.schema.as_deref(), &it.name)).collect();
+        let made: BTreeSet<_> = made
+            .map(|entry| (entry.schema.as_deref(), &entry.name))
+            .collect();
         views.retain(|view| made.contains(&(Some(view.schema.as_str()), &view.name)));
     }
 }

@@ -190,7 +190,10 @@ mod tests {
         let ids: Vec<EntryId> = archive.entries.iter().map(|entry| entry.id).collect();
         assert_eq!(ids, [1, 2]);
         assert!(archive.entries.iter().all(|entry| entry.owner.is_none()));
-        let objects: Vec<&str> = found.iter().map(|it| it.object.as_str()).collect();
+        let objects: Vec<&str> = found
+            .iter()
+            .map(|finding| finding.object.as_str())
+            .collect();
         assert_eq!(objects, ["table n1", "policy n3"]);
     }
 }

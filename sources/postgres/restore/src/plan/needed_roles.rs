@@ -164,7 +164,7 @@ pub(super) fn adapt_findings(findings: &mut Vec<Finding>) {
     findings.retain(|finding| finding.level != PlanLevel::Blocks);
     for finding in findings
         .iter_mut()
-        .filter(|it| it.level == PlanLevel::Restored)
+        .filter(|finding| finding.level == PlanLevel::Restored)
     {
         *finding = Finding::changed(
             &finding.object,
@@ -195,14 +195,19 @@ mod tests {
         let roles = ["app", "backup", "other", "owner", "root", "staff"].map(role);
         let globals = serde_json::json!({ "roles": roles, "memberships": grants.map(grant), "tablespaces": [], "passwords": true });
         let mut globals: Globals = serde_json::from_value(globals).expect("globals");
-        let set = |names: &[&str]| BTreeSet::from_iter(names.iter().map(|it| (*it).to_owned()));
+        let set = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| (*name).to_owned())
+                .collect::<BTreeSet<_>>()
+        };
         keep_needed(
             &mut globals,
             set(named),
             |role| !present.contains(&role),
             |_| false,
         );
-        globals.roles.into_iter().map(|it| it.name).collect()
+        globals.roles.into_iter().map(|role| role.name).collect()
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Restorer {
         for database in selection
             .databases
             .iter()
-            .filter(|it| it.condition.is_some())
+            .filter(|database| database.condition.is_some())
         {
             // The plan has reported a missing database.
             let Ok(session) = self.target.local_session(&database.name).await else {

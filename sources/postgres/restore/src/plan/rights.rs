@@ -71,7 +71,7 @@ pub fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
         if entry.kind() == Kind::Rights {
             let owner = entry.owner.as_deref();
             let all = statements(&entry.definition).into_iter();
-            entry.definition = all.map(|it| as_before(it, owner)).collect();
+            entry.definition = all.map(|statement| as_before(statement, owner)).collect();
         }
     }
 }

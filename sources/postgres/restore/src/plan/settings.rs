@@ -23,7 +23,8 @@ const NOT_PORTABLE: [&str; 6] = [
 impl RestoredDatabase<'_> {
     /// Returns the findings for the settings under which derived values are computed.
     pub(super) async fn of_settings(&self, server: &RestoreServer) -> Result<Vec<Finding>, Fault> {
-        let may_read = |it: &Entry| it.kind() == Kind::MaterializedView || it.label == "FUNCTION";
+        let may_read =
+            |entry: &Entry| entry.kind() == Kind::MaterializedView || entry.label == "FUNCTION";
         if !self.archive.entries.iter().any(may_read) {
             return Ok(Vec::new());
         }
@@ -40,11 +41,13 @@ async fn unknown_values(
     settings: &ResultSettings,
 ) -> Result<Vec<Finding>, Fault> {
     let owners = settings.owners.iter().map(Some);
-    let values: BTreeSet<_> = (owners.chain([settings.owners.first()]))
+    let values: BTreeSet<_> = owners
+        .chain([settings.owners.first()])
         .flat_map(|owner| settings.values(owner))
         .filter(|(name, _)| NOT_PORTABLE.contains(&name.as_str()))
         .collect();
-    let statements: Vec<String> = (values.iter())
+    let statements: Vec<String> = values
+        .iter()
         .map(|(name, value)| format!("SET {name} = {}", literal(value)))
         .collect();
     let statements: Vec<&str> = statements.iter().map(String::as_str).collect();

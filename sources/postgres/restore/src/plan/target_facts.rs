@@ -189,10 +189,13 @@ impl TargetFacts {
         server: &RestoreServer,
         names: impl IntoIterator<Item = String>,
     ) -> Result<(), Fault> {
-        let unknown = BTreeSet::from_iter(names.into_iter().filter(|it| !self.knows_locale(it)));
+        let unknown: BTreeSet<_> = names
+            .into_iter()
+            .filter(|name| !self.knows_locale(name))
+            .collect();
         let set = |name: &String| format!("SET LOCAL lc_time = {}", literal(name));
-        let statements = Vec::from_iter(unknown.iter().map(set));
-        let statements = Vec::from_iter(statements.iter().map(String::as_str));
+        let statements: Vec<_> = unknown.iter().map(set).collect();
+        let statements: Vec<_> = statements.iter().map(String::as_str).collect();
         for (name, refusal) in unknown
             .into_iter()
             .zip(refusals(server, &statements).await?)

@@ -81,7 +81,9 @@ pub(super) async fn try_objects(
     entries: &[&Entry],
 ) -> Result<TrialErrors, Fault> {
     let tried = entries.iter();
-    let tried: Vec<(&Entry, String)> = tried.filter_map(|it| Some((*it, trial(it)?))).collect();
+    let tried: Vec<(&Entry, String)> = tried
+        .filter_map(|entry| Some((*entry, trial(entry)?)))
+        .collect();
     let statements: Vec<&str> = tried.iter().map(|(_, sql)| sql.as_str()).collect();
     let refusals = refusals(server, &statements).await?;
     let answers = tried

@@ -87,18 +87,18 @@ pub(super) fn choose_again(
         .iter()
         .flat_map(|point| &point.patterns)
         .collect();
-    let mut own = Vec::from_iter(names.iter());
+    let mut own: Vec<_> = names.iter().collect();
     if restore.tables.is_empty() {
         // Without a given time, a table that is gone is meant too, and leads to an earlier state.
         let is_at_time = options
             .log_point
             .as_ref()
-            .is_some_and(|it| !it.is_upper_bound)
+            .is_some_and(|point| !point.is_upper_bound)
             && options
                 .fallback
                 .as_ref()
-                .is_some_and(|it| it.request != TimeRequest::Latest);
-        own.retain(|name| !is_at_time || !patterns.iter().any(|it| it.covers(name)));
+                .is_some_and(|fallback| fallback.request != TimeRequest::Latest);
+        own.retain(|name| !is_at_time || !patterns.iter().any(|pattern| pattern.covers(name)));
         own.extend(&patterns);
     }
     let own = own.into_iter().filter(|name| name.database == *database);
@@ -106,7 +106,8 @@ pub(super) fn choose_again(
     let choices = choose_tables(restore, &own, |_| Ok((later.catalog.database, later)))?;
 
     let exclude = options.exclude.read()?;
-    let chosen: BTreeSet<Oid> = (choices.iter())
+    let chosen: BTreeSet<Oid> = choices
+        .iter()
         .flat_map(|(.., into)| into.tables().unwrap_or_default())
         .collect();
     let is_new_match = |entry: &RelationEntry| {
@@ -161,7 +162,7 @@ fn choose_tables<'a>(
     let exclude = restore.job_options.exclude.read()?;
     let mut taken: BTreeSet<(Oid, Oid)> = BTreeSet::new();
     let names: BTreeSet<&TableName> = names.iter().collect();
-    let patterns = Vec::from_iter(names.iter().filter(|name| name.is_pattern()));
+    let patterns: Vec<_> = names.iter().filter(|name| name.is_pattern()).collect();
     let mut databases: BTreeMap<Oid, Names<'a>> = BTreeMap::new();
     for requested in &names {
         let (oid, layer) = named(&requested.database)?;
@@ -170,9 +171,13 @@ fn choose_tables<'a>(
             is_table(entry) && requested.covers(&name_of(&requested.database, entry))
         };
         let mut found: Vec<&RelationEntry> = if requested.is_pattern() {
-            (layer.catalog.relations.iter().filter(is_covered)).collect()
+            layer.catalog.relations.iter().filter(is_covered).collect()
         } else {
-            (known.relations.get(&requested.table).cloned()).unwrap_or_default()
+            known
+                .relations
+                .get(&requested.table)
+                .cloned()
+                .unwrap_or_default()
         };
         if found.is_empty() {
             return Err(Fault::not_found(format!(
@@ -217,7 +222,7 @@ fn choose_tables<'a>(
             {
                 let name = name_of(&requested.database, entry);
                 let is_requested =
-                    names.contains(&name) || patterns.iter().any(|it| it.covers(&name));
+                    names.contains(&name) || patterns.iter().any(|pattern| pattern.covers(&name));
                 if !is_requested && taken.insert((oid, entry.layout.oid)) {
                     let (database, parent) = place_table(restore, &requested.database, parent)?;
                     let staged = beside_parent(&entry.layout, &parent);

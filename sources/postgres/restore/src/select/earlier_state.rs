@@ -48,7 +48,7 @@ impl LogRestore<'_> {
         selected: &SelectedDatabase,
         covered: Option<LogSelection>,
     ) -> Result<EarlierState, Fault> {
-        let mut last = match covered.and_then(|it| Some((it.as_of.time()?, it))) {
+        let mut last = match covered.and_then(|covered| Some((covered.as_of.time()?, covered))) {
             Some((time, covered)) => EarlierState {
                 time,
                 extension: LogAddition::Log(Box::new(covered)),
@@ -143,7 +143,9 @@ impl LogRestore<'_> {
             LogAddition::None | LogAddition::Log(_) => &selected.newest()?.catalog,
         };
         let database = catalog.relation_id(Oid(0));
-        let time = self.requested_time().filter(|it| *it > state.time);
+        let time = self
+            .requested_time()
+            .filter(|requested| *requested > state.time);
         let Some((time, segment)) = time.zip(self.log.last_segment(database)) else {
             return Ok(None);
         };

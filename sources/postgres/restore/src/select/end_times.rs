@@ -24,7 +24,11 @@ pub(super) fn note_end_times(
         let newest = selected.newest()?;
         let name = newest.catalog.facts.name.escape_debug();
         let ended = newest.catalog.ended_at;
-        let taken = newest.catalog.definitions.as_ref().map(|it| it.taken_at);
+        let taken = newest
+            .catalog
+            .definitions
+            .as_ref()
+            .map(|definitions| definitions.taken_at);
         if let Some(taken) = taken.filter(|taken| *taken > ended.plus(USUAL_WAIT)) {
             times.push(format!("{name} as of a moment between {ended} and {taken}"));
         } else if layer_reader
@@ -32,7 +36,7 @@ pub(super) fn note_end_times(
             .is_some_and(|end| end != ended)
         {
             times.push(format!("{name} as of {ended}"));
-            earliest = Some(earliest.map_or(ended, |it| ended.min(it)));
+            earliest = Some(earliest.map_or(ended, |earliest| ended.min(earliest)));
         }
     }
     if let Some(earliest) = earliest {

@@ -54,7 +54,7 @@ impl LogRestore<'_> {
         let is_early = match self.as_of {
             Position::Hlc(at) => {
                 let definitions = layer.definitions.as_ref();
-                definitions.is_some_and(|it| it.taken_at <= at.wall)
+                definitions.is_some_and(|definitions| definitions.taken_at <= at.wall)
             }
             other => end_after(other).is_ok_and(|upto| layer.end <= upto),
         };
@@ -70,9 +70,13 @@ impl LogRestore<'_> {
         }
         let mut taken_at = None;
         for chain in chains.values_mut() {
-            while chain.len() > 1 && chain.last().is_some_and(|it| !self.precedes(&it.catalog)) {
-                let definitions = chain.pop().and_then(|it| it.catalog.definitions);
-                taken_at = taken_at.max(definitions.map(|it| it.taken_at));
+            while chain.len() > 1
+                && chain
+                    .last()
+                    .is_some_and(|layer| !self.precedes(&layer.catalog))
+            {
+                let definitions = chain.pop().and_then(|layer| layer.catalog.definitions);
+                taken_at = taken_at.max(definitions.map(|definitions| definitions.taken_at));
             }
         }
         taken_at
@@ -123,7 +127,9 @@ impl LogRestore<'_> {
             selected.state.is_after_idle_time =
                 covered.is_none() && self.as_of.time() > Some(ended_at);
             selected.is_quiet = selected.state.is_after_idle_time;
-            return Ok(covered.map_or(LogAddition::None, |it| LogAddition::Log(Box::new(it))));
+            return Ok(covered.map_or(LogAddition::None, |covered| {
+                LogAddition::Log(Box::new(covered))
+            }));
         }
         let earlier = self.choose_earlier(selected, covered, &mut gaps).await?;
         if earlier.is_none() {
@@ -184,8 +190,11 @@ impl LogRestore<'_> {
             unknown.add_database(name, "its backup ended later, and no log precedes it");
             return Ok(None);
         };
-        let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
-        let reached = segments.last().map_or(base.end.0, |it| it.end);
+        let segments = self
+            .log
+            .segments(database, base.timeline, base.end.0)
+            .await?;
+        let reached = segments.last().map_or(base.end.0, |segment| segment.end);
         if reached < last.end {
             let why = format!("its collected log has a gap at {}", WalPosition(reached));
             unknown.add_database(name, &why);
@@ -233,7 +242,10 @@ impl LogRestore<'_> {
         if !last.is_some_and(|last| last.timeline == base.timeline && base.end.0 <= last.end) {
             return Ok(None);
         }
-        let segments = (self.log.segments(database, base.timeline, base.end.0)).await?;
+        let segments = self
+            .log
+            .segments(database, base.timeline, base.end.0)
+            .await?;
         let finder = GapFinder::new(self.restore, selected, self.layer_reader).await?;
         self.last_covered(&finder, base, segments).await
     }
@@ -260,15 +272,22 @@ impl LogRestore<'_> {
         }
         // That segment may cover a table up to its drop, and those before may lack a sequence.
         segments.truncate(low + 1);
-        let mut earliest = (base.definitions.as_ref()).map_or(base.ended_at, |it| it.taken_at);
+        let mut earliest = base
+            .definitions
+            .as_ref()
+            .map_or(base.ended_at, |definitions| definitions.taken_at);
         let mut best = None;
-        while let Some(last) = segments.last().copied().filter(|it| it.until >= earliest) {
+        while let Some(last) = segments
+            .last()
+            .copied()
+            .filter(|segment| segment.until >= earliest)
+        {
             let state = SegmentState::read(self.log, database, last).await?;
             let drops = state.list_last_times();
             let mut times: BTreeSet<Timestamp> = drops.chain([last.until]).collect();
             let latest = self
                 .requested_time()
-                .map_or(last.until, |it| it.min(last.until));
+                .map_or(last.until, |requested| requested.min(last.until));
             times.retain(|time| (earliest..=latest).contains(time));
             for time in times.into_iter().rev() {
                 let state = state.clone().at(time);
@@ -306,7 +325,7 @@ impl LogRestore<'_> {
         // The end of another database's log is no time that the user chose.
         let point = self.restore.job_options.log_point.iter();
         if point
-            .flat_map(|it| &it.segments)
+            .flat_map(|point| &point.segments)
             .any(|(.., id)| id.until == time)
         {
             self.restore.notes.add(what);

@@ -88,7 +88,9 @@ impl<'a> GapFinder<'a> {
             chosen,
             needed,
             skipped: skipped.map(key).collect(),
-            names: named.map(|it| (key(it), it.display_name())).collect(),
+            names: named
+                .map(|entry| (key(entry), entry.display_name()))
+                .collect(),
             sequences,
             source,
         })
@@ -134,7 +136,11 @@ impl<'a> GapFinder<'a> {
                     found.insert(format!("database {name}"), NEW.to_owned());
                 }
             }
-            if (source.globals.as_ref()).is_some_and(|then| *then != now.globals) {
+            if source
+                .globals
+                .as_ref()
+                .is_some_and(|then| *then != now.globals)
+            {
                 found.insert("roles or tablespaces".to_owned(), ALTERED.to_owned());
             }
         }
@@ -177,19 +183,26 @@ impl<'a> GapFinder<'a> {
         let then = self.newest.catalog.definitions.as_ref();
         let values = state.description.sequences_with(&state.details);
         // Most calls of `nextval` commit nothing.
-        let is_still =
-            |it: &SequenceValue| values.get(&it.oid) == Some(&(it.last_value, it.is_called));
+        let is_still = |sequence: &SequenceValue| {
+            values.get(&sequence.oid) == Some(&(sequence.last_value, sequence.is_called))
+        };
         then.is_some_and(|then| then.snapshot == state.details.snapshot)
             && self.sequences.iter().all(is_still)
     }
 
     fn is_excluded(&self, schema: &str, name: &str) -> bool {
         let database = self.newest.catalog.facts.name.as_str();
-        (self.selected.without.patterns).has_table(database, schema, name)
+        self.selected
+            .without
+            .patterns
+            .has_table(database, schema, name)
     }
 
     fn matters(&self, gap: &Gap) -> bool {
-        let is_needed = self.needed.as_ref().is_none_or(|it| it.contains(&gap.key));
+        let is_needed = self
+            .needed
+            .as_ref()
+            .is_none_or(|needed| needed.contains(&gap.key));
         // An object of the layer is skipped under its name there, whatever it is called now.
         let is_new = !self.names.contains_key(&gap.key) || gap.is_of_partition;
         let relation = gap.relation.as_ref().filter(|_| is_new);
@@ -200,7 +213,9 @@ impl<'a> GapFinder<'a> {
     /// Returns a gap for each sequence that was locked or set back.
     fn unread_sequences(&self, state: &SegmentState) -> Vec<Gap> {
         let values = state.description.sequences_with(&state.details);
-        let unread = (self.sequences.iter())
+        let unread = self
+            .sequences
+            .iter()
             .filter(|sequence| !values.contains_key(&sequence.oid) && !state.was_dropped(sequence));
         let gap = |sequence: &SequenceValue| Gap {
             key: ObjectKey::new(PG_CLASS, sequence.oid),
@@ -220,7 +235,12 @@ impl<'a> GapFinder<'a> {
         let patterns: Vec<&TableName> = point.flat_map(|point| &point.patterns).collect();
         let left_out = base.left_out.exclude.read()?;
         let mut names = Vec::new();
-        for (oid, table) in now.schema.relations.iter().filter(|(_, it)| it.is_table) {
+        for (oid, table) in now
+            .schema
+            .relations
+            .iter()
+            .filter(|(_, relation)| relation.is_table)
+        {
             let name = TableName {
                 database: database.clone(),
                 table: format!("{}.{}", table.schema, table.name),

@@ -87,7 +87,7 @@ impl LogRestore<'_> {
         selected.into = into;
         let tables = selected
             .list_restored(&stored.layer)
-            .map(|it| it.layout.oid);
+            .map(|entry| entry.layout.oid);
         let tables = tables.collect();
         restore.steps.begin("reading the collected log", 0, 0);
         let reads_rows = restore.options.reads_rows();

@@ -84,7 +84,7 @@ impl LogRestore<'_> {
         };
         restore.steps.begin("reading the collected log", 0, 0);
         let reads_rows = restore.options.reads_rows();
-        let adding = (selected.state).add_revised_log(
+        let adding = selected.state.add_revised_log(
             self.chain(),
             &selection,
             definitions,

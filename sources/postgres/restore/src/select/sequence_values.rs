@@ -44,7 +44,10 @@ pub async fn sequence_values(
         .map(|entry| (&entry.layout.schema, &entry.layout.name))
         .collect();
     let earlier = read_values(before(&database.state.layers)?, layer_reader).await?;
-    let earlier: BTreeMap<_, _> = earlier.iter().map(|it| (it.oid, it)).collect();
+    let earlier: BTreeMap<_, _> = earlier
+        .iter()
+        .map(|sequence| (sequence.oid, sequence))
+        .collect();
     for value in &mut values {
         let owner = value.owned_by.as_ref();
         if owner.is_some_and(|(schema, table, _)| truncated.contains(&(schema, table))) {

@@ -38,7 +38,8 @@ pub(super) fn check_layer(
 ) -> Result<(), Fault> {
     let newest = &selected.newest()?.catalog;
     let changed = newest.unplanned.iter();
-    let changed = changed.filter(|it| selected.state.upto.is_none_or(|upto| it.first < upto));
+    let changed =
+        changed.filter(|relation| selected.state.upto.is_none_or(|upto| relation.first < upto));
     add_unrecorded(
         selected,
         name_candidates(changed, before),
@@ -93,16 +94,22 @@ pub(super) async fn check_log(
     let base = &selected.newest()?.catalog;
     let newest_first = || segments.iter().rev();
     // The oldest description that is read below has the partitions that were changed before.
-    let since = newest_first().nth(RECENT_SEGMENTS).map_or(0, |it| it.end);
-    let recent = changed.iter().filter(|it| it.last.0 >= since);
+    let since = newest_first()
+        .nth(RECENT_SEGMENTS)
+        .map_or(0, |segment| segment.end);
+    let recent = changed.iter().filter(|relation| relation.last.0 >= since);
     // A later backup publishes new tables, so a change does not make one a partition.
     let now = &state.description.schema;
-    let names = BTreeSet::from_iter(now.relations.values().map(|it| (&it.schema, &it.name)));
-    let exists = |it: &UnplannedRelation| match it.oid {
-        Oid(0) => names.contains(&(&it.schema, &it.name)),
+    let names: BTreeSet<_> = now
+        .relations
+        .values()
+        .map(|relation| (&relation.schema, &relation.name))
+        .collect();
+    let exists = |relation: &UnplannedRelation| match relation.oid {
+        Oid(0) => names.contains(&(&relation.schema, &relation.name)),
         oid => now.relations.contains_key(&oid),
     };
-    let mut seen = name_candidates(recent.filter(|it| !exists(it)), base);
+    let mut seen = name_candidates(recent.filter(|relation| !exists(relation)), base);
     let mut watched = vec![PartitionRecord::of(&state.details)];
     let mut marks = None;
     for segment in newest_first().skip(1).take(RECENT_SEGMENTS) {
@@ -140,7 +147,10 @@ pub(super) async fn check_log(
         .definitions
         .as_ref()
         .filter(|_| segments.len() <= RECENT_SEGMENTS);
-    if let Some(then) = of_layer.map(|it| &it.objects).or(marks.as_ref()) {
+    if let Some(then) = of_layer
+        .map(|definitions| &definitions.objects)
+        .or(marks.as_ref())
+    {
         findings.extend(find_hidden_changes(
             selected,
             then,
@@ -158,37 +168,43 @@ fn name_candidates<'a>(
     earlier: &DatabaseCatalog,
 ) -> SeenPartitions {
     let layouts = || earlier.relations.iter().map(|entry| &entry.layout);
-    let known = BTreeSet::from_iter(layouts().map(|it| (&it.schema, &it.name)));
+    let known: BTreeSet<_> = layouts()
+        .map(|layout| (&layout.schema, &layout.name))
+        .collect();
     let partitions = Partitions::new(earlier);
-    let partitioned =
-        layouts().filter(|it| it.handling == Handling::Definition(DefinitionReason::Partitioned));
+    let partitioned = layouts()
+        .filter(|layout| layout.handling == Handling::Definition(DefinitionReason::Partitioned));
     // Only a partition shows the columns of its table.
     let examples = partitioned.map(|table| {
         partitions
             .of(table.oid)
             .into_iter()
-            .find(|it| it.layout.handling.has_rows())
+            .find(|partition| partition.layout.handling.has_rows())
     });
-    let examples = Vec::from_iter(examples.map(|example| example.map(|it| &it.layout)));
+    let examples: Vec<_> = examples
+        .map(|example| example.map(|partition| &partition.layout))
+        .collect();
     let has = |layout: &Layout, name: &String| {
-        layout.generated.contains(name) || layout.columns.iter().any(|it| it.name == *name)
+        layout.generated.contains(name) || layout.columns.iter().any(|column| column.name == *name)
     };
-    let candidates = changed.filter(|it| {
-        it.columns.as_ref().is_none_or(|columns| {
+    let candidates = changed.filter(|relation| {
+        relation.columns.as_ref().is_none_or(|columns| {
             let fits = |example: &Option<&Layout>| {
                 example.is_none_or(|layout| columns.iter().all(|name| has(layout, name)))
             };
-            !known.contains(&(&it.schema, &it.name)) && examples.iter().any(fits)
+            !known.contains(&(&relation.schema, &relation.name)) && examples.iter().any(fits)
         })
     });
-    let numbered = candidates.zip((0..=u32::MAX).rev()).map(|(it, unused)| {
-        let oid = if it.oid == Oid(0) {
-            Oid(unused)
-        } else {
-            it.oid
-        };
-        (oid, (it.schema.clone(), it.name.clone()))
-    });
+    let numbered = candidates
+        .zip((0..=u32::MAX).rev())
+        .map(|(relation, unused)| {
+            let oid = if relation.oid == Oid(0) {
+                Oid(unused)
+            } else {
+                relation.oid
+            };
+            (oid, (relation.schema.clone(), relation.name.clone()))
+        });
     numbered.collect()
 }
 
@@ -215,8 +231,9 @@ fn add_unrecorded(
     let exclusions = [&by_backup, &selected.without.patterns];
     for (oid, (schema, name)) in seen {
         let is_known = then.objects.contains_key(&ObjectKey::new(PG_CLASS, oid));
-        let is_excluded =
-            (exclusions.iter()).any(|exclusion| exclusion.omits_rows(database, &schema, &name));
+        let is_excluded = exclusions
+            .iter()
+            .any(|exclusion| exclusion.omits_rows(database, &schema, &name));
         if !is_known && !is_excluded {
             let shown = format!("{schema}.{name}").escape_debug().to_string();
             unknown.add(database, &shown, "possibly a partition at that time");
@@ -297,10 +314,17 @@ fn restored_tables(
     passes: impl Fn(&Layout) -> bool,
 ) -> Result<Vec<String>, Fault> {
     let chosen = selected.chosen();
-    let layouts = (selected.newest()?.catalog.relations.iter()).map(|entry| &entry.layout);
+    let layouts = selected
+        .newest()?
+        .catalog
+        .relations
+        .iter()
+        .map(|entry| &entry.layout);
     let restored = layouts.filter(|layout| {
         passes(layout)
-            && chosen.as_ref().is_none_or(|it| it.contains(&layout.oid))
+            && chosen
+                .as_ref()
+                .is_none_or(|chosen| chosen.contains(&layout.oid))
             && !selected.without.relations.contains(&layout.oid)
     });
     Ok(restored.map(Layout::display_name).collect())

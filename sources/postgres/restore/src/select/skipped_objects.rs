@@ -197,7 +197,9 @@ impl SkippedObjects {
     pub fn findings(&self) -> impl Iterator<Item = Finding> {
         let missing = self.missing.iter();
         let how = "a restore test leaves it out, with its jobs and whatever depends on it";
-        let cron = (self.skips_cron).then(|| Finding::changed(format!("extension {PG_CRON}"), how));
+        let cron = self
+            .skips_cron
+            .then(|| Finding::changed(format!("extension {PG_CRON}"), how));
         let empty = self.backup_patterns.iter().map(|pattern| {
             let object = format!("tables that match {}", pattern.escape_debug());
             Finding::changed(
@@ -205,7 +207,8 @@ impl SkippedObjects {
                 "they are empty, because the backup was made without their rows",
             )
         });
-        (missing.map(|(object, why)| Finding::missing(object, why)))
+        missing
+            .map(|(object, why)| Finding::missing(object, why))
             .chain(cron)
             .chain(empty)
     }
@@ -303,7 +306,7 @@ pub(crate) fn note_unused(restore: &LoggedRestore, databases: &[SelectedDatabase
         .chain(&exclude.table_data);
     for text in patterns.filter(|text| !is_used(text)) {
         let text = text.escape_debug();
-        (restore.notes).add(format!(
+        restore.notes.add(format!(
             "{text} excludes nothing: the backup has no object of that name"
         ));
     }

@@ -34,7 +34,12 @@ pub(super) async fn split(
     if patterns.is_empty() {
         return Ok(());
     }
-    let mut unused = Vec::from_iter(restore.job_options.first_tables.iter().zip(&patterns));
+    let mut unused: Vec<_> = restore
+        .job_options
+        .first_tables
+        .iter()
+        .zip(&patterns)
+        .collect();
     for place in 0..databases.len() {
         let number = u32::try_from(databases.len()).unwrap_or(u32::MAX);
         let database = &mut databases[place];
@@ -91,7 +96,10 @@ fn find_obstacle(database: &SelectedDatabase, late: &LateEntries) -> Result<Opti
         return Ok(Some("they need all other tables".to_owned()));
     }
     let extensions = &database.newest()?.catalog.facts.extensions;
-    if extensions.iter().any(|it| it.name == "timescaledb") {
+    if extensions
+        .iter()
+        .any(|extension| extension.name == "timescaledb")
+    {
         return Ok(Some("TimescaleDB must be restored as a whole".to_owned()));
     }
     let may_name_objects = |column: &Column| {
@@ -150,9 +158,12 @@ impl SelectedDatabase {
         let TargetDatabase::Existing(tables) = &self.into else {
             return String::new();
         };
-        list(&Vec::from_iter(
-            tables.iter().map(|it| format!("{}.{}", it.schema, it.name)),
-        ))
+        list(
+            &tables
+                .iter()
+                .map(|table| format!("{}.{}", table.schema, table.name))
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Returns a first stage that has the late tables too, under the number of their selection.
@@ -171,20 +182,25 @@ impl SelectedDatabase {
             .state
             .relations
             .extend_from_slice(&rest.state.relations);
-        whole.state.relations.sort_by_key(|it| it.layout.oid);
+        whole
+            .state
+            .relations
+            .sort_by_key(|relation| relation.layout.oid);
         whole
     }
 
     /// Returns the selection that precedes this one, if this one has late tables.
     pub(crate) fn find_first<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
-        let is_first =
-            |it: &&Self| matches!(it.stage, SelectionStage::First(_)) && it.name == self.name;
+        let is_first = |database: &&Self| {
+            matches!(database.stage, SelectionStage::First(_)) && database.name == self.name
+        };
         matches!(self.stage, SelectionStage::Rest).then(|| all.iter().find(is_first))?
     }
 
     /// Returns the selection with the tables that follow this one's.
     pub(crate) fn find_rest<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
-        all.iter()
-            .find(|it| matches!(it.stage, SelectionStage::Rest) && it.name == self.name)
+        all.iter().find(|database| {
+            matches!(database.stage, SelectionStage::Rest) && database.name == self.name
+        })
     }
 }

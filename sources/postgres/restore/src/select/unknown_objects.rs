@@ -40,7 +40,9 @@ impl UnknownObjects {
     pub(crate) fn new(layer_reader: &dyn LayerReader) -> Self {
         let newest = (0..layer_reader.layers()).rev().take(2);
         Self {
-            ends: newest.filter_map(|it| layer_reader.named_end(it)).collect(),
+            ends: newest
+                .filter_map(|layer| layer_reader.named_end(layer))
+                .collect(),
             ..Self::default()
         }
     }
@@ -140,13 +142,17 @@ impl UnknownObjects {
         let refilled = views.filter(|view| !newest.catalog.matviews.contains(view));
         let refilled: BTreeSet<_> = refilled.map(|view| (&view.schema, &view.name)).collect();
         // A table keeps its own definition when its schema is renamed.
-        let earlier = before.catalog.relations.iter().map(|it| &it.layout);
-        let earlier = BTreeMap::from_iter(earlier.map(|it| ((&it.schema, &it.name), it.oid)));
+        let earlier = before.catalog.relations.iter().map(|entry| &entry.layout);
+        let earlier: BTreeMap<_, _> = earlier
+            .map(|layout| ((&layout.schema, &layout.name), layout.oid))
+            .collect();
         for entry in &newest.catalog.relations {
             let layout = &entry.layout;
             let had_name = earlier.get(&(&layout.schema, &layout.name));
             let took_name = had_name.is_some_and(|oid| *oid != layout.oid);
-            let is_chosen = chosen.as_ref().is_none_or(|it| it.contains(&layout.oid));
+            let is_chosen = chosen
+                .as_ref()
+                .is_none_or(|chosen| chosen.contains(&layout.oid));
             let is_refilled = refilled.contains(&(&layout.schema, &layout.name));
             let is_known = matches!(entry.content, Content::Continued | Content::Definition)
                 && !is_refilled
@@ -178,7 +184,8 @@ impl UnknownObjects {
         if let Some(chosen) = &chosen {
             let now: BTreeSet<&(Oid, Oid)> = newest.catalog.partitions.iter().collect();
             let then = before.catalog.partitions.iter();
-            let lost = then.filter(|it| chosen.contains(&it.1) && !now.contains(it));
+            let lost = then
+                .filter(|attachment| chosen.contains(&attachment.1) && !now.contains(attachment));
             for entry in lost.filter_map(|(partition, _)| before.relation(*partition)) {
                 let layout = &entry.layout;
                 let patterns = &without.patterns;
@@ -277,7 +284,8 @@ fn changed_globals(then: &Globals, now: &Globals) -> Vec<String> {
         name: impl Fn(&'a T) -> String,
     ) -> Vec<String> {
         let sides = [(then, now), (now, then)].into_iter();
-        let changed = sides.flat_map(|(one, other)| one.iter().filter(|it| !other.contains(it)));
+        let changed =
+            sides.flat_map(|(one, other)| one.iter().filter(|object| !other.contains(object)));
         let names: BTreeSet<String> = changed.map(name).collect();
         let named = names
             .iter()
@@ -289,13 +297,13 @@ fn changed_globals(then: &Globals, now: &Globals) -> Vec<String> {
         "membership",
         &then.memberships,
         &now.memberships,
-        |it| format!("of {} in {}", it.member, it.group),
+        |membership| format!("of {} in {}", membership.member, membership.group),
     ));
     all.extend(changed(
         "tablespace",
         &then.tablespaces,
         &now.tablespaces,
-        |it| it.name.clone(),
+        |tablespace| tablespace.name.clone(),
     ));
     all
 }
@@ -444,18 +452,22 @@ pub(super) fn list_naming_schemas(
     let schemas = archive
         .entries
         .iter()
-        .filter(|it| it.kind() == Kind::Schema);
-    let oids: BTreeMap<&str, Oid> = schemas.map(|it| (it.name.as_str(), it.oid)).collect();
+        .filter(|entry| entry.kind() == Kind::Schema);
+    let oids: BTreeMap<&str, Oid> = schemas
+        .map(|schema| (schema.name.as_str(), schema.oid))
+        .collect();
     let tables = catalog
         .relations
         .iter()
-        .filter(|it| chosen.contains(&it.layout.oid));
-    let published = tables.filter(|it| it.standing.membership.is_some());
+        .filter(|table| chosen.contains(&table.layout.oid));
+    let published = tables.filter(|table| table.standing.membership.is_some());
     let describe = |name: &str| {
         let key = ObjectKey::new(PG_NAMESPACE, oids.get(name).copied().unwrap_or(PUBLIC));
         (key, format!("schema {}", name.escape_debug()))
     };
-    published.map(|it| describe(&it.layout.schema)).collect()
+    published
+        .map(|table| describe(&table.layout.schema))
+        .collect()
 }
 
 /// Returns the defining text of each object, by name.

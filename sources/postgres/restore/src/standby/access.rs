@@ -48,7 +48,10 @@ async fn change_each(
     let rows = query_rows(session, CONTEXT, query).await?;
     change(
         session,
-        &String::from_iter(rows.iter().map(|row| write(row.text(0)))),
+        &rows
+            .iter()
+            .map(|row| write(row.text(0)))
+            .collect::<String>(),
     )
     .await
 }
@@ -64,8 +67,8 @@ pub(super) async fn restrict(session: &Session) -> Result<(), Fault> {
 }
 
 pub(super) async fn restrict_functions(session: &Session) -> Result<(), Fault> {
-    change_each(session, DEFINER_FUNCTIONS, |it| {
-        format!("REVOKE EXECUTE ON ROUTINE {it} FROM PUBLIC;")
+    change_each(session, DEFINER_FUNCTIONS, |routine| {
+        format!("REVOKE EXECUTE ON ROUTINE {routine} FROM PUBLIC;")
     })
     .await
 }
@@ -84,8 +87,8 @@ pub(super) async fn release(session: &Session) -> Result<(), Fault> {
 }
 
 pub(super) async fn release_functions(session: &Session) -> Result<(), Fault> {
-    change_each(session, DEFINER_FUNCTIONS, |it| {
-        format!("GRANT EXECUTE ON ROUTINE {it} TO PUBLIC;")
+    change_each(session, DEFINER_FUNCTIONS, |routine| {
+        format!("GRANT EXECUTE ON ROUTINE {routine} TO PUBLIC;")
     })
     .await
 }
@@ -127,15 +130,15 @@ pub(super) async fn replace_reader(
         return Ok(());
     }
     let roles = crate::plan::roles(session).await?;
-    if let Some(role) = old.filter(|it| roles.contains(*it)) {
-        change_each(session, READER_PRIVILEGES, |it| {
-            format!("REVOKE {it} FROM {};", quote(role))
+    if let Some(role) = old.filter(|role| roles.contains(*role)) {
+        change_each(session, READER_PRIVILEGES, |privilege| {
+            format!("REVOKE {privilege} FROM {};", quote(role))
         })
         .await?;
     }
-    if let Some(role) = new.filter(|it| roles.contains(*it)) {
-        change_each(session, READER_PRIVILEGES, |it| {
-            format!("GRANT {it} TO {};", quote(role))
+    if let Some(role) = new.filter(|role| roles.contains(*role)) {
+        change_each(session, READER_PRIVILEGES, |privilege| {
+            format!("GRANT {privilege} TO {};", quote(role))
         })
         .await?;
     }

@@ -36,7 +36,7 @@ pub(super) fn is_early(entry: &Entry) -> bool {
 /// Returns all that a restore takes from an entry, except for its owner.
 pub(super) fn describe_entry(entry: &Entry) -> String {
     let storage =
-        [&entry.tablespace, &entry.access_method].map(|it| it.as_deref().unwrap_or_default());
+        [&entry.tablespace, &entry.access_method].map(|name| name.as_deref().unwrap_or_default());
     format!("{}\0{}\0", entry.definition, storage.join("\0"))
 }
 
@@ -71,8 +71,8 @@ impl DatabaseSchema {
     /// Returns what is equal for two states if a step between them changes no definition.
     pub(super) fn hash_early(&self, catalog: &DatabaseCatalog) -> Result<String, Fault> {
         let is_early = self.choose_present();
-        let early = self.archive.entries.iter().filter(|it| is_early(it));
-        let mut texts = Vec::from_iter(early.map(describe_entry));
+        let early = self.archive.entries.iter().filter(|entry| is_early(entry));
+        let mut texts: Vec<_> = early.map(describe_entry).collect();
         texts.sort();
         let public = (catalog.facts.has_public, catalog.facts.has_public_comment);
         Ok(hash(&to_json(&(
@@ -110,7 +110,10 @@ impl DatabaseSchema {
     pub(super) fn plan_late(&self) -> Plan {
         let is_early = self.choose_early();
         let mut late = self.subset.clone();
-        let mut early = Vec::from_iter(late.entries.extract_if(.., |it| is_early(it)));
+        let mut early: Vec<_> = late
+            .entries
+            .extract_if(.., |entry| is_early(entry))
+            .collect();
         // A column's sequence can only have the owner of its table.
         early.sort_by_key(|entry| entry.kind() == Kind::Sequence);
         let owners = early

@@ -107,9 +107,9 @@ impl<'a> LargeObjectStep<'a> {
             layer_end: state
                 .stored_layers()
                 .last()
-                .map(|it| it.catalog.end)
+                .map(|layer| layer.catalog.end)
                 .unwrap_or_default(),
-            copies: state.point().map(|it| it.list_copies(PG_LARGEOBJECT)),
+            copies: state.point().map(|point| point.list_copies(PG_LARGEOBJECT)),
         };
         let difference = match old.filter(|_| is_continued) {
             Some(old) if old == new || old.copies.is_some() && old.copies == new.copies => {
@@ -224,11 +224,11 @@ async fn exchange_pages(
             writer.put(&page).await?;
             last_added = Some(page);
         }
-        let written = last_added.as_ref().filter(|it| it.oid == old.oid);
+        let written = last_added.as_ref().filter(|page| page.oid == old.oid);
         let is_replaced =
-            written.is_some_and(|it| it.offset == old.offset && it.end() >= old.end());
+            written.is_some_and(|page| page.offset == old.offset && page.end() >= old.end());
         if !is_replaced && last_cut.replace(old.oid) != Some(old.oid) {
-            let size = written.map_or(0, |it| it.end());
+            let size = written.map_or(0, |page| page.end());
             writer.cut(OidRange::of(old.oid), size).await?;
         }
     }
@@ -291,7 +291,7 @@ pub(super) async fn complete(
     let mut after = Oid(0);
     for (number, name) in lists.iter().enumerate() {
         let mut objects = read_list(database, name, layer_reader).await?;
-        let upto = objects.last().map_or(after, |it| it.oid);
+        let upto = objects.last().map_or(after, |object| object.oid);
         remove_others(session, OidRange { after, upto }, &objects).await?;
         for object in &mut objects {
             for_roles(object, roles, &session.info().user, options);
@@ -321,7 +321,7 @@ async fn remove_others(
         "SELECT pg_catalog.lo_unlink(oid) FROM (SELECT oid FROM pg_catalog.pg_largeobject_metadata \
          WHERE oid > $1 AND oid <= $2 AND oid NOT IN (SELECT pg_catalog.unnest($3::pg_catalog.oid[])) LIMIT {MAX_REMOVALS}) AS others"
     );
-    let kept = Vec::from_iter(kept.iter().map(|it| it.oid.0));
+    let kept: Vec<_> = kept.iter().map(|object| object.oid.0).collect();
     loop {
         let removed = session
             .query(&sql, &[&range.after.0, &range.upto.0, &kept])

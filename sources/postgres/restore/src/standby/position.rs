@@ -129,7 +129,7 @@ impl TableRecord {
             let record = Self {
                 form: SourceTable::of(layout).hash()?,
                 file: layout.file_node,
-                copies: point.map(|it| it.list_copies(layout.oid)),
+                copies: point.map(|point| point.list_copies(layout.oid)),
             };
             records.insert(layout.oid, record);
         }
@@ -207,7 +207,7 @@ impl StandbyPosition {
         let layer_end = state
             .stored_layers()
             .last()
-            .map(|it| it.catalog.end)
+            .map(|layer| layer.catalog.end)
             .unwrap_or_default();
         let has_same_log = self.shares_log_with(state)?;
         self.version = VERSION;

@@ -49,8 +49,13 @@ async fn report_missing_rows(
     if mark_unlogged_rows(&session).await? {
         return Ok(());
     }
-    let layouts = database.state.relations.iter().map(|it| &it.layout);
-    for layout in layouts.filter(|it| it.handling == Handling::Whole(WholeReason::Unlogged)) {
+    let layouts = database
+        .state
+        .relations
+        .iter()
+        .map(|relation| &relation.layout);
+    for layout in layouts.filter(|layout| layout.handling == Handling::Whole(WholeReason::Unlogged))
+    {
         let what = format!(
             "unlogged table {} lost its rows when the server crashed",
             layout.display_name().escape_debug()

@@ -76,7 +76,7 @@ pub(super) async fn read_mixed_names(
     let differences = Marks::of_standby().row_differences(session).await?;
     Ok(differences
         .into_values()
-        .flat_map(|it| it.partitions)
+        .flat_map(|difference| difference.partitions)
         .collect())
 }
 
@@ -84,15 +84,19 @@ pub(super) async fn read_mixed_names(
 fn list_siblings(state: &DatabaseState, partition: Oid) -> Result<Vec<Oid>, Fault> {
     let catalog = &state.newest()?.catalog;
     let partitions = Partitions::new(catalog);
-    let parents = BTreeSet::from_iter(catalog.partitions.iter().map(|(_, parent)| *parent));
+    let parents: BTreeSet<_> = catalog
+        .partitions
+        .iter()
+        .map(|(_, parent)| *parent)
+        .collect();
     let trees = parents
         .into_iter()
-        .map(|it| partitions.of(it))
-        .filter(|tree| tree.iter().any(|it| it.layout.oid == partition));
+        .map(|parent| partitions.of(parent))
+        .filter(|tree| tree.iter().any(|table| table.layout.oid == partition));
     Ok(trees
         .flatten()
-        .map(|it| it.layout.oid)
-        .filter(|it| state.relation(*it).is_some())
+        .map(|table| table.layout.oid)
+        .filter(|oid| state.relation(*oid).is_some())
         .collect())
 }
 

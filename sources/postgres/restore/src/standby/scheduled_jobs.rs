@@ -281,7 +281,9 @@ impl Restorer {
         if !is_present(session, layout).await? {
             return Ok(Some("the table is missing".to_owned()));
         }
-        let columns: Vec<String> = (layout.columns.iter())
+        let columns: Vec<String> = layout
+            .columns
+            .iter()
             .map(|column| format!("{} {}", quote(&column.name), column.type_name))
             .collect();
         let sql = format!(

@@ -178,7 +178,8 @@ impl SchemaChange<'_> {
         moved.tables = kept.find(&position.tables, &self.next.database().state)?;
         // A partition that was dropped or detached may have had the rows of others.
         let mixed = read_mixed_names(self.session).await?;
-        let is_mixed = |it: &SourceTable| mixed.contains(&(it.schema.clone(), it.name.clone()));
+        let is_mixed =
+            |table: &SourceTable| mixed.contains(&(table.schema.clone(), table.name.clone()));
         moved
             .tables
             .retain(|oid, _| !old.tables.get(oid).is_some_and(is_mixed));

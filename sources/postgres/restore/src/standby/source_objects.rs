@@ -69,8 +69,10 @@ pub(super) fn write_extension_title(name: &str) -> String {
 
 impl SourceObjects {
     pub(super) fn of(entries: &[Entry], catalog: &DatabaseCatalog) -> Self {
-        let tables = entries.iter().filter(|it| it.is_table());
-        let tables = BTreeMap::from_iter(tables.map(|it| ((&it.schema, &it.name), it.oid)));
+        let tables = entries.iter().filter(|entry| entry.is_table());
+        let tables: BTreeMap<_, _> = tables
+            .map(|table| ((&table.schema, &table.name), table.oid))
+            .collect();
         let identify = |entry: &Entry| {
             let oid = match entry.label.as_str() {
                 "TABLE ATTACH" => *tables.get(&(&entry.schema, &entry.name))?,
@@ -78,10 +80,12 @@ impl SourceObjects {
             };
             is_alterable(entry).then(|| (write_title(entry), oid))
         };
-        let layouts = catalog.relations.iter().map(|it| &it.layout);
+        let layouts = catalog.relations.iter().map(|entry| &entry.layout);
         Self {
             oids: entries.iter().filter_map(identify).collect(),
-            tables: layouts.map(|it| (it.oid, SourceTable::of(it))).collect(),
+            tables: layouts
+                .map(|layout| (layout.oid, SourceTable::of(layout)))
+                .collect(),
         }
     }
 
@@ -115,7 +119,7 @@ impl SourceTable {
             columns: layout
                 .columns
                 .iter()
-                .map(|it| (it.attnum, describe(it)))
+                .map(|column| (column.attnum, describe(column)))
                 .collect(),
             generated: layout.generated.clone(),
         }

@@ -93,16 +93,24 @@ impl<'a> TableChanges<'a> {
     fn list_keys(&self, is_wanted: fn(&Op) -> bool) -> impl StoredRows + use<> {
         let wanted = self
             .iterate()
-            .filter(move |it| !it.as_ref().is_ok_and(|change| !is_wanted(&change.op)));
+            .filter(move |read| !read.as_ref().is_ok_and(|change| !is_wanted(&change.op)));
         wanted.map(|change| {
-            Tuple::build(Vec::from_iter(change?.version.key.parts().map(Field::Value)).into_iter())
+            Tuple::build(
+                change?
+                    .version
+                    .key
+                    .parts()
+                    .map(Field::Value)
+                    .collect::<Vec<_>>()
+                    .into_iter(),
+            )
         })
     }
 
     fn list_rows(&self, deleted: Option<ChangedKeys>) -> impl StoredRows + use<> {
         self.iterate().filter_map(move |change| {
             change
-                .and_then(|it| complete_row(it, deleted.as_ref()))
+                .and_then(|change| complete_row(change, deleted.as_ref()))
                 .transpose()
         })
     }
@@ -116,7 +124,7 @@ fn complete_row(change: FoldEntry, deleted: Option<&ChangedKeys>) -> Result<Opti
         Op::Put { row, origin } => (row, origin.unwrap_or(change.version.key)),
     };
     match deleted
-        .map(|it| it.find(Oid(0), &origin))
+        .map(|deleted| deleted.find(Oid(0), &origin))
         .transpose()?
         .flatten()
     {
@@ -210,19 +218,21 @@ impl TableWriter<'_> {
         }
         let columns = &self.layout.columns;
         let staged = self.stage(columns.clone(), changes.list_rows(None)).await?;
-        let names = Vec::from_iter(columns.iter().map(|it| self.spelling.identifier(&it.name)));
+        let names: Vec<_> = columns
+            .iter()
+            .map(|column| self.spelling.identifier(&column.name))
+            .collect();
         // An identity cannot be set. Keys of other types may be equal, and yet differ.
         let is_fixed = |place: usize| {
             self.layout.key.contains(&place)
                 && [Type::INT2, Type::INT4, Type::INT8]
                     .iter()
-                    .any(|it| it.oid() == columns[place].type_oid.0)
+                    .any(|integer| integer.oid() == columns[place].type_oid.0)
         };
-        let settings = Vec::from_iter(
-            (0..columns.len())
-                .filter(|it| !is_fixed(*it))
-                .map(|it| format!("{} = s.k{it}", names[it])),
-        );
+        let settings: Vec<_> = (0..columns.len())
+            .filter(|place| !is_fixed(*place))
+            .map(|place| format!("{} = s.k{place}", names[place]))
+            .collect();
         let table = &self.table;
         let condition = &conditions.with_rows;
         let update = format!(
@@ -284,10 +294,10 @@ impl TableWriter<'_> {
                     self.spelling.identifier(&column.name)
                 )
             });
-            Vec::from_iter(tests).join(" AND ")
+            tests.collect::<Vec<_>>().join(" AND ")
         };
         Ok((operators.len() == key.len()).then(|| KeyConditions {
-            with_keys: write(&Vec::from_iter(0..key.len())),
+            with_keys: write(&(0..key.len()).collect::<Vec<_>>()),
             with_rows: write(key),
         }))
     }

@@ -86,11 +86,11 @@ impl MatchedRows {
     }
 
     fn with_partner(mut self) -> impl StoredRows {
-        std::iter::from_fn(move || self.read_next(true).transpose()).map(|it| Ok(it?.1))
+        std::iter::from_fn(move || self.read_next(true).transpose()).map(|entry| Ok(entry?.1))
     }
 
     fn without_partner(mut self) -> impl StoredRows {
-        std::iter::from_fn(move || self.read_next(false).transpose()).map(|it| Ok(it?.1))
+        std::iter::from_fn(move || self.read_next(false).transpose()).map(|entry| Ok(entry?.1))
     }
 
     fn read_next(&mut self, has_partner: bool) -> Result<Option<(Key, Tuple)>, Fault> {
@@ -114,7 +114,7 @@ impl MatchedRows {
             let order = self
                 .ahead
                 .as_ref()
-                .map(|it| it.version.key.parts().next().cmp(&key.parts().next()));
+                .map(|entry| entry.version.key.parts().next().cmp(&key.parts().next()));
             if order.is_none_or(Ordering::is_gt) {
                 return Ok(false);
             }
@@ -346,7 +346,7 @@ impl TableWriter<'_> {
         let mut columns = self.list_columns();
         columns.push("t.ctid".to_owned());
         let add = move |sorter: &mut DigestSorter, row: Tuple| {
-            let mut fields = Vec::from_iter(row.fields());
+            let mut fields: Vec<_> = row.fields().collect();
             let address = fields.pop();
             let digest = sorter.digest(Tuple::build(fields.into_iter())?.bytes())?;
             match &digests {

@@ -95,7 +95,7 @@ impl<'a> TableWriter<'a> {
             identity: catalog.identity_of(layout),
             has_ordered_key: layout
                 .key_columns()
-                .all(|it| ValueShape::of_column(it, catalog.shapes.as_ref()).has_order()),
+                .all(|column| ValueShape::of_column(column, catalog.shapes.as_ref()).has_order()),
             target,
             spelling,
             table: spelling.qualified(&layout.schema, &layout.name),
@@ -259,7 +259,7 @@ impl<'a> TableWriter<'a> {
             while bytes < BATCH_BYTES && !is_over {
                 let row = rows.next().await?;
                 is_over = row.is_none();
-                bytes += row.as_ref().map_or(0, |it| it.bytes().len());
+                bytes += row.as_ref().map_or(0, |row| row.bytes().len());
                 batch.extend(row);
             }
             let taking = self.scratch.blocking(move |_| {

@@ -24,7 +24,7 @@ impl WriteOrder {
         let ranks = state
             .relations
             .iter()
-            .map(|it| (it.layout.oid, reads.rank(&it.layout)));
+            .map(|relation| (relation.layout.oid, reads.rank(&relation.layout)));
         Ok(Self {
             readers: ranks.filter(|(_, rank)| rank.reads_tables()).collect(),
         })
@@ -36,18 +36,21 @@ impl WriteOrder {
 
     /// Whether a function may read any table or large object.
     pub(super) fn reads_anything(&self) -> bool {
-        self.readers.values().any(|it| it.is_dynamic)
+        self.readers.values().any(|rank| rank.is_dynamic)
     }
 
     /// Returns the tables with a generated column that reads, in order.
     pub(super) fn list_computed(&self) -> Vec<Oid> {
-        let computed = self.readers.iter().filter(|(_, it)| it.has_reading_column);
+        let computed = self
+            .readers
+            .iter()
+            .filter(|(_, rank)| rank.has_reading_column);
         self.sort(computed.map(|(table, _)| table))
     }
 
     pub(super) fn sort<'a>(&self, tables: impl IntoIterator<Item = &'a Oid>) -> Vec<Oid> {
-        let mut tables = Vec::from_iter(tables.into_iter().copied());
-        tables.sort_by_key(|it| self.readers.get(it));
+        let mut tables: Vec<_> = tables.into_iter().copied().collect();
+        tables.sort_by_key(|table| self.readers.get(table));
         tables
     }
 }

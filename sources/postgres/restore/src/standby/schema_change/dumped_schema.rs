@@ -56,8 +56,8 @@ impl DumpedSchema {
         let (mut defaults, others): (Vec<_>, Vec<_>) = archive
             .entries
             .into_iter()
-            .partition(|it| it.label == "DEFAULT");
-        let places = BTreeMap::from_iter(others.iter().map(|it| it.id).zip(0_usize..));
+            .partition(|entry| entry.label == "DEFAULT");
+        let places: BTreeMap<_, _> = others.iter().map(|entry| entry.id).zip(0_usize..).collect();
         let describe = |entry: Entry| {
             let mut text = describe_entry(&entry);
             if entry.is_table() && source_major < NAMES_NOT_NULL {
@@ -70,14 +70,14 @@ impl DumpedSchema {
                 entry,
             }
         };
-        let mut objects = Vec::from_iter(others.into_iter().map(describe));
+        let mut objects: Vec<_> = others.into_iter().map(describe).collect();
         defaults.sort_by(|one, other| one.name.cmp(&other.name));
         for default in defaults {
-            let is_owner = |it: &DumpedObject| {
-                it.entry.kind() != Kind::Function
+            let is_owner = |object: &DumpedObject| {
+                object.entry.kind() != Kind::Function
                     && default
                         .definition
-                        .starts_with(&format!("ALTER TABLE ONLY {} ", it.quote()))
+                        .starts_with(&format!("ALTER TABLE ONLY {} ", object.quote()))
             };
             let mut needed = default.needs.iter().filter_map(|id| places.get(id));
             match needed.find(|place| is_owner(&objects[**place])) {
@@ -94,7 +94,11 @@ impl DumpedSchema {
     /// Returns the titles of the objects that are not the same in both.
     pub(super) fn list_differences(&self, other: &Self) -> BTreeSet<String> {
         let [own, other] = [self, other].map(|schema| {
-            BTreeSet::from_iter(schema.objects.iter().map(|it| (&it.title, &it.text)))
+            schema
+                .objects
+                .iter()
+                .map(|object| (&object.title, &object.text))
+                .collect::<BTreeSet<_>>()
         });
         own.symmetric_difference(&other)
             .map(|(title, _)| String::clone(title))

@@ -62,7 +62,7 @@ fn mentions(text: &str, entry: &Entry) -> bool {
         .unwrap_or_default()
         .to_lowercase();
     let text = text.to_lowercase();
-    let is_letter = |it: char| it.is_alphanumeric() || it == '_';
+    let is_letter = |character: char| character.is_alphanumeric() || character == '_';
     text.match_indices(&name).any(|(start, _)| {
         let (before, rest) = text.split_at(start);
         !before.ends_with(is_letter) && !rest.split_at(name.len()).1.starts_with(is_letter)
@@ -74,23 +74,23 @@ fn find_partners(
     [old, new]: [&DumpedSchema; 2],
     [then, now]: [&SourceObjects; 2],
 ) -> Vec<Option<PairId>> {
-    let identify = |it: &DumpedObject, source: &SourceObjects| {
-        Some((it.entry.label.clone(), *source.oids.get(&it.title)?))
+    let identify = |object: &DumpedObject, source: &SourceObjects| {
+        Some((object.entry.label.clone(), *source.oids.get(&object.title)?))
     };
     let olds = || old.objects.iter().enumerate();
-    let mut by_oid =
-        BTreeMap::from_iter(olds().filter_map(|(id, it)| Some((identify(it, then)?, id))));
-    let mut partners = Vec::from_iter(
-        new.objects
-            .iter()
-            .map(|it| by_oid.remove(&identify(it, now)?)),
-    );
-    let taken = BTreeSet::from_iter(partners.iter().flatten().copied());
-    let mut by_title = BTreeMap::from_iter(
-        olds()
-            .filter(|(id, _)| !taken.contains(id))
-            .map(|(id, it)| (&it.title, id)),
-    );
+    let mut by_oid: BTreeMap<_, _> = olds()
+        .filter_map(|(id, object)| Some((identify(object, then)?, id)))
+        .collect();
+    let mut partners: Vec<_> = new
+        .objects
+        .iter()
+        .map(|object| by_oid.remove(&identify(object, now)?))
+        .collect();
+    let taken: BTreeSet<_> = partners.iter().flatten().copied().collect();
+    let mut by_title: BTreeMap<_, _> = olds()
+        .filter(|(id, _)| !taken.contains(id))
+        .map(|(id, object)| (&object.title, id))
+        .collect();
     for (partner, object) in partners.iter_mut().zip(&new.objects) {
         if partner.is_none() && object.entry.kind() != Kind::Table {
             *partner = by_title
@@ -106,17 +106,17 @@ fn resolve_needs(
     schema: &DumpedSchema,
     ids: impl Iterator<Item = PairId>,
 ) -> Vec<BTreeSet<PairId>> {
-    let entries = || schema.objects.iter().map(|it| &it.entry);
+    let entries = || schema.objects.iter().map(|object| &object.entry);
     let needed = entries()
         .zip(ids)
         .filter(|(entry, _)| entry.kind() != Kind::Schema);
-    let ids = BTreeMap::from_iter(needed.map(|(entry, id)| (entry.id, id)));
+    let ids: BTreeMap<_, _> = needed.map(|(entry, id)| (entry.id, id)).collect();
     entries()
         .map(|entry| {
             entry
                 .needs
                 .iter()
-                .filter_map(|it| ids.get(it).copied())
+                .filter_map(|need| ids.get(need).copied())
                 .collect()
         })
         .collect()
@@ -130,20 +130,25 @@ impl<'a> Guess<'a> {
     ) -> Self {
         let mut guess = Self::pair(schemas, sources, tables);
         let schemas = guess.map_schemas();
-        let is_alterable = |it: &KeptObject<'_>| match it.kind() {
-            Kind::Table => it.table.is_some_and(|table| !table.is_rewritten),
-            Kind::Function if it.old.entry.name != it.new.entry.name => false,
+        let is_alterable = |kept: &KeptObject<'_>| match kept.kind() {
+            Kind::Table => kept.table.is_some_and(|table| !table.is_rewritten),
+            Kind::Function if kept.old.entry.name != kept.new.entry.name => false,
             Kind::Function
-                if schemas.get(it.old.schema()).unwrap_or(&it.old.schema()) != &it.new.schema() =>
+                if schemas.get(kept.old.schema()).unwrap_or(&kept.old.schema())
+                    != &kept.new.schema() =>
             {
                 false
             }
-            _ => is_alterable(&it.new.entry) || !it.has_changed(),
+            _ => is_alterable(&kept.new.entry) || !kept.has_changed(),
         };
-        let kept = BTreeSet::from_iter(guess.list_kept().filter(is_alterable).map(|it| it.id));
+        let kept: BTreeSet<_> = guess
+            .list_kept()
+            .filter(is_alterable)
+            .map(|kept| kept.id)
+            .collect();
         let reshaped = guess.select(|pair| {
             pair.table
-                .is_some_and(|it| it.is_retyped || !it.dropped.is_empty())
+                .is_some_and(|change| change.is_retyped || !change.dropped.is_empty())
         });
         let mut replaced =
             guess.select(|pair| is_view(pair.entry) && !pair.needs.is_disjoint(&reshaped));
@@ -167,11 +172,13 @@ impl<'a> Guess<'a> {
             new_needs: BTreeSet::new(),
         };
         let olds = old.objects.iter().zip(resolve_needs(old, 0..));
-        let mut pairs = Vec::from_iter(olds.map(|(object, needs)| Pair {
-            old: Some(object),
-            needs,
-            ..start(object)
-        }));
+        let mut pairs: Vec<_> = olds
+            .map(|(object, needs)| Pair {
+                old: Some(object),
+                needs,
+                ..start(object)
+            })
+            .collect();
         let mut new_order = Vec::new();
         for (object, partner) in new.objects.iter().zip(find_partners([old, new], sources)) {
             new_order.push(partner.unwrap_or(pairs.len()));
@@ -186,7 +193,7 @@ impl<'a> Guess<'a> {
             let pair = &mut pairs[*id];
             pair.entry = &object.entry;
             pair.new = Some(object);
-            pair.table = oid.and_then(|it| tables.get(it));
+            pair.table = oid.and_then(|oid| tables.get(oid));
             pair.new_needs = needs;
         }
         Self {
@@ -210,11 +217,11 @@ impl<'a> Guess<'a> {
             entry.kind() == Kind::Function
                 || ["TEXT SEARCH", "OPERATOR", "CAST"]
                     .iter()
-                    .any(|it| entry.label.starts_with(it))
+                    .any(|prefix| entry.label.starts_with(prefix))
         };
         let mut changed = BTreeSet::new();
         let mut found = self.select(|pair| {
-            is_code(pair.entry) && pair.old.map(|it| &it.text) != pair.new.map(|it| &it.text)
+            is_code(pair.entry) && pair.old.map(|old| &old.text) != pair.new.map(|new| &new.text)
         });
         let names = |text: &str, ids: &BTreeSet<PairId>| {
             ids.iter().any(|id| mentions(text, self.pairs[*id].entry))
@@ -258,7 +265,7 @@ impl<'a> Guess<'a> {
         let used = culprits
             .iter()
             .flat_map(|id| &self.pairs[*id].needs | &self.pairs[*id].new_needs);
-        let used = &BTreeSet::from_iter(used) - &self.replaced;
+        let used = &used.collect::<BTreeSet<_>>() - &self.replaced;
         let tables = self.select(|pair| pair.entry.kind() == Kind::Table);
         let choices = [
             &(culprits - &tables) - &self.replaced,
@@ -270,7 +277,7 @@ impl<'a> Guess<'a> {
         ];
         choices
             .into_iter()
-            .find(|it| !it.is_empty())
+            .find(|choice| !choice.is_empty())
             .map(|ids| self.replace(ids))
             .is_some()
     }
@@ -281,10 +288,13 @@ impl<'a> Guess<'a> {
             .iter()
             .enumerate()
             .filter_map(|(id, pair)| Some((id, pair.old?)));
-        let ids = BTreeMap::from_iter(olds.chain(self.list_new()).map(|(id, it)| (&it.title, id)));
+        let ids: BTreeMap<_, _> = olds
+            .chain(self.list_new())
+            .map(|(id, object)| (&object.title, id))
+            .collect();
         titles
             .iter()
-            .filter_map(|it| ids.get(it).copied())
+            .filter_map(|title| ids.get(title).copied())
             .collect()
     }
 
@@ -326,8 +336,8 @@ impl<'a> Guess<'a> {
         self.pairs[id]
             .needs
             .iter()
-            .filter_map(|it| self.find_kept(*it))
-            .find(|it| it.kind() == Kind::Table)
+            .filter_map(|need| self.find_kept(*need))
+            .find(|kept| kept.kind() == Kind::Table)
     }
 
     pub(super) fn needs_replaced(&self, id: PairId) -> bool {
@@ -336,9 +346,14 @@ impl<'a> Guess<'a> {
 
     /// Returns the new names of the kept schemas by their old ones.
     fn map_schemas(&self) -> BTreeMap<&'a str, &'a str> {
-        let schemas = self.list_kept().filter(|it| it.kind() == Kind::Schema);
+        let schemas = self.list_kept().filter(|kept| kept.kind() == Kind::Schema);
         schemas
-            .map(|it| (it.old.entry.name.as_str(), it.new.entry.name.as_str()))
+            .map(|schema| {
+                (
+                    schema.old.entry.name.as_str(),
+                    schema.new.entry.name.as_str(),
+                )
+            })
             .collect()
     }
 }

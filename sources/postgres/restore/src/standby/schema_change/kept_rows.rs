@@ -29,7 +29,7 @@ struct OwnTable {
 
 impl OwnTable {
     fn last_column(&self) -> Option<i16> {
-        self.columns.values().map(|it| it.attnum).max()
+        self.columns.values().map(|column| column.attnum).max()
     }
 }
 
@@ -62,7 +62,7 @@ impl OwnTables {
             table.file = FileNode(row.get(2));
             let older_rows = match row
                 .get::<_, Option<&[u8]>>(5)
-                .and_then(|it| it.get(ARRAY_HEADER..))
+                .and_then(|array| array.get(ARRAY_HEADER..))
             {
                 Some(value) if value.is_ascii() || !is_converted => {
                     OlderValue::Binary(value.to_vec())
@@ -101,7 +101,7 @@ impl KeptRows<'_> {
         state: &DatabaseState,
     ) -> Result<BTreeMap<Oid, TableRecord>, Fault> {
         let mut kept = BTreeMap::new();
-        for layout in state.relations.iter().map(|it| &it.layout) {
+        for layout in state.relations.iter().map(|relation| &relation.layout) {
             if let Some((record, old)) = records
                 .get(&layout.oid)
                 .zip(self.objects.tables.get(&layout.oid))
@@ -135,10 +135,10 @@ impl KeptRows<'_> {
             Some(then) => before
                 .columns
                 .get(&then.name)
-                .is_some_and(|it| it.attnum == own.attnum),
+                .is_some_and(|earlier| earlier.attnum == own.attnum),
             None => {
                 let value = find_value(&added, column.attnum)
-                    .map_or(OlderValue::Null, |it| OlderValue::Binary(it.to_vec()));
+                    .map_or(OlderValue::Null, |bytes| OlderValue::Binary(bytes.to_vec()));
                 Some(own.attnum) > last && own.older_rows == value
             }
         };

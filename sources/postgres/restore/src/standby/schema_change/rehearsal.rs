@@ -114,17 +114,19 @@ pub(super) async fn write_labels(
         )
     };
     let mut statements = Vec::new();
-    let types = Vec::from_iter(
-        guess
-            .list_kept()
-            .filter(|it| it.kind() == Kind::Type && it.has_changed()),
-    );
+    let types: Vec<_> = guess
+        .list_kept()
+        .filter(|kept| kept.kind() == Kind::Type && kept.has_changed())
+        .collect();
     for kept in types {
         let present = read_catalog(standby, &select(kept.old)).await?;
         let mut place = String::new();
         for row in read_catalog(model, &select(kept.new)).await? {
             let label = literal(&row.text(0));
-            if !present.iter().any(|it| it.maybe(0) == row.maybe(0)) {
+            if !present
+                .iter()
+                .any(|existing| existing.maybe(0) == row.maybe(0))
+            {
                 statements.push(format!(
                     "ALTER TYPE {} ADD VALUE {label} {place};",
                     kept.old.quote()
@@ -158,11 +160,16 @@ fn write_release(object: &DumpedObject) -> Option<String> {
 fn index_owners<'a>(
     objects: impl Iterator<Item = Subject<'a>>,
 ) -> BTreeMap<QualifiedName, Subject<'a>> {
-    let owners = objects.filter(|(_, it)| {
-        it.entry.is_table() || matches!(it.entry.kind(), Kind::View | Kind::Type)
+    let owners = objects.filter(|(_, object)| {
+        object.entry.is_table() || matches!(object.entry.kind(), Kind::View | Kind::Type)
     });
     owners
-        .map(|(id, it)| (QualifiedName::new(it.schema(), &it.entry.name), (id, it)))
+        .map(|(id, object)| {
+            (
+                QualifiedName::new(object.schema(), &object.entry.name),
+                (id, object),
+            )
+        })
         .collect()
 }
 
@@ -197,12 +204,14 @@ impl<'a> Rehearsal<'a> {
         self.alter_columns().await?;
         self.remove_properties(&wanted).await?;
         self.create(Phase::AfterColumns).await?;
-        self.check_done(|it| it.kind() == Kind::Table)?;
+        self.check_done(|entry| entry.kind() == Kind::Table)?;
         let before_rows = std::mem::take(&mut self.done);
 
-        self.add_properties(&wanted, |it| !it.is_inherited).await?;
+        self.add_properties(&wanted, |property| !property.is_inherited)
+            .await?;
         self.create(Phase::AfterRows).await?;
-        self.add_properties(&wanted, |it| it.is_inherited).await?;
+        self.add_properties(&wanted, |property| property.is_inherited)
+            .await?;
         self.rename_not_nulls().await?;
         self.create(Phase::Attaching).await?;
         self.check_done(|_| true)?;
@@ -238,7 +247,7 @@ impl<'a> Rehearsal<'a> {
             for mut attempt in std::mem::take(&mut self.waiting) {
                 attempt.fault = self.try_statement(&attempt).await?;
                 self.waiting
-                    .extend(Some(attempt).filter(|it| it.fault.is_some()));
+                    .extend(Some(attempt).filter(|attempt| attempt.fault.is_some()));
             }
             if self.waiting.len() == count {
                 return Ok(());
@@ -261,18 +270,23 @@ impl<'a> Rehearsal<'a> {
             });
             return Ok(None);
         };
-        let is_gone =
-            attempt.is_removal && GONE.iter().any(|it| sql_state(&fault) == Some(it.code()));
+        let is_gone = attempt.is_removal
+            && GONE
+                .iter()
+                .any(|state| sql_state(&fault) == Some(state.code()));
         Ok(Some(fault).filter(|_| !is_gone))
     }
 
     /// Fails if a statement is left for an object that cannot wait.
     fn check_done(&self, is_due: impl Fn(&Entry) -> bool) -> Result<(), RehearsalError> {
-        let mut due = self.waiting.iter().filter(|it| is_due(&it.subject.1.entry));
-        let stuck = due.find_map(|it| {
+        let mut due = self
+            .waiting
+            .iter()
+            .filter(|attempt| is_due(&attempt.subject.1.entry));
+        let stuck = due.find_map(|attempt| {
             Some(RehearsalError::Stuck {
-                culprit: it.subject.0,
-                fault: it.fault.clone()?,
+                culprit: attempt.subject.0,
+                fault: attempt.fault.clone()?,
             })
         });
         stuck.map_or(Ok(()), Err)
@@ -294,8 +308,8 @@ impl<'a> Rehearsal<'a> {
         self.run_waiting().await?;
         let tables = guess
             .list_kept()
-            .filter(|it| guess.needs_replaced(it.id))
-            .map(|it| (it.id, it.old));
+            .filter(|kept| guess.needs_replaced(kept.id))
+            .map(|kept| (kept.id, kept.old));
         // A table that is dropped may need a function that needs it.
         let owners = index_owners(tables.chain(guess.list_dropped()));
         for property in Property::list(self.twin).await?.into_values() {
@@ -322,7 +336,7 @@ impl<'a> Rehearsal<'a> {
         for kept in self
             .guess
             .list_kept()
-            .filter(|it| it.kind() == Kind::Function && it.has_changed())
+            .filter(|kept| kept.kind() == Kind::Function && kept.has_changed())
         {
             self.queue(
                 (kept.id, kept.new),
@@ -338,7 +352,7 @@ impl<'a> Rehearsal<'a> {
         for subject in self
             .guess
             .list_created()
-            .filter(|(_, it)| Phase::of(&it.entry) == phase)
+            .filter(|(_, object)| Phase::of(&object.entry) == phase)
         {
             self.queue(subject, subject.1.step.sql.clone());
         }
@@ -349,7 +363,7 @@ impl<'a> Rehearsal<'a> {
         &mut self,
         wanted: &BTreeMap<String, Property>,
     ) -> Result<(), Fault> {
-        let owners = index_owners(self.guess.list_kept().map(|it| (it.id, it.new)));
+        let owners = index_owners(self.guess.list_kept().map(|kept| (kept.id, kept.new)));
         for (sql, property) in Property::list(self.twin).await? {
             if let Some(owner) = owners
                 .get(&property.owner)

@@ -46,21 +46,21 @@ impl TableChange {
             let has_new_file = files.is_some_and(|(then, now)| then.file != now.layout.file_node);
             let mut change = Self::find(then, now, has_new_file);
             let added = added_values(&state.layers, *oid).into_iter().flatten();
-            change.added.extend(
-                added.filter_map(|it| Some((now.columns.get(&it.attnum)?.name.clone(), it.value))),
-            );
+            change.added.extend(added.filter_map(|column| {
+                Some((now.columns.get(&column.attnum)?.name.clone(), column.value))
+            }));
             changes.insert(*oid, change);
         }
         // The backup lacks the columns of a partitioned table, through which its partitions get theirs.
         let partitions = Partitions::new(&state.newest()?.catalog);
-        for oid in new.tables.keys().filter(|it| old.tables.contains_key(it)) {
+        for oid in new.tables.keys().filter(|oid| old.tables.contains_key(oid)) {
             let leaves = partitions
                 .of(*oid)
                 .into_iter()
-                .filter(|it| it.layout.handling.has_rows());
+                .filter(|partition| partition.layout.handling.has_rows());
             let best = leaves
-                .filter_map(|it| changes.get(&it.layout.oid))
-                .min_by_key(|it| (it.is_rewritten, Reverse(it.added.len())));
+                .filter_map(|leaf| changes.get(&leaf.layout.oid))
+                .min_by_key(|change| (change.is_rewritten, Reverse(change.added.len())));
             if let Some(change) = best.cloned() {
                 changes.insert(*oid, change);
             }
@@ -69,7 +69,10 @@ impl TableChange {
     }
 
     fn find(old: &SourceTable, new: &SourceTable, has_new_file: bool) -> Self {
-        let has_more = new.columns.keys().any(|it| !old.columns.contains_key(it))
+        let has_more = new
+            .columns
+            .keys()
+            .any(|attnum| !old.columns.contains_key(attnum))
             || new.generated.len() > old.generated.len();
         let mut change = Self {
             is_rewritten: has_new_file && has_more,
@@ -93,7 +96,7 @@ impl TableChange {
         } else {
             change
                 .dropped
-                .extend(generated.filter(|it| !new.generated.contains(it)));
+                .extend(generated.filter(|name| !new.generated.contains(name)));
         }
         change.renamed.retain(|then, now| then != now);
         change

@@ -76,7 +76,7 @@ impl<'a> Rehearsal<'a> {
     fn list_tables(&self) -> Vec<(KeptObject<'a>, &'a TableChange)> {
         self.guess
             .list_kept()
-            .filter_map(|it| Some((it, it.table?)))
+            .filter_map(|kept| Some((kept, kept.table?)))
             .collect()
     }
 
@@ -140,8 +140,10 @@ impl<'a> Rehearsal<'a> {
                     collation,
                     ..
                 } = &column;
-                match present.iter().find(|it| it.name == column.name) {
-                    Some(it) if (&it.type_name, &it.collation) == (type_name, collation) => {}
+                match present.iter().find(|existing| existing.name == column.name) {
+                    Some(existing)
+                        if (&existing.type_name, &existing.collation) == (type_name, collation) => {
+                    }
                     Some(_) => actions.push(format!("ALTER {name} TYPE {type_name} {collation}")),
                     None => actions.push(format!(
                         "ADD {name} {type_name} {collation} {}",

@@ -31,25 +31,24 @@ struct Renames<'a> {
 impl<'a> Rehearsal<'a> {
     /// Also creates and drops schemas.
     pub(super) async fn rename_objects(&mut self) -> Result<(), RehearsalError> {
-        let dropped = Vec::from_iter(
-            self.guess
-                .list_dropped()
-                .filter(|(_, it)| it.entry.kind() == Kind::Schema),
-        );
-        let renamed = Vec::from_iter(
-            self.guess
-                .list_kept()
-                .filter(|it| it.kind() == Kind::Schema && it.has_changed()),
-        );
-        let mut schemas = BTreeMap::from_iter(
-            dropped
-                .iter()
-                .map(|(id, it)| (it.entry.name.as_str(), name_aside(*id))),
-        );
+        let dropped: Vec<_> = self
+            .guess
+            .list_dropped()
+            .filter(|(_, object)| object.entry.kind() == Kind::Schema)
+            .collect();
+        let renamed: Vec<_> = self
+            .guess
+            .list_kept()
+            .filter(|kept| kept.kind() == Kind::Schema && kept.has_changed())
+            .collect();
+        let mut schemas: BTreeMap<_, _> = dropped
+            .iter()
+            .map(|(id, schema)| (schema.entry.name.as_str(), name_aside(*id)))
+            .collect();
         schemas.extend(
             renamed
                 .iter()
-                .map(|it| (it.old.entry.name.as_str(), it.new.entry.name.clone())),
+                .map(|kept| (kept.old.entry.name.as_str(), kept.new.entry.name.clone())),
         );
         let renames = self.list_renames(&schemas);
 
@@ -60,7 +59,7 @@ impl<'a> Rehearsal<'a> {
         for subject @ (id, schema) in dropped
             .iter()
             .copied()
-            .chain(renamed.iter().map(|it| (it.id, it.old)))
+            .chain(renamed.iter().map(|kept| (kept.id, kept.old)))
         {
             self.queue(
                 subject,
@@ -99,7 +98,9 @@ impl<'a> Rehearsal<'a> {
             if kept.kind() == Kind::Extension
                 && kept.has_changed()
                 && let Some((_, schema)) = new.entry.definition.split_once(" WITH SCHEMA ")
-                && !schemas.values().any(|it| schema.starts_with(&quote(it)))
+                && !schemas
+                    .values()
+                    .any(|name| schema.starts_with(&quote(name)))
             {
                 renames.moves.push((
                     subject,
@@ -169,7 +170,7 @@ impl<'a> Rehearsal<'a> {
         };
         let wanted = read_catalog(self.model, NOT_NULLS).await?;
         let present = read_catalog(self.twin, NOT_NULLS).await?;
-        let wanted = BTreeMap::from_iter(wanted.iter().map(read));
+        let wanted: BTreeMap<_, _> = wanted.iter().map(read).collect();
         let owners = index_owners(self.guess.list_new());
         let others = std::mem::take(&mut self.waiting);
         for (column, from) in present.iter().map(read) {
