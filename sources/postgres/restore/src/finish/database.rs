@@ -1,0 +1,401 @@
+//! Finishes one database of a restore: completes and verifies the rows, and builds the objects that follow them.
+
+use futures::FutureExt;
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_layer::fingerprint::{TableSum, fingerprint};
+use holdfast_postgres_schema::{Kind, sequences};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_postgres_server::text_row::run;
+use holdfast_postgres_state::TableCheck;
+use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_types::{Fault, KeyRange, RowSum};
+use std::collections::BTreeSet;
+
+use super::comparison::sum_kept;
+use super::{keep_existing, remove_provider_sequences};
+use crate::load::absent_tables::{absent, is_of_extension, is_present};
+use crate::load::postponed_rows::postponed;
+use crate::load::table_reads::TableReads;
+use crate::load::{NoProgress, OnRejection, parts_of, postponed_rows, table_of};
+use crate::plan::definitions::DatabaseSchema;
+use crate::plan::needed_roles::is_original;
+use crate::select::sequence_values::sequence_values;
+use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
+use crate::{
+    DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter, Restorer,
+    Sums, TableRestore, TargetFacts,
+};
+
+/// The mark that the target's contents were verified. The objects that follow the rows are only
+/// created after it.
+const COMPARED: &str = "phase/compared";
+
+impl Restorer {
+    /// Checks a finished database as its roles see it. Only then does the database go whose name it took.
+    pub(super) async fn accept_database(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        new: &DatabaseRestore,
+        target: &TargetFacts,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<(), Fault> {
+        let mut name = new.hidden();
+        if new.spare.is_some() {
+            name = new
+                .published_name(&self.target.maintenance().await?)
+                .await?
+                .unwrap_or(name);
+        } else if !new.is_test() {
+            name = &new.name;
+        }
+        if database.chosen().is_none() {
+            let definitions = self
+                .definitions(restore, database, target, layer_reader)
+                .await?;
+            self.check_roles(restore, database, &definitions, name)
+                .await?;
+        }
+        if !new.replaces_any {
+            return Ok(());
+        }
+        let session = new.leave_database(self.target.maintenance().await?).await?;
+        let catalog = &database.newest()?.catalog;
+        let is_incomplete = restore.notes.has_problems()
+            || !restore.job_options.shortfalls.is_empty()
+            || database
+                .findings
+                .iter()
+                .cloned()
+                .chain(database.without.findings())
+                .any(|finding| finding.level == PlanLevel::Missing);
+        let reason_to_keep = if is_incomplete {
+            Some("the restore has problems")
+        } else if is_original(&session, catalog, &new.replaced()).await? {
+            Some("it is the one that was backed up, and may have later commits")
+        } else {
+            None
+        };
+        new.dispose_of_replaced(
+            &session,
+            reason_to_keep,
+            &RestoreReporter::of(restore, &database.name),
+        )
+        .await
+    }
+
+    pub(crate) async fn finish_new(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        definitions: &DatabaseSchema,
+        (target, maintenance): (&TargetFacts, Option<Session>),
+        new: &DatabaseRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let maintenance = self.target.or_maintenance(maintenance).await?;
+        if !self.target.has_database(&maintenance, new.hidden()).await? {
+            // The database that has the final name is not a restore test's.
+            if new.is_test() {
+                return Err(new.gone());
+            }
+            // An interrupted call has already published the database. Or it is gone, which
+            // publishing will report.
+            return match new.published_name(&maintenance).await? {
+                Some(name) => {
+                    self.refuse_empty(definitions, new, name).await?;
+                    self.read_back(restore, database, name).await
+                }
+                None => Ok(RowSum::default()),
+            };
+        }
+        drop(maintenance);
+        let session = new.session().await?;
+        if !new.marks().exist(&session).await? {
+            if new.is_test() {
+                return Err(new.gone());
+            }
+            drop(session);
+            self.refuse_empty(definitions, new, new.hidden()).await?;
+            return self.read_back(restore, database, new.hidden()).await;
+        }
+        let mut sum = RowSum::default();
+        let steps = definitions.steps();
+        let is_whole = matches!(database.into, TargetDatabase::New(None));
+        let lacks_objects = !database.without.entries.is_empty()
+            || matches!(database.stage, SelectionStage::First(_));
+        if restore.options.reads_rows() {
+            // The postponed rows may need them.
+            if is_whole {
+                let roles = &target.roles;
+                self.large_objects(
+                    restore,
+                    database,
+                    roles,
+                    new.marks(),
+                    &session,
+                    layer_reader,
+                )
+                .await?;
+            }
+            let destination = DatabaseDestination::New(new.clone());
+            sum = self
+                .complete_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
+                .await?;
+            new.compute_cyclic_columns(restore, database, &session)
+                .boxed()
+                .await?;
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        new.fill_provider_tables(database, &reporter)
+            .boxed()
+            .await?;
+        new.indexes(&steps, self.index_limits(), &reporter).await?;
+        if !restore.options.schema_only {
+            let mut values = sequence_values(database, layer_reader).await?;
+            remove_provider_sequences(&mut values, database)?;
+            if !is_whole || !database.without.entries.is_empty() {
+                let made: BTreeSet<Oid> = definitions
+                    .subset
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.kind() == Kind::Sequence)
+                    .map(|entry| entry.oid)
+                    .collect();
+                values.retain(|value| {
+                    made.contains(&value.oid) || new.provider_tables.has_schema(&value.schema)
+                });
+            }
+            if lacks_objects
+                || !new.provider_tables.is_empty()
+                || !absent(new.marks(), &session).await?.is_empty()
+            {
+                values = keep_existing(&session, values).await?;
+            }
+            for refused in sequences::restore(&session, &values).await? {
+                reporter.problem(&refused, None)?;
+            }
+        }
+        new.after(&steps, self.index_limits(), &reporter).await?;
+        // A restore test refreshes no view, because its query may act on other servers.
+        let mut views = match (restore.options.schema_only || new.is_test(), is_whole) {
+            (false, true) => database.newest()?.catalog.matviews.clone(),
+            _ => Vec::new(),
+        };
+        if lacks_objects {
+            definitions.keep_created(&mut views);
+        }
+        new.fill(&steps, &views, self.index_limits(), &reporter)
+            .await?;
+        check_no_crash(session).await?;
+        new.finish(&steps, &reporter).await?;
+        Ok(sum)
+    }
+
+    pub(super) async fn finish_tables(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        tables: &TableRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let session = tables.session().await?;
+        if !tables.marks().exist(&session).await? {
+            drop(session);
+            // The tables are either published or gone. Publishing reports the latter.
+            tables.publish().await?;
+            return self.read_back(restore, database, &database.name).await;
+        }
+        let mut sum = RowSum::default();
+        if restore.options.reads_rows() {
+            let destination = DatabaseDestination::Existing(tables.clone());
+            sum = self
+                .complete_rows(restore, database, &destination, &session, layer_reader)
+                .boxed()
+                .await?;
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        if !restore.options.schema_only {
+            let values = sequence_values(database, layer_reader).await?;
+            for refused in tables.sequences(&values).await? {
+                reporter.problem(&refused, None)?;
+            }
+        }
+        tables.finish(self.index_limits(), &reporter).await?;
+        check_no_crash(session).await?;
+        Ok(sum)
+    }
+
+    /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
+    /// compares the loaded sums with the backup's, and the target's contents with the sums.
+    pub(crate) async fn complete_rows(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        destination: &DatabaseDestination,
+        session: &Session,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<RowSum, Fault> {
+        let marks = destination.marks();
+        let done = marks.with_prefix(session, "part/").await?;
+        let absent = absent(marks, session).await?;
+        let relations = || {
+            let relations = database.state.relations.iter();
+            relations.filter(|relation| !absent.contains(&relation.layout.oid))
+        };
+        let mut is_compared = !marks.with_prefix(session, COMPARED).await?.is_empty();
+        let groups = database.groups();
+        if !(groups.iter()).all(|group| done.contains(&format!("part/{}", group.part()))) {
+            is_compared = false;
+            let all = KeyRange::all();
+            self.load_groups(restore, database, &all, layer_reader, &mut NoProgress)
+                .await?;
+        }
+        let together = groups.iter().flat_map(|group| &group.relations);
+        let together: BTreeSet<Oid> = together.map(|relation| relation.layout.oid).collect();
+        let postponed = postponed(marks, session).await?;
+        let is_apart = |oid| postponed.contains(oid) || !together.contains(oid);
+        let mut apart: Vec<_> = relations()
+            .filter(|relation| is_apart(&relation.layout.oid))
+            .collect();
+        let reads = if postponed.is_empty() {
+            TableReads::default()
+        } else {
+            TableReads::find(session).await?
+        };
+        // Other rows may need those of extensions, and generated columns may need any.
+        apart.sort_by_cached_key(|relation| {
+            (
+                !is_of_extension(relation),
+                !relation.layout.generated.is_empty(),
+                reads.rank(&relation.layout),
+            )
+        });
+        for relation in apart {
+            let parts = parts_of(database, relation, layer_reader).await?;
+            let is_done = |part| done.contains(&format!("part/{part}"));
+            if !parts.iter().all(is_done) {
+                is_compared = false;
+                let name = relation.layout.display_name();
+                restore
+                    .steps
+                    .begin(format!("remaining rows of {}", name.escape_debug()), 0, 0);
+                let all = (&KeyRange::all(), OnRejection::LeaveOut);
+                self.load_range(
+                    restore,
+                    database,
+                    relation,
+                    all,
+                    layer_reader,
+                    &mut NoProgress,
+                )
+                .await?;
+            }
+        }
+        let mut sums = Sums::new();
+        for (part, note) in marks.part_notes(session).await? {
+            let oid = table_of(&part).ok_or_else(|| {
+                crate::select::broken("the records of the loaded parts are damaged")
+            })?;
+            let sum: TableSum = from_json(note.as_bytes())?;
+            sums.entry(oid).or_default().merge(&sum);
+        }
+        let reporter = RestoreReporter::of(restore, &database.name);
+        // A table that differs is kept, and does not stop the others. A test has nothing to keep.
+        let is_test = restore.job_options.purpose().is_test() || restore.options.verify_data;
+        let report = |mismatch: Fault| {
+            if is_test {
+                return Err(mismatch);
+            }
+            reporter.problem(&mismatch.message, mismatch.hint.as_deref())
+        };
+        let mut total = RowSum::default();
+        for relation in relations() {
+            let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
+            let check = TableCheck::of(&database.state, relation)?;
+            if database.sample.is_partial(relation.layout.oid) {
+                check.check_later_layers().or_else(report)?;
+            } else {
+                check.check(&loaded, true).or_else(report)?;
+            }
+            total.merge(&loaded.stored);
+        }
+        let differing = postponed_rows::report(database, destination, session, &reporter).await?;
+        total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
+        if database.condition.is_some() {
+            // Only the server knows which rows it has kept.
+            return sum_kept(database, destination).await;
+        }
+        if !is_compared && !restore.options.schema_only {
+            let exact =
+                relations().filter(|relation| !differing.tables.contains(&relation.layout.oid));
+            let tables = database.state.relations.len();
+            reporter.phase("comparing the rows", tables, total.bytes.0);
+            let compared =
+                self.compare_held(database, exact.collect(), destination, &sums, &reporter);
+            let compared = compared.await;
+            // A server crash just before empties unlogged tables, but damages nothing. In that case
+            // this session, which predates the comparison's, is broken. Its error causes a retry that
+            // reloads them.
+            marks.exist(session).await?;
+            compared?.into_iter().try_for_each(report)?;
+            let phase = COMPARED.trim_start_matches("phase/");
+            marks.flush(session, phase).await?;
+        }
+        Ok(total)
+    }
+
+    /// Fails if an earlier call finished a database with tables, but the database is now empty. It
+    /// must have been dropped externally.
+    async fn refuse_empty(
+        &self,
+        definitions: &DatabaseSchema,
+        new: &DatabaseRestore,
+        place: &str,
+    ) -> Result<(), Fault> {
+        let mut made = definitions.subset.entries.iter();
+        if made.any(|entry| entry.label == "TABLE") && self.target.is_vacant(place).await? {
+            Err(new.gone())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Computes the row sum of the data that an interrupted call restored.
+    async fn read_back(
+        &self,
+        restore: &LoggedRestore,
+        database: &SelectedDatabase,
+        place: &str,
+    ) -> Result<RowSum, Fault> {
+        let mut total = RowSum::default();
+        if restore.options.schema_only {
+            return Ok(total);
+        }
+        let session = self.target.connect(place, Purpose::Data).await?;
+        for relation in &database.state.relations {
+            let layout = &relation.layout;
+            let may_be_absent = is_of_extension(relation) || database.chosen().is_none();
+            if may_be_absent && !is_present(&session, layout).await? {
+                continue;
+            }
+            let mut schema = &layout.schema;
+            let mut table = &layout.name;
+            if let TargetDatabase::Existing(tables) = &database.into
+                && let Some(staged) = tables.iter().find(|staged| staged.oid == layout.oid)
+            {
+                (schema, table) = (&staged.to_schema, &staged.to_name);
+            }
+            total.merge(&fingerprint(&session, layout, schema, table).await?);
+        }
+        Ok(total)
+    }
+}
+
+/// Closes the session, and fails if it was lost. The server may then have crashed and emptied the
+/// unlogged tables, which the next attempt loads again.
+async fn check_no_crash(session: Session) -> Result<(), Fault> {
+    run(&session, "cannot finish the restore", "SELECT").await
+}
