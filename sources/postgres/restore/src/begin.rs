@@ -1,25 +1,27 @@
 //! The start of a restore. It checks that everything can be restored, creates the target objects,
 //! and splits the load into spans.
 
-mod globals;
+pub(crate) mod globals;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
-use holdfast_postgres_schema::DumpTool;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::BTreeSet;
 
-use crate::early_opening::note_opening;
+use self::globals::make_globals;
+use crate::early_opening::{EarlyOpening, has_opened_whole, note_opening};
 use crate::load::generated_columns::report_joining_columns;
 use crate::load::postponed_rows::postpone_generated;
-use crate::load::{NoProgress, OnRejection, absent_tables};
+use crate::load::{NoProgress, OnRejection, SpanLoader, absent_tables};
 use crate::plan::definitions::DatabaseSchema;
-use crate::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase};
+use crate::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase, plan_restore};
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectedRelation, SelectionStage, skipped_objects};
-use crate::test_owners::note_untested;
-use crate::{DatabaseRestore, RestoreReporter, Restorer, is_rejection, usable_tablespaces};
+use crate::standby::opening::StandbyOpening;
+use crate::test_owners::{fit_to_role, note_untested};
+use crate::{DatabaseRestore, RestoreReporter, is_rejection, usable_tablespaces};
 
 /// The minimum number of base objects per span, so that a span is worth a lease.
 const MIN_OBJECTS_PER_SPAN: usize = 2;
@@ -42,166 +44,178 @@ pub(crate) fn bound(kind: u8, number: u32) -> Bytes {
     bytes.freeze()
 }
 
-impl Restorer {
-    /// The work of [`Self::begin`].
-    pub(crate) async fn begin_restore(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Vec<LoggedRelation>, Fault> {
-        // An earlier attempt may have ended before the notes of its selection reached the job.
-        self.forget(restore.job);
-        let is_standby = restore.job_options.purpose().is_of_standby();
-        if is_standby && !Box::pin(self.needs_new_standby(restore, layer_reader)).await? {
-            return Ok(Vec::new());
-        }
-        let selection = self.selection(restore, layer_reader).await?;
-        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
-        let restore = fitted.as_deref().unwrap_or(restore);
-        note_untested(restore);
-        let maintenance = self.target.maintenance().await?;
-        let mut plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
-        plan.refuse()?;
-        if is_standby {
-            // The promotion creates the roles, as they are by then.
-            std::mem::take(&mut plan.globals)
-                .passwordless
-                .announce(&restore.notes);
-            plan.findings.retain(|(database, _)| database.is_some());
-        }
-        plan.note(restore)?;
-        skipped_objects::note_unused(restore, &selection.databases);
-        Box::pin(self.make_globals(restore, &maintenance, plan.globals)).await?;
-        // Check again, because creating the backup's tablespaces may have failed.
-        let tablespaces = usable_tablespaces(&maintenance).await?;
-        // Only the first database uses this session, so that it is not left idle for long.
-        let mut maintenance = Some(maintenance);
-        let mut relations = Vec::new();
-        // The others can wait until these are open.
-        plan.databases
-            .sort_by_key(|planned| matches!(planned.selected.stage, SelectionStage::Only));
-        for PlannedDatabase {
-            selected,
-            mut definitions,
-            contents,
-        } in plan.databases
-        {
-            let mut skipped = BTreeSet::new();
-            match (contents, maintenance.take()) {
-                (PlannedContents::Database(new), maintenance) => {
-                    definitions.options.tablespaces.clone_from(&tablespaces);
-                    if matches!(selected.stage, SelectionStage::First(_)) {
-                        drop(maintenance);
-                        let databases = (selected, selection.databases.as_slice());
-                        self.open_early(restore, databases, definitions, &new, layer_reader)
-                            .boxed()
-                            .await?;
-                        continue;
-                    }
-                    if is_standby {
-                        definitions.keep_early();
-                    }
-                    new.create(maintenance, definitions.options.owners).await?;
-                    skipped = self
-                        .define(restore, selected, &definitions, &new, layer_reader)
+/// Does the work of [`crate::Restorer::begin`].
+pub(crate) async fn begin_restore(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<Vec<LoggedRelation>, Fault> {
+    let server = &resources.server;
+    // An earlier attempt may have ended before the notes of its selection reached the job.
+    resources.forget(restore.job);
+    let is_standby = restore.job_options.purpose().is_of_standby();
+    if is_standby
+        && !Box::pin(StandbyOpening::new(resources, restore, layer_reader).needs_new_standby())
+            .await?
+    {
+        return Ok(Vec::new());
+    }
+    let selection = resources
+        .selector
+        .select_cached(restore, layer_reader)
+        .await?;
+    let fitted = fit_to_role(server, restore, &selection, layer_reader).await?;
+    let restore = fitted.as_deref().unwrap_or(restore);
+    note_untested(restore);
+    let maintenance = server.maintenance().await?;
+    let mut plan = Box::pin(plan_restore(
+        resources,
+        restore,
+        &selection,
+        &maintenance,
+        layer_reader,
+    ))
+    .await?;
+    plan.refuse()?;
+    if is_standby {
+        // The promotion creates the roles, as they are by then.
+        std::mem::take(&mut plan.globals)
+            .passwordless
+            .announce(&restore.notes);
+        plan.findings.retain(|(database, _)| database.is_some());
+    }
+    plan.note(restore)?;
+    skipped_objects::note_unused(restore, &selection.databases);
+    Box::pin(make_globals(server, restore, &maintenance, plan.globals)).await?;
+    // Check again, because creating the backup's tablespaces may have failed.
+    let tablespaces = usable_tablespaces(&maintenance).await?;
+    // Only the first database uses this session, so that it is not left idle for long.
+    let mut maintenance = Some(maintenance);
+    let mut relations = Vec::new();
+    // The others can wait until these are open.
+    plan.databases
+        .sort_by_key(|planned| matches!(planned.selected.stage, SelectionStage::Only));
+    for PlannedDatabase {
+        selected,
+        mut definitions,
+        contents,
+    } in plan.databases
+    {
+        let mut skipped = BTreeSet::new();
+        match (contents, maintenance.take()) {
+            (PlannedContents::Database(new), maintenance) => {
+                definitions.options.tablespaces.clone_from(&tablespaces);
+                if matches!(selected.stage, SelectionStage::First(_)) {
+                    drop(maintenance);
+
+                    EarlyOpening::new(resources, restore, layer_reader)
+                        .open(selected, &selection.databases, definitions, &new)
                         .boxed()
                         .await?;
+                    continue;
                 }
-                (PlannedContents::Tables(both), maintenance) => {
-                    drop(maintenance);
-                    let (tables, planned) = *both;
-                    let tool = self.tool(plan.target.major).await?;
-                    let reporter = RestoreReporter::of(restore, &selected.name);
-                    if restore.options.reads_rows() {
-                        report_joining_columns(selected, &definitions.archive, &reporter)?;
-                    }
-                    tables.prepare(&planned, &tool, &reporter).await?;
+                if is_standby {
+                    definitions.keep_early();
                 }
-            }
-            if restore.options.reads_rows() {
-                relations
-                    .extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
-            }
-        }
-        for rest in selection
-            .databases
-            .iter()
-            .filter(|database| matches!(database.stage, SelectionStage::Rest))
-        {
-            if self
-                .has_opened_whole(restore, rest, &selection.databases)
-                .boxed()
-                .await?
-            {
-                continue;
-            }
-            note_opening(restore, rest);
-            relations
-                .extend(cut_all(rest, &BTreeSet::new(), restore.part_size, layer_reader).await?);
-        }
-        Ok(relations)
-    }
-
-    /// Creates the objects that precede a new database's rows. Returns the tables that get no spans.
-    pub(crate) async fn define(
-        &self,
-        restore: &LoggedRestore,
-        selected: &SelectedDatabase,
-        definitions: &DatabaseSchema,
-        new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<BTreeSet<Oid>, Fault> {
-        let steps = definitions.steps();
-        let reporter = RestoreReporter::of(restore, &selected.name);
-        match new.before(&steps, &reporter).await {
-            Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
-                Box::pin(self.load_extension_tables(restore, selected, new, layer_reader)).await?;
-                new.before_leniently(&steps, &reporter).await?;
-            }
-            other => other?,
-        }
-        let mut skipped = absent_tables::find_absent(new, selected, &reporter).await?;
-        skipped.extend(postpone_generated(new, selected, &reporter).await?);
-        Ok(skipped)
-    }
-
-    /// Loads the tables of the extensions that exist so far. A definition may need their rows, such
-    /// as a PostGIS column with a custom coordinate system.
-    async fn load_extension_tables(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
-        if restore.options.schema_only {
-            return Ok(());
-        }
-        let session = new.session().await?;
-        for relation in &database.state.relations {
-            if absent_tables::is_of_extension(relation)
-                && new.name_stand_in(&relation.layout).is_none()
-                && absent_tables::is_present(&session, &relation.layout).await?
-            {
-                let all = (&KeyRange::all(), OnRejection::Postpone);
-                self.load_range(
+                new.create(maintenance, definitions.options.owners).await?;
+                skipped = create_definitions(
+                    resources,
                     restore,
-                    database,
-                    relation,
-                    all,
+                    selected,
+                    &definitions,
+                    &new,
                     layer_reader,
-                    &mut NoProgress,
                 )
+                .boxed()
                 .await?;
             }
+            (PlannedContents::Tables(both), maintenance) => {
+                drop(maintenance);
+                let (tables, planned) = *both;
+                let tool = resources.find_dump_tool(plan.target.major).await?;
+                let reporter = RestoreReporter::of(restore, &selected.name);
+                if restore.options.reads_rows() {
+                    report_joining_columns(selected, &definitions.archive, &reporter)?;
+                }
+                tables.prepare(&planned, &tool, &reporter).await?;
+            }
         }
-        Ok(())
+        if restore.options.reads_rows() {
+            relations.extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
+        }
     }
+    for rest in selection
+        .databases
+        .iter()
+        .filter(|database| matches!(database.stage, SelectionStage::Rest))
+    {
+        if has_opened_whole(server, restore, rest, &selection.databases)
+            .boxed()
+            .await?
+        {
+            continue;
+        }
+        note_opening(restore, rest);
+        relations.extend(cut_all(rest, &BTreeSet::new(), restore.part_size, layer_reader).await?);
+    }
+    Ok(relations)
+}
 
-    /// Finds the pg_dump that dumps tables under their new names.
-    pub(crate) async fn tool(&self, major: u32) -> Result<DumpTool, Fault> {
-        DumpTool::find(self.env(), major, self.tools.as_deref()).await
+/// Creates the objects that precede a new database's rows. Returns the tables that get no spans.
+pub(crate) async fn create_definitions(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    definitions: &DatabaseSchema,
+    new: &DatabaseRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let steps = definitions.steps();
+    let reporter = RestoreReporter::of(restore, &selected.name);
+    match new.before(&steps, &reporter).await {
+        Err(fault) if is_rejection(&fault) && selected.chosen().is_none() => {
+            Box::pin(load_extension_tables(
+                resources,
+                restore,
+                selected,
+                new,
+                layer_reader,
+            ))
+            .await?;
+            new.before_leniently(&steps, &reporter).await?;
+        }
+        other => other?,
     }
+    let mut skipped = absent_tables::find_absent(new, selected, &reporter).await?;
+    skipped.extend(postpone_generated(new, selected, &reporter).await?);
+    Ok(skipped)
+}
+
+/// Loads the tables of the extensions that exist so far. A definition may need their rows, such
+/// as a PostGIS column with a custom coordinate system.
+async fn load_extension_tables(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    new: &DatabaseRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<(), Fault> {
+    if restore.options.schema_only {
+        return Ok(());
+    }
+    let session = new.session().await?;
+    for relation in &database.state.relations {
+        if absent_tables::is_of_extension(relation)
+            && new.name_stand_in(&relation.layout).is_none()
+            && absent_tables::is_present(&session, &relation.layout).await?
+        {
+            let all = KeyRange::all();
+            SpanLoader::new(resources, restore, database, layer_reader)
+                .load_range(relation, &all, OnRejection::Postpone, &mut NoProgress)
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the fallback name for a default database whose counterpart on the target is not empty.

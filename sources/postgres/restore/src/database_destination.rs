@@ -6,9 +6,9 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
 
 use crate::destination::provider_tables::ProviderTables;
-use crate::placement::BuildPlace;
+use crate::placement::{BuildPlace, place_database};
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase, broken};
-use crate::{DatabaseRestore, LoadTarget, Marks, RestoreName, Restorer, TableRestore, begin};
+use crate::{DatabaseRestore, LoadTarget, Marks, RestoreName, RestoreServer, TableRestore, begin};
 
 /// The destination of one database's contents.
 #[derive(Debug)]
@@ -81,60 +81,58 @@ impl DatabaseDestination {
     }
 }
 
-impl Restorer {
-    pub(crate) async fn destination(
-        &self,
-        restore: &LoggedRestore,
-        selected: &SelectedDatabase,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<DatabaseDestination, Fault> {
-        self.place(restore, selected, None, layer_reader).await?;
-        self.placed_destination(restore, selected)
-    }
+pub(crate) async fn find_destination(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    layer_reader: &dyn LayerReader,
+) -> Result<DatabaseDestination, Fault> {
+    place_database(server, restore, selected, None, layer_reader).await?;
+    placed_destination(server, restore, selected)
+}
 
-    /// Returns the destination of a database that has been [placed](Self::place).
-    pub(crate) fn placed_destination(
-        &self,
-        restore: &LoggedRestore,
-        selected: &SelectedDatabase,
-    ) -> Result<DatabaseDestination, Fault> {
-        let placement = selected.placed()?;
-        let hidden = RestoreName::new(restore.job, selected.number);
-        let facts = placement.facts.clone();
-        let target = self.target.clone();
-        let name = selected.name.as_str();
-        if let Some(mark) = restore.job_options.scratch {
-            let hidden = RestoreName::of_test(restore.job, selected.number, mark);
-            let new = DatabaseRestore::new(target, &hidden, facts, name);
-            return Ok(DatabaseDestination::New(new));
-        }
-        Ok(match &selected.into {
-            TargetDatabase::New(_) => {
-                let mut new = DatabaseRestore::new(target, &hidden, facts, name);
-                new.replaces_standby = restore.job_options.purpose().is_of_standby();
-                new.replaces_any = restore.job_options.replace;
-                new.provider_tables = ProviderTables {
-                    provided_schemas: placement.provided_schemas.clone(),
-                    closed_schemas: placement.share.profile().closed_schemas,
-                };
-                let keeps_name =
-                    new.replaces_standby || matches!(selected.stage, SelectionStage::First(_));
-                let spare = begin::spare_name(restore, name).filter(|_| !keeps_name);
-                new.replaces_any &= spare.is_none();
-                DatabaseDestination::New(match (&placement.site, spare) {
-                    (BuildPlace::InPlace(prepared), _) => new.in_place(prepared.clone()),
-                    (BuildPlace::Beside, Some(spare)) => new.or_named(spare),
-                    (BuildPlace::Beside, None) => new,
-                })
-            }
-            TargetDatabase::Existing(tables) => {
-                let make = || {
-                    let tables = tables.clone();
-                    let options = restore.options;
-                    TableRestore::new(target, hidden, facts, name, tables, options)
-                };
-                DatabaseDestination::Existing(selected.existing.get_or_init(make).clone())
-            }
-        })
+/// Returns the destination of a database that has been [placed](place_database).
+pub(crate) fn placed_destination(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+) -> Result<DatabaseDestination, Fault> {
+    let placement = selected.placed()?;
+    let hidden = RestoreName::new(restore.job, selected.number);
+    let facts = placement.facts.clone();
+    let target = server.clone();
+    let name = selected.name.as_str();
+    if let Some(mark) = restore.job_options.scratch {
+        let hidden = RestoreName::of_test(restore.job, selected.number, mark);
+        let new = DatabaseRestore::new(target, &hidden, facts, name);
+        return Ok(DatabaseDestination::New(new));
     }
+    Ok(match &selected.into {
+        TargetDatabase::New(_) => {
+            let mut new = DatabaseRestore::new(target, &hidden, facts, name);
+            new.replaces_standby = restore.job_options.purpose().is_of_standby();
+            new.replaces_any = restore.job_options.replace;
+            new.provider_tables = ProviderTables {
+                provided_schemas: placement.provided_schemas.clone(),
+                closed_schemas: placement.share.profile().closed_schemas,
+            };
+            let keeps_name =
+                new.replaces_standby || matches!(selected.stage, SelectionStage::First(_));
+            let spare = begin::spare_name(restore, name).filter(|_| !keeps_name);
+            new.replaces_any &= spare.is_none();
+            DatabaseDestination::New(match (&placement.site, spare) {
+                (BuildPlace::InPlace(prepared), _) => new.in_place(prepared.clone()),
+                (BuildPlace::Beside, Some(spare)) => new.or_named(spare),
+                (BuildPlace::Beside, None) => new,
+            })
+        }
+        TargetDatabase::Existing(tables) => {
+            let make = || {
+                let tables = tables.clone();
+                let options = restore.options;
+                TableRestore::new(target, hidden, facts, name, tables, options)
+            };
+            DatabaseDestination::Existing(selected.existing.get_or_init(make).clone())
+        }
+    })
 }

@@ -7,84 +7,82 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
 use holdfast_types::{Fault, JobId};
 
-use crate::{REPLACED, Restorer, mark_in};
+use crate::{REPLACED, RestoreServer, mark_in};
 
 const CONTEXT: &str = "cannot discard a restore";
 
-impl Restorer {
-    /// See [`holdfast_source::LoggedSource::discard_restore`].
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn discard(&self, job: JobId) -> Result<(), Fault> {
-        self.forget(job);
-        let prefix = literal(&format!("{HIDDEN}{job}_"));
-        let maintenance = self.target.maintenance().await?;
-        let hidden = format!(
-            "SELECT datname FROM pg_catalog.pg_database WHERE starts_with(datname::text, {prefix})"
-        );
-        let hidden = query_rows(&maintenance, CONTEXT, &hidden).await?;
-        let hidden: Vec<String> = hidden.iter().map(|row| row.text(0)).collect();
-        if hidden.iter().any(|name| mark_in(name).is_some()) {
-            // A restore test creates only scratch databases. Drop as many as possible.
-            let mut outcome = Ok(());
-            for name in hidden.iter().filter(|name| mark_in(name).is_some()) {
-                outcome = outcome.and(self.target.drop_test_database(&maintenance, name).await);
-            }
-            return outcome;
+/// Drops the hidden databases and schemas of a job.
+pub(crate) async fn discard_restore(server: &RestoreServer, job: JobId) -> Result<(), Fault> {
+    let prefix = literal(&format!("{HIDDEN}{job}_"));
+    let maintenance = server.maintenance().await?;
+    let hidden = format!(
+        "SELECT datname FROM pg_catalog.pg_database WHERE starts_with(datname::text, {prefix})"
+    );
+    let hidden = query_rows(&maintenance, CONTEXT, &hidden).await?;
+    let hidden: Vec<String> = hidden.iter().map(|row| row.text(0)).collect();
+    if hidden.iter().any(|name| mark_in(name).is_some()) {
+        // A restore test creates only scratch databases. Drop as many as possible.
+        let mut outcome = Ok(());
+        for name in hidden.iter().filter(|name| mark_in(name).is_some()) {
+            outcome = outcome.and(server.drop_test_database(&maintenance, name).await);
         }
-        for name in hidden {
-            // A replaced database was not created by the restore, so drop it only if it is still
-            // empty or half dropped.
-            if !name.ends_with(REPLACED)
-                || self.target.is_half_dropped(&maintenance, &name).await?
-                || self.target.is_vacant(&name).await?
-            {
-                self.target.drop_hidden(&maintenance, &name).await?;
-            }
+        return outcome;
+    }
+    for name in hidden {
+        // A replaced database was not created by the restore, so drop it only if it is still
+        // empty or half dropped.
+        if !name.ends_with(REPLACED)
+            || server.is_half_dropped(&maintenance, &name).await?
+            || server.is_vacant(&name).await?
+        {
+            server.drop_hidden(&maintenance, &name).await?;
         }
-        // Tables are staged in hidden schemas of their destination database, which the job's id
-        // does not identify. Search every database that the role can connect to, because it cannot
-        // have created anything in the others.
-        let databases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate \
+    }
+    // Tables are staged in hidden schemas of their destination database, which the job's id
+    // does not identify. Search every database that the role can connect to, because it cannot
+    // have created anything in the others.
+    let databases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND NOT datistemplate \
              AND has_database_privilege(oid, 'CONNECT') ORDER BY 1";
-        for row in query_rows(&maintenance, CONTEXT, databases).await? {
-            let name = row.text(0);
-            if !is_provider_database(&name) {
-                self.discard_schemas(&name, &prefix).await?;
-            }
+    for row in query_rows(&maintenance, CONTEXT, databases).await? {
+        let name = row.text(0);
+        if !is_provider_database(&name) {
+            discard_schemas(server, &name, &prefix).await?;
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    async fn discard_schemas(&self, database: &str, prefix: &str) -> Result<(), Fault> {
-        let session = match self.target.local_session(database).await {
-            Ok(session) => session,
-            // The database was dropped, or rejects the connection for another reason.
-            Err(fault) if !fault.is_retryable() => return Ok(()),
-            Err(fault) => return Err(fault),
-        };
-        let schemas = format!(
-            "SELECT nspname FROM pg_catalog.pg_namespace WHERE starts_with(nspname::text, {prefix}) ORDER BY 1"
-        );
-        let schemas = query_rows(&session, CONTEXT, &schemas).await?;
-        if schemas.is_empty() {
-            return Ok(());
-        }
-        let schemas: Vec<String> = schemas.into_iter().map(|row| row.text(0)).collect();
-        self.target.empty_out(&session, &schemas).await?;
-        drop_tables(&session, &schemas).await?;
-        let drops: Vec<String> = schemas
-            .iter()
-            .map(|name| format!("DROP SCHEMA IF EXISTS {} CASCADE;", quote(name)))
-            .collect();
-        let sql = format!("BEGIN; {} COMMIT", drops.join(" "));
-        let dropped = run(&session, CONTEXT, &sql).await;
-        if dropped.is_err() {
-            let _ = run(&session, CONTEXT, "ROLLBACK").await;
-        }
-        dropped
+async fn discard_schemas(
+    server: &RestoreServer,
+    database: &str,
+    prefix: &str,
+) -> Result<(), Fault> {
+    let session = match server.local_session(database).await {
+        Ok(session) => session,
+        // The database was dropped, or rejects the connection for another reason.
+        Err(fault) if !fault.is_retryable() => return Ok(()),
+        Err(fault) => return Err(fault),
+    };
+    let schemas = format!(
+        "SELECT nspname FROM pg_catalog.pg_namespace WHERE starts_with(nspname::text, {prefix}) ORDER BY 1"
+    );
+    let schemas = query_rows(&session, CONTEXT, &schemas).await?;
+    if schemas.is_empty() {
+        return Ok(());
     }
+    let schemas: Vec<String> = schemas.into_iter().map(|row| row.text(0)).collect();
+    server.empty_out(&session, &schemas).await?;
+    drop_tables(&session, &schemas).await?;
+    let drops: Vec<String> = schemas
+        .iter()
+        .map(|name| format!("DROP SCHEMA IF EXISTS {} CASCADE;", quote(name)))
+        .collect();
+    let sql = format!("BEGIN; {} COMMIT", drops.join(" "));
+    let dropped = run(&session, CONTEXT, &sql).await;
+    if dropped.is_err() {
+        let _ = run(&session, CONTEXT, "ROLLBACK").await;
+    }
+    dropped
 }
 
 /// Drops the tables of `schemas` in batches, because the server may not be able to lock them all.

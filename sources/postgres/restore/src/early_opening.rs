@@ -18,14 +18,17 @@ use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, OPEN_EARLY};
 
-use crate::begin::cut_all;
+use crate::begin::{create_definitions, cut_all};
+use crate::database_destination::find_destination;
 use crate::destination::fallbacks::StepFallback;
-use crate::load::NoProgress;
-use crate::plan::definitions::DatabaseSchema;
+use crate::finish::database::DatabaseFinisher;
+use crate::load::{NoProgress, SpanLoader};
+use crate::plan::definitions::{DatabaseSchema, read_definitions};
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectionStage, broken};
 use crate::{
     DatabaseDestination, DatabaseRestore, Marks, PlanLevel, RestoreName, RestoreProgress,
-    RestoreReporter, Restorer, TargetFacts, run_on_sessions,
+    RestoreReporter, RestoreServer, TargetFacts, run_on_sessions,
 };
 
 const MISMATCH: &str = "its stages do not match";
@@ -50,117 +53,121 @@ fn last_marks(restore: &LoggedRestore, first: &SelectedDatabase) -> Marks {
     Marks::of(&RestoreName::of_last_objects(restore.job, first.number))
 }
 
-impl Restorer {
-    /// Whether an earlier attempt has published the first stage of a database.
-    pub(crate) async fn is_open(
-        &self,
-        restore: &LoggedRestore,
-        first: &SelectedDatabase,
-        maintenance: &Session,
-    ) -> Result<bool, Fault> {
-        if !self.target.has_database(maintenance, &first.name).await? {
-            return Ok(false);
-        }
-        match self.target.local_session(&first.name).await {
-            Ok(session) => last_marks(restore, first).exist(&session).await,
-            Err(fault) if fault.is_retryable() => Err(fault),
-            Err(_) => Ok(false),
-        }
+/// Whether an earlier attempt has published the first stage of a database.
+pub(crate) async fn is_open(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    first: &SelectedDatabase,
+    maintenance: &Session,
+) -> Result<bool, Fault> {
+    if !server.has_database(maintenance, &first.name).await? {
+        return Ok(false);
     }
+    match server.local_session(&first.name).await {
+        Ok(session) => last_marks(restore, first).exist(&session).await,
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) => Ok(false),
+    }
+}
 
-    /// Whether an open database was given its late tables beforehand.
-    pub(crate) async fn has_opened_whole(
-        &self,
-        restore: &LoggedRestore,
-        rest: &SelectedDatabase,
-        all: &[SelectedDatabase],
-    ) -> Result<bool, Fault> {
-        let Some(first) = rest.find_first(all) else {
-            return Ok(false);
-        };
-        let session = self.target.local_session(&first.name).await?;
-        let marks = last_marks(restore, first);
-        Ok(marks.exist(&session).await? && is_whole(&marks, &session).await?)
+/// Whether an open database was given its late tables beforehand.
+pub(crate) async fn has_opened_whole(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    rest: &SelectedDatabase,
+    all: &[SelectedDatabase],
+) -> Result<bool, Fault> {
+    let Some(first) = rest.find_first(all) else {
+        return Ok(false);
+    };
+    let session = server.local_session(&first.name).await?;
+    let marks = last_marks(restore, first);
+    Ok(marks.exist(&session).await? && is_whole(&marks, &session).await?)
+}
+
+/// Opens the databases of one restore before their late tables are loaded.
+#[derive(Clone, Copy)]
+pub(crate) struct EarlyOpening<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> EarlyOpening<'a> {
+    pub(crate) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            layer_reader,
+        }
     }
 
     /// Takes a database through steps 1 and 2. `all` has the selection of its rest.
-    pub(crate) async fn open_early(
-        &self,
-        restore: &LoggedRestore,
-        (first, all): (&SelectedDatabase, &[SelectedDatabase]),
+    pub(crate) async fn open(
+        self,
+        first: &SelectedDatabase,
+        all: &[SelectedDatabase],
         definitions: DatabaseSchema,
         new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
+        let server = &self.resources.server;
         let rest = first.find_rest(all).ok_or_else(|| broken(MISMATCH))?;
-        let maintenance = self.target.maintenance().await?;
-        let marks = last_marks(restore, first);
+        let maintenance = server.maintenance().await?;
+        let marks = last_marks(self.restore, first);
         let target = TargetFacts::read(&maintenance).await?;
         let whole = first.join(rest, &definitions.archive);
         let DatabaseDestination::New(fallback) =
-            self.destination(restore, &whole, layer_reader).await?
+            find_destination(server, self.restore, &whole, self.layer_reader).await?
         else {
             return Err(broken(MISMATCH));
         };
-        let was_refused = self
-            .target
-            .has_database(&maintenance, fallback.hidden())
-            .await?;
+        let was_refused = server.has_database(&maintenance, fallback.hidden()).await?;
         drop(maintenance);
-        let options = restore.options;
-        let reporter = RestoreReporter::of(restore, &first.name);
+        let options = self.restore.options;
+        let reporter = RestoreReporter::of(self.restore, &first.name);
         let tablespaces = definitions.options.tablespaces.clone();
         if !was_refused {
-            self.build(
-                restore,
-                first,
-                definitions,
-                (&target, new, &marks),
-                layer_reader,
-            )
-            .boxed()
-            .await?;
-            let prepared = self.prepare_rest(restore, rest, (&target, new.hidden()), layer_reader);
+            self.build(first, definitions, &target, new, &marks)
+                .boxed()
+                .await?;
+            let prepared = self.prepare_rest(rest, &target, new.hidden());
             match prepared.boxed().await {
                 Ok(()) => {
                     new.publish(options.grants, options.owners, &reporter).await?;
-                    note_opening(restore, rest);
+                    note_opening(self.restore, rest);
                     return Ok(());
                 }
                 Err(fault) if fault.is_retryable() => return Err(fault),
-                Err(fault) => restore.notes.add(format!(
+                Err(fault) => self.restore.notes.add(format!(
                     "database {} opens only when it is whole, because its late tables cannot be created apart: {}",
                     first.name.escape_debug(),
                     fault.message
                 )),
             }
         }
-        let mut definitions = self
-            .definitions(restore, &whole, &target, layer_reader)
-            .await?;
+        let mut definitions =
+            read_definitions(server, self.restore, &whole, &target, self.layer_reader).await?;
         definitions.options.tablespaces = tablespaces;
-        self.build(
-            restore,
-            &whole,
-            definitions,
-            (&target, &fallback, &marks),
-            layer_reader,
-        )
-        .boxed()
-        .await?;
+        self.build(&whole, definitions, &target, &fallback, &marks)
+            .boxed()
+            .await?;
         run(
             &fallback.session().await?,
             "cannot mark the database as whole",
             &marks.once(WHOLE),
         )
         .await?;
-        let maintenance = self.target.maintenance().await?;
+        let maintenance = server.maintenance().await?;
         for name in [
             new.hidden(),
-            &RestoreName::new(restore.job, rest.number).scratch(),
+            &RestoreName::new(self.restore.job, rest.number).scratch(),
         ] {
-            if self.target.has_database(&maintenance, name).await? {
-                self.target.drop_hidden(&maintenance, name).await?;
+            if server.has_database(&maintenance, name).await? {
+                server.drop_hidden(&maintenance, name).await?;
             }
         }
         drop(maintenance);
@@ -171,12 +178,12 @@ impl Restorer {
 
     /// Takes step 1, unless an earlier attempt has.
     async fn build(
-        &self,
-        restore: &LoggedRestore,
+        self,
         first: &SelectedDatabase,
         mut definitions: DatabaseSchema,
-        (target, new, marks): (&TargetFacts, &DatabaseRestore, &Marks),
-        layer_reader: &dyn LayerReader,
+        target: &TargetFacts,
+        new: &DatabaseRestore,
+        marks: &Marks,
     ) -> Result<(), Fault> {
         let SelectionStage::First(late) = &first.stage else {
             return Err(broken(MISMATCH));
@@ -185,47 +192,48 @@ impl Restorer {
             .subset
             .entries
             .retain(|entry| !late.all.contains(&entry.id));
-        let maintenance = self.target.maintenance().await?;
-        if self.target.has_database(&maintenance, new.hidden()).await? {
+        let maintenance = self.resources.server.maintenance().await?;
+        if self
+            .resources
+            .server
+            .has_database(&maintenance, new.hidden())
+            .await?
+        {
             let session = new.session().await?;
             if marks.exist(&session).await? && !new.marks().exist(&session).await? {
                 return Ok(());
             }
         }
-        new.create(Some(maintenance), restore.options.owners)
+        new.create(Some(maintenance), self.restore.options.owners)
             .await?;
         marks.create(&new.session().await?).await?;
-        self.load_first(restore, first, &definitions, new, layer_reader)
+        self.load_first(first, &definitions, new).boxed().await?;
+        DatabaseFinisher::new(self.resources, self.restore, first, self.layer_reader)
+            .finish_new(&definitions, target, None, new)
             .boxed()
             .await?;
-        self.finish_new(
-            restore,
-            first,
-            &definitions,
-            (target, None),
-            new,
-            layer_reader,
-        )
-        .boxed()
-        .await?;
         Ok(())
     }
 
     /// Creates the first tables, and loads their spans here.
     async fn load_first(
-        &self,
-        restore: &LoggedRestore,
+        self,
         first: &SelectedDatabase,
         definitions: &DatabaseSchema,
         new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let skipped = self
-            .define(restore, first, definitions, new, layer_reader)
-            .boxed()
-            .await?;
+        let skipped = create_definitions(
+            self.resources,
+            self.restore,
+            first,
+            definitions,
+            new,
+            self.layer_reader,
+        )
+        .boxed()
+        .await?;
         let mut spans = Vec::new();
-        for planned in cut_all(first, &skipped, restore.part_size, layer_reader).await? {
+        for planned in cut_all(first, &skipped, self.restore.part_size, self.layer_reader).await? {
             spans.extend(
                 planned
                     .spans
@@ -233,25 +241,20 @@ impl Restorer {
                     .map(|span| (planned.relation.clone(), span)),
             );
         }
-        let reporter = &RestoreReporter::of(restore, &first.name);
+        let reporter = &RestoreReporter::of(self.restore, &first.name);
         reporter.phase(
             "first tables",
             spans.len(),
             spans.iter().map(|(_, (_, weight))| weight.0).sum(),
         );
-        run_on_sessions(self.sessions, spans, |spans| async move {
+        run_on_sessions(self.resources.limits.sessions, spans, |spans| async move {
             for (relation, (range, weight)) in spans {
                 let name = relation.name.to_string();
                 reporter.started(&name);
-                self.load_span(
-                    restore,
-                    first,
-                    (&relation, range),
-                    layer_reader,
-                    &mut NoProgress,
-                )
-                .boxed()
-                .await?;
+                SpanLoader::new(self.resources, self.restore, first, self.layer_reader)
+                    .load_span(&relation, range, &mut NoProgress)
+                    .boxed()
+                    .await?;
                 reporter.ended(&name, weight.0);
             }
             Ok(())
@@ -261,21 +264,30 @@ impl Restorer {
 
     /// Creates the late tables in the hidden database, so that it only opens if they can follow.
     async fn prepare_rest(
-        &self,
-        restore: &LoggedRestore,
+        self,
         rest: &SelectedDatabase,
-        (target, hidden): (&TargetFacts, &str),
-        layer_reader: &dyn LayerReader,
+        target: &TargetFacts,
+        hidden: &str,
     ) -> Result<(), Fault> {
-        let DatabaseDestination::Existing(mut tables) =
-            self.destination(restore, rest, layer_reader).await?
+        let DatabaseDestination::Existing(mut tables) = find_destination(
+            &self.resources.server,
+            self.restore,
+            rest,
+            self.layer_reader,
+        )
+        .await?
         else {
             return Err(broken(MISMATCH));
         };
         hidden.clone_into(&mut tables.work_db.database);
-        let definitions = self
-            .definitions(restore, rest, target, layer_reader)
-            .await?;
+        let definitions = read_definitions(
+            &self.resources.server,
+            self.restore,
+            rest,
+            target,
+            self.layer_reader,
+        )
+        .await?;
         let tables = tables.with_lookups(definitions.options.lookups.clone());
 
         let plan = tables.plan(&definitions.subset, target).await?;
@@ -288,26 +300,24 @@ impl Restorer {
                 finding.object, finding.what
             )));
         }
-        let tool = self.tool(target.major).await?;
-        let reporter = RestoreReporter::of(restore, &rest.name);
+        let tool = self.resources.find_dump_tool(target.major).await?;
+        let reporter = RestoreReporter::of(self.restore, &rest.name);
         tables.prepare(&plan, &tool, &reporter).await
     }
 
     /// Takes step 4, if this is the first stage of a database and the step is not done.
     pub(crate) async fn add_last_objects(
-        &self,
-        restore: &LoggedRestore,
+        self,
         first: &SelectedDatabase,
         target: &TargetFacts,
-        layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         let SelectionStage::First(late) = &first.stage else {
             return Ok(());
         };
         let catalog = &first.newest()?.catalog;
-        let name = RestoreName::of_last_objects(restore.job, first.number);
+        let name = RestoreName::of_last_objects(self.restore.job, first.number);
         let open = DatabaseRestore::new(
-            self.target.clone(),
+            self.resources.server.clone(),
             &name,
             catalog.facts.clone(),
             &first.name,
@@ -317,9 +327,14 @@ impl Restorer {
         if !open.marks().exist(&session).await? {
             return Ok(());
         }
-        let mut definitions = self
-            .definitions(restore, first, target, layer_reader)
-            .await?;
+        let mut definitions = read_definitions(
+            &self.resources.server,
+            self.restore,
+            first,
+            target,
+            self.layer_reader,
+        )
+        .await?;
         let last = if is_whole(open.marks(), &session).await? {
             &definitions.archive.find_late(|_| false).last
         } else {
@@ -332,8 +347,8 @@ impl Restorer {
         let steps = definitions.steps();
         let mut views = catalog.matviews.clone();
         definitions.keep_created(&mut views);
-        let limits = self.index_limits();
-        let reporter = RestoreReporter::of(restore, &first.name);
+        let limits = self.resources.limits.for_indexes();
+        let reporter = RestoreReporter::of(self.restore, &first.name);
         open.work_db
             .in_order(
                 &session,

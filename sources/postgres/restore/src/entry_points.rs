@@ -1,17 +1,60 @@
 //! The steps that a member's client calls.
 //!
-//! An `async fn` is compiled in each crate that awaits it. These futures are boxed, so that all of a restore is
+//! An `async fn` is compiled in each crate that awaits it. The large futures are boxed, so that a restore is
 //! compiled once, in this crate.
 
 use futures::future::BoxFuture;
+use holdfast_env::Env;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_server::dsn::Dsn;
 use holdfast_source::{
-    LayerReader, LoadProgress, LoggedRelation, LoggedRestore, MemberCheck, StandbyStep,
+    LayerReader, LoadProgress, LoggedRelation, LoggedRestore, MemberCheck, StandbyServer,
+    StandbyStep,
 };
-use holdfast_types::{Fault, KeyRange, Relation, RowSum};
+use holdfast_types::{Fault, JobId, KeyRange, Relation, RowSum, Timestamp};
+use std::sync::Arc;
 
-use crate::Restorer;
+use crate::begin::begin_restore;
+use crate::discard::discard_restore;
+use crate::finish::finish_restore;
+use crate::load::select_and_load;
+use crate::plan::report::check_restore;
+use crate::resources::{Resources, SessionLimits};
+use crate::standby::advance::step_standby;
+use crate::standby::cutover::OrderedPromotion;
+use crate::standby::read_standby_time;
+use crate::standby::server::inspect_standby_server;
+
+/// Restores layers onto one server.
+#[derive(Debug)]
+pub struct Restorer {
+    resources: Resources,
+}
 
 impl Restorer {
+    /// Creates a restorer for the server in `dsn`, whose database is used for maintenance. Files go
+    /// into `scratch_dirs`.
+    #[must_use]
+    pub fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            resources: Resources::new(env, dsn, scratch_dirs),
+        }
+    }
+
+    /// Sets a directory to search first for PostgreSQL's client programs.
+    #[must_use]
+    pub fn with_tools(mut self, directory: Option<String>) -> Self {
+        self.resources.tool_directory = directory;
+        self
+    }
+
+    /// Sets the number of connections that send rows at once.
+    #[must_use]
+    pub fn with_streams(mut self, streams: usize) -> Self {
+        self.resources.limits = SessionLimits::new(streams);
+        self
+    }
+
     /// See [`holdfast_source::LoggedSource::begin_restore`].
     ///
     /// # Errors
@@ -22,7 +65,7 @@ impl Restorer {
         restore: &'a LoggedRestore,
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<Vec<LoggedRelation>, Fault>> {
-        Box::pin(self.begin_restore(restore, layer_reader))
+        Box::pin(begin_restore(&self.resources, restore, layer_reader))
     }
 
     /// See [`holdfast_source::LoggedSource::load`].
@@ -38,7 +81,14 @@ impl Restorer {
         layer_reader: &'a dyn LayerReader,
         progress: &'a mut dyn LoadProgress,
     ) -> BoxFuture<'a, Result<(), Fault>> {
-        Box::pin(self.select_and_load(restore, relation, range, layer_reader, progress))
+        Box::pin(select_and_load(
+            &self.resources,
+            restore,
+            relation,
+            range,
+            layer_reader,
+            progress,
+        ))
     }
 
     /// See [`holdfast_source::LoggedSource::finish_restore`]. Finishes the databases one after the
@@ -52,7 +102,7 @@ impl Restorer {
         restore: &'a LoggedRestore,
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<RowSum, Fault>> {
-        Box::pin(self.finish_restore(restore, layer_reader))
+        Box::pin(finish_restore(&self.resources, restore, layer_reader))
     }
 
     /// See [`holdfast_source::LoggedSource::check_restore`].
@@ -65,12 +115,12 @@ impl Restorer {
         restore: &'a LoggedRestore,
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<MemberCheck, Fault>> {
-        Box::pin(self.check_restore(restore, layer_reader))
+        Box::pin(check_restore(&self.resources, restore, layer_reader))
     }
 
     /// See [`holdfast_source::LoggedSource::begin_cutover`].
     pub fn begin_cutover(&self) -> Box<dyn holdfast_source::CutoverPromotion + '_> {
-        Box::new(crate::standby::cutover::OrderedPromotion::new(self))
+        Box::new(OrderedPromotion::new(&self.resources))
     }
 
     /// See [`holdfast_source::LoggedSource::advance_standby`].
@@ -82,6 +132,38 @@ impl Restorer {
         restore: &'a LoggedRestore,
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<StandbyStep, Fault>> {
-        Box::pin(self.step_standby(restore, layer_reader))
+        Box::pin(step_standby(&self.resources, restore, layer_reader))
+    }
+
+    /// See [`holdfast_source::LoggedSource::read_standby_time`].
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn read_standby_time(
+        &self,
+        restore: &LoggedRestore,
+        layer_reader: &dyn LayerReader,
+    ) -> Result<Option<Timestamp>, Fault> {
+        read_standby_time(&self.resources.server, restore, layer_reader).await
+    }
+
+    /// See [`holdfast_source::LoggedSource::inspect_standby_server`].
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn inspect_standby_server(
+        &self,
+        restore: &LoggedRestore,
+    ) -> Result<StandbyServer, Fault> {
+        inspect_standby_server(&self.resources.server, restore).await
+    }
+
+    /// See [`holdfast_source::LoggedSource::discard_restore`].
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn discard(&self, job: JobId) -> Result<(), Fault> {
+        self.resources.forget(job);
+        discard_restore(&self.resources.server, job).await
     }
 }

@@ -19,130 +19,138 @@ use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestorePurpose, RowSum};
 
-use self::related_objects::RelatedObjects;
+use self::database::DatabaseFinisher;
+use self::related_objects::{RelatedObjects, publish_tables};
+use crate::database_destination::find_destination;
+use crate::early_opening::{EarlyOpening, has_opened_whole};
+use crate::plan::definitions::read_definitions;
 use crate::plan::is_bare;
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
-use crate::{DatabaseDestination, RestoreReporter, Restorer, TargetFacts, exists};
+use crate::standby::opening::StandbyOpening;
+use crate::standby::promotion::StandbyPromotion;
+use crate::test_owners::fit_to_role;
+use crate::{DatabaseDestination, RestoreReporter, TargetFacts, exists};
 
-impl Restorer {
-    /// The work of [`Self::finish`].
-    pub(crate) async fn finish_restore(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowSum, Fault> {
-        match restore.job_options.purpose() {
-            RestorePurpose::Standby(standby) => {
-                return self
-                    .open_standby(restore, standby, layer_reader)
-                    .boxed()
-                    .await;
-            }
-            RestorePurpose::Promotion(_) => {
-                return self.promote(restore, layer_reader).boxed().await;
-            }
-            RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Undo(_) => {}
+/// Does the work of [`crate::Restorer::finish`].
+pub(crate) async fn finish_restore(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<RowSum, Fault> {
+    let server = &resources.server;
+    match restore.job_options.purpose() {
+        RestorePurpose::Standby(standby) => {
+            return StandbyOpening::new(resources, restore, layer_reader)
+                .open_standby(standby)
+                .boxed()
+                .await;
         }
-        let selection = self.selection(restore, layer_reader).await?;
-        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
-        let restore = fitted.as_deref().unwrap_or(restore);
-        let maintenance = self.target.maintenance().await?;
-        let target = TargetFacts::read(&maintenance).await?;
-        // Only the first database uses this session, so that it is not left idle for long.
-        let mut maintenance = Some(maintenance);
-        let mut total = RowSum::default();
-        let mut finished = Vec::new();
-        for database in &selection.databases {
-            if matches!(database.stage, SelectionStage::First(_))
-                || self
-                    .has_opened_whole(restore, database, &selection.databases)
+        RestorePurpose::Promotion(_) => {
+            return StandbyPromotion::new(resources, restore, layer_reader)
+                .promote()
+                .boxed()
+                .await;
+        }
+        RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Undo(_) => {}
+    }
+    let selection = resources
+        .selector
+        .select_cached(restore, layer_reader)
+        .await?;
+    let fitted = fit_to_role(server, restore, &selection, layer_reader).await?;
+    let restore = fitted.as_deref().unwrap_or(restore);
+    let maintenance = server.maintenance().await?;
+    let target = TargetFacts::read(&maintenance).await?;
+    // Only the first database uses this session, so that it is not left idle for long.
+    let mut maintenance = Some(maintenance);
+    let mut total = RowSum::default();
+    let mut finished = Vec::new();
+    for database in &selection.databases {
+        if matches!(database.stage, SelectionStage::First(_))
+            || has_opened_whole(server, restore, database, &selection.databases)
+                .boxed()
+                .await?
+        {
+            continue;
+        }
+        let definitions = read_definitions(server, restore, database, &target, layer_reader);
+        let definitions = definitions.await?;
+        if is_bare(restore, database, &definitions.subset) {
+            continue;
+        }
+        let finisher = DatabaseFinisher::new(resources, restore, database, layer_reader);
+        let sum = match find_destination(server, restore, database, layer_reader).await? {
+            DatabaseDestination::New(new) => {
+                finisher
+                    .finish_new(&definitions, &target, maintenance.take(), &new)
                     .boxed()
                     .await?
-            {
-                continue;
             }
-            let definitions = self.definitions(restore, database, &target, layer_reader);
-            let definitions = definitions.await?;
-            if is_bare(restore, database, &definitions.subset) {
-                continue;
+            DatabaseDestination::Existing(tables) => {
+                maintenance = None;
+                finisher.finish_tables(&tables).boxed().await?
             }
-            let sum = match (
-                self.destination(restore, database, layer_reader).await?,
-                maintenance.take(),
-            ) {
-                (DatabaseDestination::New(new), maintenance) => {
-                    let server = (&target, maintenance);
-                    self.finish_new(restore, database, &definitions, server, &new, layer_reader)
-                        .boxed()
-                        .await?
-                }
-                (DatabaseDestination::Existing(tables), maintenance) => {
-                    drop(maintenance);
-                    self.finish_tables(restore, database, &tables, layer_reader)
-                        .boxed()
-                        .await?
-                }
-            };
-            lost_rows::report(restore, database, &sum)?;
-            total.merge(&sum);
-            let around = match &database.into {
-                TargetDatabase::Existing(tables)
-                    if matches!(database.stage, SelectionStage::Only) =>
-                {
-                    RelatedObjects::of(restore, database, tables, &definitions, &target)?
-                }
-                _ => RelatedObjects::default(),
-            };
-            finished.push((database, around));
-        }
-        drop(maintenance);
-        let mut whole_databases = Vec::new();
-        if !restore.job_options.purpose().is_test() {
-            restore.steps.begin("publishing", 0, 0);
-        }
-        for (database, around) in finished {
-            match self.destination(restore, database, layer_reader).await? {
-                DatabaseDestination::New(new) => {
-                    let reporter = RestoreReporter::of(restore, &database.name);
-                    if !new.is_test() {
-                        // Without the backup's privileges, a replacement has those of the old database.
-                        let has_grants =
-                            restore.options.grants || new.replaces_any && !new.is_in_place();
-                        new.publish(has_grants, restore.options.owners, &reporter)
-                            .await?;
-                    }
-                    whole_databases.push((database, new));
-                }
-                DatabaseDestination::Existing(tables) => {
-                    Box::pin(self.publish_tables(restore, database, &tables, around)).await?;
-                }
+        };
+        lost_rows::report(restore, database, &sum)?;
+        total.merge(&sum);
+        let around = match &database.into {
+            TargetDatabase::Existing(tables) if matches!(database.stage, SelectionStage::Only) => {
+                RelatedObjects::of(restore, database, tables, &definitions, &target)?
             }
-        }
-        for database in &selection.databases {
-            self.add_last_objects(restore, database, &target, layer_reader)
-                .boxed()
-                .await?;
-        }
-        for database in &selection.databases {
-            if matches!(database.stage, SelectionStage::First(_))
-                && let DatabaseDestination::New(new) =
-                    self.destination(restore, database, layer_reader).await?
-            {
+            _ => RelatedObjects::default(),
+        };
+        finished.push((database, around));
+    }
+    drop(maintenance);
+    let mut whole_databases = Vec::new();
+    if !restore.job_options.purpose().is_test() {
+        restore.steps.begin("publishing", 0, 0);
+    }
+    for (database, around) in finished {
+        match find_destination(server, restore, database, layer_reader).await? {
+            DatabaseDestination::New(new) => {
+                let reporter = RestoreReporter::of(restore, &database.name);
+                if !new.is_test() {
+                    // Without the backup's privileges, a replacement has those of the old database.
+                    let has_grants =
+                        restore.options.grants || new.replaces_any && !new.is_in_place();
+                    new.publish(has_grants, restore.options.owners, &reporter)
+                        .await?;
+                }
                 whole_databases.push((database, new));
             }
+            DatabaseDestination::Existing(tables) => {
+                Box::pin(publish_tables(server, restore, database, &tables, around)).await?;
+            }
         }
-        for (database, new) in whole_databases {
-            self.accept_database(restore, database, &new, &target, layer_reader)
-                .boxed()
-                .await?;
-        }
-        if !restore.job_options.purpose().is_test() {
-            self.target.wait_for_standbys(restore).boxed().await;
-        }
-        restore.steps.clear();
-        self.forget(restore.job);
-        Ok(total)
     }
+    for database in &selection.databases {
+        EarlyOpening::new(resources, restore, layer_reader)
+            .add_last_objects(database, &target)
+            .boxed()
+            .await?;
+    }
+    for database in &selection.databases {
+        if matches!(database.stage, SelectionStage::First(_))
+            && let DatabaseDestination::New(new) =
+                find_destination(server, restore, database, layer_reader).await?
+        {
+            whole_databases.push((database, new));
+        }
+    }
+    for (database, new) in whole_databases {
+        DatabaseFinisher::new(resources, restore, database, layer_reader)
+            .accept(&new, &target)
+            .boxed()
+            .await?;
+    }
+    if !restore.job_options.purpose().is_test() {
+        server.wait_for_standbys(restore).boxed().await;
+    }
+    restore.steps.clear();
+    resources.forget(restore.job);
+    Ok(total)
 }
 
 /// Removes the values of the provider's own sequences.

@@ -9,6 +9,9 @@
 //! `provider_share` takes the provider's objects out of the backup, and `placement` decides where a database is
 //! built. `role_check` compares the result with the backup, as the application's roles see it.
 //!
+//! [`Restorer`] is the entry to all steps. It owns the `resources` that the jobs on one server share, and lends
+//! them to each step.
+//!
 //! `destination` is the server side that all steps share. `early_opening` takes a database's important
 //! tables through all steps within `begin`. `standby` stops in the middle of `finish`, keeps the rows current,
 //! and does the rest later.
@@ -32,6 +35,7 @@ mod placement;
 mod plan;
 mod provider_share;
 mod reporter;
+mod resources;
 mod role_check;
 pub mod select;
 mod selector;
@@ -39,23 +43,15 @@ mod standby;
 mod table_cache;
 mod test_owners;
 
-use holdfast_env::Env;
 use holdfast_postgres_layer::fingerprint::TableSum;
-use holdfast_postgres_log::scratch_dirs::ScratchDirs;
-use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::provider::Provider;
-use holdfast_types::{Fault, JobId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use database_destination::DatabaseDestination;
 use reporter::RestoreReporter;
-use select::Selection;
-use table_cache::{CachedChanges, RelationKey};
 
+pub use entry_points::Restorer;
 pub use finish::indexes::IndexLimits;
 
 pub use destination::RestoreServer;
@@ -94,89 +90,8 @@ pub use destination::staging::{StagedTable, TableRestore};
 pub use destination::test_database::mark_in;
 pub use standby::cutover;
 
-/// The least number of sessions that compare rows and build indexes.
-const MIN_SESSIONS: usize = 4;
-
-/// The server memory that all of those share, in MiB.
-const INDEX_MEMORY_MIB: u64 = 1024;
-
-/// Restores layers onto one server.
-#[derive(Debug)]
-pub struct Restorer {
-    target: RestoreServer,
-    tools: Option<String>,
-    /// Limits the number of loads that send rows at once.
-    streams: Semaphore,
-    /// The number of sessions for work that is not split into spans.
-    sessions: usize,
-    /// The cached selections, most recent last.
-    selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
-    /// The cached changes, most recent last.
-    changed: Mutex<Vec<(RelationKey, CachedChanges)>>,
-    scratch_dirs: Arc<ScratchDirs>,
-    /// The provider whose software the user runs on this server, once that is known.
-    own_installation: OnceCell<Provider>,
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
     mutex.lock()
-}
-
-impl Restorer {
-    /// Creates a restorer for the server in `dsn`, whose database is used for maintenance. Files go
-    /// into `scratch_dirs`.
-    #[must_use]
-    pub fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
-        Self {
-            target: RestoreServer::new(env, dsn),
-            tools: None,
-            streams: Semaphore::new(Semaphore::MAX_PERMITS),
-            sessions: MIN_SESSIONS,
-            selections: Mutex::default(),
-            changed: Mutex::default(),
-            own_installation: OnceCell::new(),
-            scratch_dirs,
-        }
-    }
-
-    /// Sets a directory to search first for PostgreSQL's client programs.
-    #[must_use]
-    pub fn with_tools(mut self, directory: Option<String>) -> Self {
-        self.tools = directory;
-        self
-    }
-
-    /// Sets the number of connections that send rows at once.
-    #[must_use]
-    pub fn with_streams(mut self, streams: usize) -> Self {
-        self.streams = Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS));
-        // An index build has parallel workers of its own.
-        self.sessions = (streams / 2).max(MIN_SESSIONS);
-        self
-    }
-
-    fn env(&self) -> &Env {
-        self.target.env()
-    }
-
-    fn index_limits(&self) -> IndexLimits {
-        IndexLimits {
-            sessions: self.sessions,
-            memory: INDEX_MEMORY_MIB,
-        }
-    }
-
-    /// Waits for a free stream to the server.
-    async fn stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
-        let permit = self.streams.acquire().await;
-        permit.map_err(|_| Fault::internal("the restorer was closed"))
-    }
-
-    /// Drops a job's cached data.
-    fn forget(&self, job: JobId) {
-        lock(&self.selections).retain(|(of, _)| *of != job);
-        lock(&self.changed).retain(|((of, ..), _)| *of != job);
-    }
 }
 
 /// The row sums of each relation, from the notes of its parts.

@@ -10,7 +10,7 @@ pub(crate) mod large_objects;
 pub(crate) mod loadable_values;
 pub(crate) mod postponed_rows;
 pub(crate) mod rejected_rows;
-mod small_tables;
+pub(crate) mod small_tables;
 pub(crate) mod table_reads;
 
 use async_trait::async_trait;
@@ -30,11 +30,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use self::postponed_rows::{postpone, postponed};
+use self::small_tables::load_groups;
 use crate::begin::bound;
+use crate::database_destination::{find_destination, placed_destination};
 use crate::plan::condition::{check_condition, use_money_locale};
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectedRelation, Selection};
+use crate::test_owners::fit_to_role;
 use crate::{
-    DatabaseDestination, LoadOutcome, LoadTarget, Restorer, RowBlock, is_check_violation,
+    DatabaseDestination, LoadOutcome, LoadTarget, RestoreServer, RowBlock, is_check_violation,
     load_noted, lock, prefer_fast_compression, verify_noted,
 };
 
@@ -138,7 +142,7 @@ impl LoadProgress for NoProgress {
 
 /// Loads parts of one relation.
 struct PartLoader<'a> {
-    restorer: &'a Restorer,
+    resources: &'a Resources,
     session: Session,
     destination: DatabaseDestination,
     target: LoadTarget,
@@ -159,65 +163,123 @@ struct PartTotals {
     sum: RowSum,
 }
 
-impl Restorer {
-    /// The work of [`Self::load`].
-    pub(crate) async fn select_and_load(
-        &self,
-        restore: &LoggedRestore,
-        relation: &Relation,
-        range: KeyRange,
-        layer_reader: &dyn LayerReader,
-        progress: &mut dyn LoadProgress,
-    ) -> Result<(), Fault> {
-        let selection = self.selection(restore, layer_reader).await?;
-        let fitted = self.fit_to_role(restore, &selection, layer_reader).await?;
-        let restore = fitted.as_deref().unwrap_or(restore);
-        let database = match selection.of_groups(relation) {
-            Some(database) => database,
-            None => find(&selection, relation)?,
-        };
-        self.load_span(restore, database, (relation, range), layer_reader, progress)
-            .await
+/// Does the work of [`crate::Restorer::load`].
+pub(crate) async fn select_and_load(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    relation: &Relation,
+    range: KeyRange,
+    layer_reader: &dyn LayerReader,
+    progress: &mut dyn LoadProgress,
+) -> Result<(), Fault> {
+    let selection = resources
+        .selector
+        .select_cached(restore, layer_reader)
+        .await?;
+    let fitted = fit_to_role(&resources.server, restore, &selection, layer_reader).await?;
+    let restore = fitted.as_deref().unwrap_or(restore);
+    let database = match selection.of_groups(relation) {
+        Some(database) => database,
+        None => find(&selection, relation)?,
+    };
+    SpanLoader::new(resources, restore, database, layer_reader)
+        .load_span(relation, range, progress)
+        .await
+}
+
+/// If a check constraint rejected a row, defers all checks and returns a retryable error.
+/// `table` is `None` for groups of small tables.
+pub(crate) async fn defer_checks(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    table: Option<Oid>,
+    range: &KeyRange,
+    loaded: Result<(), Fault>,
+) -> Result<(), Fault> {
+    match loaded {
+        Err(fault) if is_check_violation(&fault) => {
+            let destination = placed_destination(server, restore, database)?;
+            let table = table.map_or(0, |oid| oid.0);
+            let load = format!("{table}/{:x}", range.start);
+            Err(if destination.defer_checks(&load, &fault).await? {
+                Fault::unavailable(format!(
+                    "retrying without check constraints: {}",
+                    fault.message
+                ))
+            } else {
+                fault
+            })
+        }
+        other => other,
+    }
+}
+
+/// Loads spans into one database of a restore.
+#[derive(Clone, Copy)]
+pub(crate) struct SpanLoader<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    database: &'a SelectedDatabase,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> SpanLoader<'a> {
+    pub(crate) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        database: &'a SelectedDatabase,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            database,
+            layer_reader,
+        }
     }
 
     /// Loads a span of a relation, or of the small tables, of one database.
     pub(crate) async fn load_span(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        (relation, range): (&Relation, KeyRange),
-        layer_reader: &dyn LayerReader,
+        self,
+        relation: &Relation,
+        range: KeyRange,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        if database.groups_id() == Ok(relation.id) {
-            let loading = self.load_groups(restore, database, &range, layer_reader, progress);
+        if self.database.groups_id() == Ok(relation.id) {
+            let loading = load_groups(
+                self.resources,
+                self.restore,
+                self.database,
+                &range,
+                self.layer_reader,
+                progress,
+            );
             return loading.await;
         }
-        let relation = database
+        let relation = self
+            .database
             .state
             .relation(split_relation_id(relation.id).1)
             .ok_or_else(|| crate::select::broken("a span has no table"))?;
-        let range = (&range, OnRejection::Postpone);
-        self.load_range(restore, database, relation, range, layer_reader, progress)
+        self.load_range(relation, &range, OnRejection::Postpone, progress)
             .await
     }
 
     /// Loads a relation's parts in `range`. If a check constraint rejects a row, all checks are
     /// deferred and the parts are retried. The violation is reported when the check is added back.
     pub(crate) async fn load_range(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
+        self,
         relation: &SelectedRelation,
-        (range, on_rejection): (&KeyRange, OnRejection),
-        layer_reader: &dyn LayerReader,
+        range: &KeyRange,
+        on_rejection: OnRejection,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        let parts = (range, on_rejection);
-        let loaded = self.load_parts(restore, database, relation, parts, layer_reader, progress);
-        self.defer_checks(
-            restore,
-            database,
+        let loaded = self.load_parts(relation, range, on_rejection, progress);
+        defer_checks(
+            &self.resources.server,
+            self.restore,
+            self.database,
             Some(relation.layout.oid),
             range,
             loaded.await,
@@ -225,74 +287,52 @@ impl Restorer {
         .await
     }
 
-    /// If a check constraint rejected a row, defers all checks and returns a retryable error.
-    /// `table` is `None` for groups of small tables.
-    pub async fn defer_checks(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        table: Option<Oid>,
-        range: &KeyRange,
-        loaded: Result<(), Fault>,
-    ) -> Result<(), Fault> {
-        match loaded {
-            Err(fault) if is_check_violation(&fault) => {
-                let destination = self.placed_destination(restore, database)?;
-                let table = table.map_or(0, |oid| oid.0);
-                let load = format!("{table}/{:x}", range.start);
-                Err(if destination.defer_checks(&load, &fault).await? {
-                    Fault::unavailable(format!(
-                        "retrying without check constraints: {}",
-                        fault.message
-                    ))
-                } else {
-                    fault
-                })
-            }
-            other => other,
-        }
-    }
-
     async fn load_parts(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
+        self,
         relation: &SelectedRelation,
-        (range, on_rejection): (&KeyRange, OnRejection),
-        layer_reader: &dyn LayerReader,
+        range: &KeyRange,
+        on_rejection: OnRejection,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
         let covered = RangeContents::of(range)?;
         let layout = &relation.layout;
         let table = self
-            .open_table(restore.job, database, relation, layer_reader)
+            .resources
+            .tables
+            .open(self.restore.job, self.database, relation, self.layer_reader)
             .await?;
-        let destination = self.destination(restore, database, layer_reader).await?;
-        let mut target = destination.load_target(database, layout)?;
+        let destination = find_destination(
+            &self.resources.server,
+            self.restore,
+            self.database,
+            self.layer_reader,
+        )
+        .await?;
+        let mut target = destination.load_target(self.database, layout)?;
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
-        let changed = table.changed_parts(restore.part_size.0);
+        let changed = table.changed_parts(self.restore.part_size.0);
         let objects = table.base_objects();
         target.freezes =
             objects == 1 && changed.is_none() && matches!(destination, DatabaseDestination::New(_));
         let session = destination.session().await?;
-        use_money_locale(&session, database, layout).await?;
+        use_money_locale(&session, self.database, layout).await?;
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
         let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
         let loader = PartLoader {
-            restorer: self,
+            resources: self.resources,
             session,
             destination,
             target,
             forms: Arc::new(forms),
             table,
             oid: layout.oid,
-            is_sampled: database.sample.is_partial(layout.oid),
-            writes: !restore.options.schema_only,
-            layer_reader,
+            is_sampled: self.database.sample.is_partial(layout.oid),
+            writes: !self.restore.options.schema_only,
+            layer_reader: self.layer_reader,
         };
         let objects = u32::try_from(objects).unwrap_or(u32::MAX);
-        let is_loaded = |part| database.sample.has_part(layout.oid, part);
+        let is_loaded = |part| self.database.sample.has_part(layout.oid, part);
         for number in covered.base.0..covered.base.1.min(objects) {
             if !is_loaded(TablePart::Base(number)) {
                 continue;
@@ -381,7 +421,7 @@ impl PartLoader<'_> {
         // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
         Pin::new(&mut rows).peek().await;
-        let stream = self.restorer.stream().await?;
+        let stream = self.resources.limits.take_stream().await?;
         let note = || {
             // All rows are sent, so release the stream. Only the commit remains.
             drop(stream);
@@ -472,7 +512,7 @@ impl PartLoader<'_> {
             lock(&sum).merge(&own);
             Ok(batch)
         };
-        self.restorer.env().blocking(work).await
+        self.resources.server.env().blocking(work).await
     }
 }
 

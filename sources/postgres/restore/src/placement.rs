@@ -21,7 +21,7 @@ use crate::destination::prepared::PreparedDatabase;
 use crate::plan::OWN_DATABASES;
 use crate::provider_share::{ProviderShare, change_owner};
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
-use crate::{RestoreName, Restorer, TargetFacts};
+use crate::{RestoreName, RestoreServer, TargetFacts};
 
 /// How one database of a backup arrives on the target.
 #[derive(Debug)]
@@ -85,148 +85,144 @@ fn sorts_alike(one: &LocaleFacts, other: &LocaleFacts) -> bool {
     one.provider == other.provider && normalise(one) == normalise(other)
 }
 
-impl Restorer {
-    /// Returns a database's placement, which is decided once. Without a `maintenance` session, it opens
-    /// one if it must ask the server.
-    pub(crate) async fn place<'a>(
-        &self,
-        restore: &LoggedRestore,
-        database: &'a SelectedDatabase,
-        maintenance: Option<&Session>,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<&'a Placement, Fault> {
-        let deciding = || {
-            Box::pin(async move {
-                match maintenance {
-                    Some(session) => {
-                        self.decide_placement(restore, database, session, layer_reader)
-                            .await
-                    }
-                    None => {
-                        let session = self.target.maintenance().await?;
-                        self.decide_placement(restore, database, &session, layer_reader)
-                            .await
-                    }
+/// Returns a database's placement, which is decided once. Without a `maintenance` session, it opens
+/// one if it must ask the server.
+pub(crate) async fn place_database<'a>(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &'a SelectedDatabase,
+    maintenance: Option<&Session>,
+    layer_reader: &dyn LayerReader,
+) -> Result<&'a Placement, Fault> {
+    let deciding = || {
+        Box::pin(async move {
+            match maintenance {
+                Some(session) => {
+                    decide_placement(server, restore, database, session, layer_reader).await
                 }
-            })
-        };
-        database.placement.get_or_try_init(deciding).await
-    }
-
-    async fn decide_placement(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        session: &Session,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Placement, Fault> {
-        let target = TargetFacts::read_rights(session).await?;
-        let share = database
-            .source
-            .find_share(target.is_superuser, layer_reader)
-            .await?;
-        let mut facts = database.newest()?.catalog.facts.clone();
-        share.remove_from_database(&mut facts, &target);
-        let is_new = matches!(database.into, TargetDatabase::New(_))
-            && restore.job_options.purpose() == RestorePurpose::Restore;
-        let mut site = BuildPlace::Beside;
-        if is_new {
-            site = self
-                .choose_site(restore, database, &facts, &target, session)
-                .await?;
-        }
-        let mut provided_schemas = BTreeSet::new();
-        match &site {
-            BuildPlace::InPlace(Some(prepared)) => {
-                adopt_properties(&mut facts, prepared, &database.name, &target);
-                if share.provider == target.provider {
-                    provided_schemas.clone_from(&prepared.provider_schemas);
+                None => {
+                    let session = server.maintenance().await?;
+                    decide_placement(server, restore, database, &session, layer_reader).await
                 }
             }
-            BuildPlace::Beside if is_new && restore.job_options.replace => {
-                if !restore.options.owners {
-                    facts
-                        .settings
-                        .retain(|(role, _)| role.as_ref().is_none_or(|role| *role == target.role));
-                }
-                if !restore.options.grants {
-                    facts.grants = None;
-                }
-                if let Some(replaced) = self.read_facts(&database.name).await? {
-                    check_owner_stays(restore, &replaced, &target)?;
-                    if !restore.options.grants {
-                        facts.grants = replaced.grants;
-                    }
-                    if replaced.locale.encoding == facts.locale.encoding {
-                        facts.locale = replaced.locale;
-                    }
-                }
-            }
-            BuildPlace::Beside | BuildPlace::InPlace(None) => {}
-        }
-        Ok(Placement {
-            site,
-            facts,
-            share,
-            provided_schemas,
         })
-    }
+    };
+    database.placement.get_or_try_init(deciding).await
+}
 
-    async fn choose_site(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        facts: &DatabaseFacts,
-        target: &TargetFacts,
-        session: &Session,
-    ) -> Result<BuildPlace, Fault> {
-        let server = &self.target;
-        let name = database.name.as_str();
-        let hidden = RestoreName::new(restore.job, database.number);
-        let elsewhere = if target.may_create_databases {
-            BuildPlace::Beside
-        } else {
-            BuildPlace::InPlace(None)
-        };
-        if server.has_database(session, hidden.database()).await? {
-            return Ok(BuildPlace::Beside);
-        }
-        if !server.has_database(session, name).await?
-            || matches!(database.stage, SelectionStage::First(_))
-        {
-            return Ok(elsewhere);
-        }
-        if let Some(claimed) = read_claim(server, name, &hidden).await? {
-            return Ok(BuildPlace::InPlace(Some(Arc::new(claimed))));
-        }
-        let is_vacant = server.is_vacant(name).await?;
-        let prepared = match server.find_prepared(name).await? {
-            Some(prepared) => prepared,
-            // It has only the objects of the server's template.
-            None if is_vacant && !target.may_create_databases => {
-                PreparedDatabase::read(&server.local_session(name).await?).await?
+async fn decide_placement(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    session: &Session,
+    layer_reader: &dyn LayerReader,
+) -> Result<Placement, Fault> {
+    let target = TargetFacts::read_rights(session).await?;
+    let share = database
+        .source
+        .find_share(target.is_superuser, layer_reader)
+        .await?;
+    let mut facts = database.newest()?.catalog.facts.clone();
+    share.remove_from_database(&mut facts, &target);
+    let is_new = matches!(database.into, TargetDatabase::New(_))
+        && restore.job_options.purpose() == RestorePurpose::Restore;
+    let mut site = BuildPlace::Beside;
+    if is_new {
+        site = choose_site(server, restore, database, &facts, &target, session).await?;
+    }
+    let mut provided_schemas = BTreeSet::new();
+    match &site {
+        BuildPlace::InPlace(Some(prepared)) => {
+            adopt_properties(&mut facts, prepared, &database.name, &target);
+            if share.provider == target.provider {
+                provided_schemas.clone_from(&prepared.provider_schemas);
             }
-            None => return Ok(elsewhere),
-        };
-        // A provider keeps records of its databases, and may stay connected to one.
-        let is_managed = target.provider != Provider::Own;
-        let has_own_owner = prepared.owner != target.role && prepared.owner != facts.owner;
-        let is_chosen = !OWN_DATABASES.contains(&name)
-            && (has_own_owner || !sorts_alike(&prepared.locale, &facts.locale));
-        let takes_rows = prepared.locale.encoding == facts.locale.encoding;
-        if is_vacant && target.may_create_databases && !(takes_rows && (is_managed || is_chosen)) {
-            return Ok(BuildPlace::Beside);
         }
-        Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
+        BuildPlace::Beside if is_new && restore.job_options.replace => {
+            if !restore.options.owners {
+                facts
+                    .settings
+                    .retain(|(role, _)| role.as_ref().is_none_or(|role| *role == target.role));
+            }
+            if !restore.options.grants {
+                facts.grants = None;
+            }
+            if let Some(replaced) = read_facts(server, &database.name).await? {
+                check_owner_stays(restore, &replaced, &target)?;
+                if !restore.options.grants {
+                    facts.grants = replaced.grants;
+                }
+                if replaced.locale.encoding == facts.locale.encoding {
+                    facts.locale = replaced.locale;
+                }
+            }
+        }
+        BuildPlace::Beside | BuildPlace::InPlace(None) => {}
     }
+    Ok(Placement {
+        site,
+        facts,
+        share,
+        provided_schemas,
+    })
+}
 
-    /// Reads the properties of a database, if the role can enter it.
-    async fn read_facts(&self, database: &str) -> Result<Option<DatabaseFacts>, Fault> {
-        match self.target.local_session(database).await {
-            Ok(session) => Ok(Some(DatabaseFacts::capture(&session).await?)),
-            Err(fault) if fault.is_retryable() => Err(fault),
-            Err(_) => Ok(None),
+async fn choose_site(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    facts: &DatabaseFacts,
+    target: &TargetFacts,
+    session: &Session,
+) -> Result<BuildPlace, Fault> {
+    let name = database.name.as_str();
+    let hidden = RestoreName::new(restore.job, database.number);
+    let elsewhere = if target.may_create_databases {
+        BuildPlace::Beside
+    } else {
+        BuildPlace::InPlace(None)
+    };
+    if server.has_database(session, hidden.database()).await? {
+        return Ok(BuildPlace::Beside);
+    }
+    if !server.has_database(session, name).await?
+        || matches!(database.stage, SelectionStage::First(_))
+    {
+        return Ok(elsewhere);
+    }
+    if let Some(claimed) = read_claim(server, name, &hidden).await? {
+        return Ok(BuildPlace::InPlace(Some(Arc::new(claimed))));
+    }
+    let is_vacant = server.is_vacant(name).await?;
+    let prepared = match server.find_prepared(name).await? {
+        Some(prepared) => prepared,
+        // It has only the objects of the server's template.
+        None if is_vacant && !target.may_create_databases => {
+            PreparedDatabase::read(&server.local_session(name).await?).await?
         }
+        None => return Ok(elsewhere),
+    };
+    // A provider keeps records of its databases, and may stay connected to one.
+    let is_managed = target.provider != Provider::Own;
+    let has_own_owner = prepared.owner != target.role && prepared.owner != facts.owner;
+    let is_chosen = !OWN_DATABASES.contains(&name)
+        && (has_own_owner || !sorts_alike(&prepared.locale, &facts.locale));
+    let takes_rows = prepared.locale.encoding == facts.locale.encoding;
+    if is_vacant && target.may_create_databases && !(takes_rows && (is_managed || is_chosen)) {
+        return Ok(BuildPlace::Beside);
+    }
+    Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
+}
+
+/// Reads the properties of a database, if the role can enter it.
+async fn read_facts(
+    server: &RestoreServer,
+    database: &str,
+) -> Result<Option<DatabaseFacts>, Fault> {
+    match server.local_session(database).await {
+        Ok(session) => Ok(Some(DatabaseFacts::capture(&session).await?)),
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) => Ok(None),
     }
 }
 

@@ -12,7 +12,7 @@ mod missing_roles;
 pub(crate) mod needed_roles;
 mod objects;
 pub(crate) mod patterns;
-mod report;
+pub(crate) mod report;
 mod rights;
 mod settings;
 mod speed;
@@ -28,14 +28,18 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::definitions::DatabaseSchema;
+use self::definitions::{DatabaseSchema, read_definitions};
+use crate::database_destination::placed_destination;
+use crate::early_opening::is_open;
 use crate::load::large_objects::LargeObjectRoles;
+use crate::placement::place_database;
+use crate::resources::Resources;
 use crate::select::skipped_objects::missing_databases;
 use crate::select::{
     SelectedDatabase, Selection, SelectionStage, TargetDatabase, short_lived_partitions,
 };
 use crate::standby::scheduled_jobs::check_job_scheduler;
-use crate::{DatabaseDestination, DatabaseRestore, Restorer, TableRestore};
+use crate::{DatabaseDestination, DatabaseRestore, RestoreServer, TableRestore};
 
 pub use database::RestoredDatabase;
 pub use finding::{Finding, PlanLevel};
@@ -83,183 +87,180 @@ impl ObjectPlan<'_> {
     }
 }
 
-impl Restorer {
-    /// Plans a restore. This changes neither the server nor the cached state of jobs.
-    ///
-    /// # Errors
-    /// Any error from the server or the layer reader, except those that mean that something cannot
-    /// be restored.
-    pub async fn plan<'a>(
-        &self,
-        restore: &LoggedRestore,
-        selection: &'a Selection,
-        maintenance: &Session,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<ObjectPlan<'a>, Fault> {
-        let mut plan = ObjectPlan {
-            target: TargetFacts::read(maintenance).await?,
-            globals: GlobalsPlan::default(),
-            databases: Vec::new(),
-            findings: Vec::new(),
-        };
-        if plan.target.in_recovery {
-            let help = "restore into the primary";
-            plan.add(
-                None,
-                [Finding::blocks("the server", "it is a standby", help)],
-            );
-            return Ok(plan);
-        }
-        let planning = globals::plan(
-            restore,
-            selection,
-            &mut plan.target,
-            maintenance,
-            layer_reader,
+/// Plans a restore. This changes neither the server nor the cached state of jobs.
+///
+/// # Errors
+/// Any error from the server or the layer reader, except those that mean that something cannot
+/// be restored.
+pub(crate) async fn plan_restore<'a>(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    selection: &'a Selection,
+    maintenance: &Session,
+    layer_reader: &dyn LayerReader,
+) -> Result<ObjectPlan<'a>, Fault> {
+    let server = &resources.server;
+    let mut plan = ObjectPlan {
+        target: TargetFacts::read(maintenance).await?,
+        globals: GlobalsPlan::default(),
+        databases: Vec::new(),
+        findings: Vec::new(),
+    };
+    if plan.target.in_recovery {
+        let help = "restore into the primary";
+        plan.add(
+            None,
+            [Finding::blocks("the server", "it is a standby", help)],
         );
-        let (globals, findings) = Box::pin(planning).await?;
-        plan.globals = globals;
-        plan.add(None, findings);
-        for selected in &selection.databases {
-            plan.add(Some(&selected.name), selected.findings.clone());
-            plan.add(
-                None,
-                selected.new_databases.iter().map(|name| new_database(name)),
-            );
-        }
-        if restore.job_options.globals == Scope::Only {
-            return Ok(plan);
-        }
-        plan.add(None, missing_databases(restore, layer_reader)?);
-        let mut selected = selection.databases.iter();
-        if selected.any(|database| matches!(database.into, TargetDatabase::Existing(_)))
-            && let Err(fault) = self.tool(plan.target.major).await
-        {
-            plan.add(None, [Finding::of_fault("pg_dump", fault)?]);
-        }
-        let mut taken = BTreeSet::new();
-        for selected in &selection.databases {
-            match selected.stage {
-                SelectionStage::Only => {}
-                // The plan of the first stage covers the whole database.
-                SelectionStage::Rest => continue,
-                SelectionStage::First(_)
-                    if Box::pin(self.is_open(restore, selected, maintenance)).await? =>
-                {
-                    continue;
-                }
-                SelectionStage::First(_) if plan.target.may_create_databases => {}
-                SelectionStage::First(_) => {
-                    let why = "the role may not create databases, which first tables need";
-                    let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
-                    plan.add(None, [Finding::blocks(object(selected), why, help)]);
-                }
+        return Ok(plan);
+    }
+    let planning = globals::plan(
+        restore,
+        selection,
+        &mut plan.target,
+        maintenance,
+        layer_reader,
+    );
+    let (globals, findings) = Box::pin(planning).await?;
+    plan.globals = globals;
+    plan.add(None, findings);
+    for selected in &selection.databases {
+        plan.add(Some(&selected.name), selected.findings.clone());
+        plan.add(
+            None,
+            selected.new_databases.iter().map(|name| new_database(name)),
+        );
+    }
+    if restore.job_options.globals == Scope::Only {
+        return Ok(plan);
+    }
+    plan.add(None, missing_databases(restore, layer_reader)?);
+    let mut selected = selection.databases.iter();
+    if selected.any(|database| matches!(database.into, TargetDatabase::Existing(_)))
+        && let Err(fault) = resources.find_dump_tool(plan.target.major).await
+    {
+        plan.add(None, [Finding::of_fault("pg_dump", fault)?]);
+    }
+    let mut taken = BTreeSet::new();
+    for selected in &selection.databases {
+        match selected.stage {
+            SelectionStage::Only => {}
+            // The plan of the first stage covers the whole database.
+            SelectionStage::Rest => continue,
+            SelectionStage::First(_)
+                if Box::pin(is_open(server, restore, selected, maintenance)).await? =>
+            {
+                continue;
             }
-            self.place(restore, selected, Some(maintenance), layer_reader)
-                .await?;
-            let definitions = self.definitions(restore, selected, &plan.target, layer_reader);
-            let mut findings = match definitions.await {
-                Ok(definitions) if is_bare(restore, selected, &definitions.subset) => {
-                    // The database may have had tables that the backup could not read.
-                    plan.add(Some(&selected.name), selected.without.findings());
-                    continue;
+            SelectionStage::First(_) if plan.target.may_create_databases => {}
+            SelectionStage::First(_) => {
+                let why = "the role may not create databases, which first tables need";
+                let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
+                plan.add(None, [Finding::blocks(object(selected), why, help)]);
+            }
+        }
+        place_database(server, restore, selected, Some(maintenance), layer_reader).await?;
+        let definitions = read_definitions(server, restore, selected, &plan.target, layer_reader);
+        let mut findings = match definitions.await {
+            Ok(definitions) if is_bare(restore, selected, &definitions.subset) => {
+                // The database may have had tables that the backup could not read.
+                plan.add(Some(&selected.name), selected.without.findings());
+                continue;
+            }
+            Ok(definitions) => {
+                let target = &plan.target;
+                let planning =
+                    plan_database(server, restore, selected, &definitions, target, maintenance);
+                let (contents, mut findings) = Box::pin(planning).await?;
+                let large = of_large_objects(restore, selected, target, layer_reader);
+                findings.extend(large.await?);
+                plan.databases.push(PlannedDatabase {
+                    selected,
+                    definitions,
+                    contents,
+                });
+                findings
+            }
+            // A table inherits from one that is not restored.
+            Err(fault) if fault.code == ErrorCode::FailedPrecondition => {
+                vec![Finding::of_fault(object(selected), fault)?]
+            }
+            Err(fault) => return Err(fault),
+        };
+        let twins = twins(selected, &mut taken);
+        merge_findings(&mut findings, twins);
+        findings.extend(short_lived_partitions::findings(selected)?);
+        plan.add(Some(&selected.name), findings);
+    }
+    Ok(plan)
+}
+
+async fn plan_database(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    selected: &SelectedDatabase,
+    definitions: &DatabaseSchema,
+    target: &TargetFacts,
+    maintenance: &Session,
+) -> Result<(PlannedContents, Vec<Finding>), Fault> {
+    let (contents, mut findings) = match placed_destination(server, restore, selected)? {
+        DatabaseDestination::New(new) => {
+            let placement = selected.placed()?;
+            let database = RestoredDatabase {
+                facts: &placement.facts,
+                archive: &definitions.subset,
+                name: &selected.name,
+                options: &definitions.options,
+                target,
+            };
+            let findings = match new.check_destination(maintenance).await {
+                Ok(special) => {
+                    let mut differences: Vec<String> = special.into_iter().collect();
+                    if !new.is_test() {
+                        differences.extend(
+                            placement.describe_differences(&selected.newest()?.catalog.facts),
+                        );
+                    }
+                    let differences = (!differences.is_empty()).then(|| differences.join("; "));
+                    database.findings(server, differences).await?
                 }
-                Ok(definitions) => {
-                    let target = &plan.target;
-                    let planning =
-                        self.plan_database(restore, selected, &definitions, target, maintenance);
-                    let (contents, mut findings) = Box::pin(planning).await?;
-                    let large = of_large_objects(restore, selected, target, layer_reader);
-                    findings.extend(large.await?);
-                    plan.databases.push(PlannedDatabase {
-                        selected,
-                        definitions,
-                        contents,
+                Err(fault) => {
+                    let taken = Finding::of_fault(object(selected), fault)?;
+                    let mut findings = database.findings(server, None).await?;
+                    findings.retain(|finding| {
+                        finding.object != taken.object || finding.level == PlanLevel::Blocks
                     });
+                    findings.insert(0, taken);
                     findings
                 }
-                // A table inherits from one that is not restored.
-                Err(fault) if fault.code == ErrorCode::FailedPrecondition => {
-                    vec![Finding::of_fault(object(selected), fault)?]
-                }
-                Err(fault) => return Err(fault),
             };
-            let twins = twins(selected, &mut taken);
-            merge_findings(&mut findings, twins);
-            findings.extend(short_lived_partitions::findings(selected)?);
-            plan.add(Some(&selected.name), findings);
+            (PlannedContents::Database(Box::new(new)), findings)
         }
-        Ok(plan)
-    }
-
-    async fn plan_database(
-        &self,
-        restore: &LoggedRestore,
-        selected: &SelectedDatabase,
-        definitions: &DatabaseSchema,
-        target: &TargetFacts,
-        maintenance: &Session,
-    ) -> Result<(PlannedContents, Vec<Finding>), Fault> {
-        let (contents, mut findings) = match self.placed_destination(restore, selected)? {
-            DatabaseDestination::New(new) => {
-                let placement = selected.placed()?;
-                let database = RestoredDatabase {
-                    facts: &placement.facts,
-                    archive: &definitions.subset,
-                    name: &selected.name,
-                    options: &definitions.options,
-                    target,
-                };
-                let findings = match new.check_destination(maintenance).await {
-                    Ok(special) => {
-                        let mut differences: Vec<String> = special.into_iter().collect();
-                        if !new.is_test() {
-                            differences.extend(
-                                placement.describe_differences(&selected.newest()?.catalog.facts),
-                            );
-                        }
-                        let differences = (!differences.is_empty()).then(|| differences.join("; "));
-                        database.findings(&self.target, differences).await?
-                    }
-                    Err(fault) => {
-                        let taken = Finding::of_fault(object(selected), fault)?;
-                        let mut findings = database.findings(&self.target, None).await?;
-                        findings.retain(|finding| {
-                            finding.object != taken.object || finding.level == PlanLevel::Blocks
-                        });
-                        findings.insert(0, taken);
-                        findings
-                    }
-                };
-                (PlannedContents::Database(Box::new(new)), findings)
-            }
-            DatabaseDestination::Existing(tables) => {
-                let tables = tables.with_lookups(definitions.options.lookups.clone());
-                let plan = tables.plan(&definitions.subset, target).await?;
-                let findings = plan.findings.clone();
-                (PlannedContents::Tables(Box::new((tables, plan))), findings)
-            }
-        };
-        if let TargetDatabase::New(Some(chosen)) = &selected.into {
-            let others = definitions.subset.entries.iter();
-            let others =
-                others.filter(|other| other.label == "TABLE" && !chosen.contains(&other.oid));
-            let why = "a restored table depends on it";
-            let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
-            let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
-            merge_findings(&mut findings, others);
+        DatabaseDestination::Existing(tables) => {
+            let tables = tables.with_lookups(definitions.options.lookups.clone());
+            let plan = tables.plan(&definitions.subset, target).await?;
+            let findings = plan.findings.clone();
+            (PlannedContents::Tables(Box::new((tables, plan))), findings)
         }
-        merge_findings(&mut findings, definitions.differences.iter().cloned());
-        merge_findings(&mut findings, selected.without.findings());
-        merge_findings(&mut findings, lone_partitions(selected, definitions));
-        merge_findings(&mut findings, lone_children(selected, &definitions.archive));
-        merge_findings(&mut findings, subscriptions(definitions));
-        let scheduler = Box::pin(check_job_scheduler(&self.target, restore, selected)).await?;
-        merge_findings(&mut findings, scheduler);
-        let patterns = patterns::findings(restore, selected, definitions)?;
-        merge_findings(&mut findings, patterns);
-        Ok((contents, findings))
+    };
+    if let TargetDatabase::New(Some(chosen)) = &selected.into {
+        let others = definitions.subset.entries.iter();
+        let others = others.filter(|other| other.label == "TABLE" && !chosen.contains(&other.oid));
+        let why = "a restored table depends on it";
+        let help = "restore that table too, skip foreign keys to it with skip_missing_foreign_keys, or restore its sequences without it with skip_missing_sequence_owners";
+        let others = others.map(|entry| Finding::blocks(entry.display_name(), why, help));
+        merge_findings(&mut findings, others);
     }
+    merge_findings(&mut findings, definitions.differences.iter().cloned());
+    merge_findings(&mut findings, selected.without.findings());
+    merge_findings(&mut findings, lone_partitions(selected, definitions));
+    merge_findings(&mut findings, lone_children(selected, &definitions.archive));
+    merge_findings(&mut findings, subscriptions(definitions));
+    let scheduler = Box::pin(check_job_scheduler(server, restore, selected)).await?;
+    merge_findings(&mut findings, scheduler);
+    let patterns = patterns::findings(restore, selected, definitions)?;
+    merge_findings(&mut findings, patterns);
+    Ok((contents, findings))
 }
 
 /// Returns a database's name as it appears in findings.

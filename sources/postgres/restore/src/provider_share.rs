@@ -23,7 +23,6 @@ use std::collections::BTreeSet;
 use tokio::sync::OnceCell;
 
 use crate::TargetFacts;
-use crate::plan::roles;
 use crate::select::SelectedDatabase;
 
 pub(crate) use globals::change_owner;

@@ -29,7 +29,7 @@ use self::rights::ObjectKind;
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::needed_roles::{NamedRoles, add_members, is_alive};
 use crate::select::SelectedDatabase;
-use crate::{RestoreProgress, RestoreReporter, Restorer};
+use crate::{RestoreProgress, RestoreReporter, RestoreServer};
 
 pub(crate) use self::forecast::{RoleForecast, RoleTransfer};
 pub(crate) use self::report::RoleProblem;
@@ -71,25 +71,23 @@ fn note_unchecked(restore: &LoggedRestore, database: &SelectedDatabase, fault: &
     ));
 }
 
-impl Restorer {
-    /// Checks the database that has `name` at present.
-    pub(crate) async fn check_roles(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        definitions: &DatabaseSchema,
-        name: &str,
-    ) -> Result<(), Fault> {
-        if !is_checked(restore, database) {
-            return Ok(());
-        }
-        match self.target.keeping_role().local_session(name).await {
-            Ok(session) => drop(check_roles_in(&session, restore, database, definitions).await?),
-            Err(fault) if fault.is_retryable() => return Err(fault),
-            Err(fault) => note_unchecked(restore, database, &fault),
-        }
-        Ok(())
+/// Checks the database that has `name` at present.
+pub(crate) async fn check_roles(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    definitions: &DatabaseSchema,
+    name: &str,
+) -> Result<(), Fault> {
+    if !is_checked(restore, database) {
+        return Ok(());
     }
+    match server.keeping_role().local_session(name).await {
+        Ok(session) => drop(check_roles_in(&session, restore, database, definitions).await?),
+        Err(fault) if fault.is_retryable() => return Err(fault),
+        Err(fault) => note_unchecked(restore, database, &fault),
+    }
+    Ok(())
 }
 
 async fn compare_and_mend(

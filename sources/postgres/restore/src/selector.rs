@@ -1,23 +1,51 @@
 //! Reads what a restore selects from the backup, and remembers that selection for the job's later tasks.
 
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::provider::{Profile, Provider, is_provider_database};
 use holdfast_postgres_state::increment::KnownState;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, JobId, Target};
+use parking_lot::Mutex;
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 use crate::plan::roles;
 use crate::provider_share::SourceServer;
 use crate::select::{SelectedDatabase, Selection};
 use crate::standby::scheduled_jobs::set_job_tables_apart;
-use crate::{Restorer, lock};
+use crate::{RestoreServer, lock};
 
 /// The number of restores whose catalogs are cached in memory.
 const KEPT_SELECTIONS: usize = 2;
 
-impl Restorer {
+/// Reads and caches the selections of the restores onto one server.
+#[derive(Debug)]
+pub(crate) struct Selector {
+    server: RestoreServer,
+    /// The cached selections, most recent last.
+    selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
+    scratch_dirs: Arc<ScratchDirs>,
+    /// The provider whose software the user runs on this server, once that is known.
+    own_installation: OnceCell<Provider>,
+}
+
+impl Selector {
+    pub(crate) fn new(server: RestoreServer, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            server,
+            selections: Mutex::default(),
+            scratch_dirs,
+            own_installation: OnceCell::new(),
+        }
+    }
+
+    /// Drops a job's cached selection.
+    pub(crate) fn forget(&self, job: JobId) {
+        lock(&self.selections).retain(|(owner, _)| *owner != job);
+    }
+
     /// Returns the restore's selection from its layers, which is read once and cached.
-    pub(crate) async fn selection(
+    pub(crate) async fn select_cached(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
@@ -77,7 +105,7 @@ impl Restorer {
     /// self-hosted Supabase. All of such a server is the user's.
     async fn find_own_installation(&self) -> Result<Provider, Fault> {
         let finding = || async {
-            let session = self.target.maintenance().await?;
+            let session = self.server.maintenance().await?;
             if !session.info().superuser {
                 return Ok(Provider::Own);
             }

@@ -16,15 +16,15 @@ mod creation;
 pub mod cutover;
 mod definitions;
 mod large_objects;
-mod opening;
+pub(crate) mod opening;
 mod position;
 mod promoters;
-mod promotion;
+pub(crate) mod promotion;
 mod readers;
 mod rejected_rows;
 pub(crate) mod scheduled_jobs;
 mod schema_change;
-mod server;
+pub(crate) mod server;
 mod source_objects;
 mod step;
 mod table_changes;
@@ -41,7 +41,8 @@ use holdfast_types::{Fault, Position, Target, Timestamp};
 
 use self::position::StandbyPosition;
 use crate::select::{SelectedDatabase, Selection, broken};
-use crate::{DatabaseRestore, Marks, RestoreName, Restorer};
+use crate::selector::Selector;
+use crate::{DatabaseRestore, Marks, RestoreName, RestoreServer};
 
 pub(crate) use self::access::is_standby;
 
@@ -93,79 +94,75 @@ fn silence(restore: &LoggedRestore) -> LoggedRestore {
     }
 }
 
-impl Restorer {
-    /// See [`holdfast_source::LoggedSource::read_standby_time`].
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn read_standby_time(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Option<Timestamp>, Fault> {
-        let session = self.enter_standby(find_name(restore)?).await?;
-        let decides = |position: &StandbyPosition| {
-            position.is_promoted || position.offered > find_offered(restore, layer_reader)
-        };
-        Ok(StandbyPosition::read(&session)
-            .await?
-            .filter(decides)
-            .and_then(|position| position.offered))
-    }
+/// Returns the time last offered to the standby, if the standby is promoted or that time is later than the job's.
+pub(crate) async fn read_standby_time(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Timestamp>, Fault> {
+    let session = enter_standby(server, find_name(restore)?).await?;
+    let decides = |position: &StandbyPosition| {
+        position.is_promoted || position.offered > find_offered(restore, layer_reader)
+    };
+    Ok(StandbyPosition::read(&session)
+        .await?
+        .filter(decides)
+        .and_then(|position| position.offered))
+}
 
-    async fn enter_standby(&self, name: &str) -> Result<Session, Fault> {
-        self.target.keeping_role().local_session(name).await
-    }
+async fn enter_standby(server: &RestoreServer, name: &str) -> Result<Session, Fault> {
+    server.keeping_role().local_session(name).await
+}
 
-    /// Opens a session in which the event triggers of extensions do not fire, if the role may prevent that.
-    async fn enter_for_step(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-    ) -> Result<Session, Fault> {
-        let session = self.address_standby(restore, database)?.session().await?;
-        if let Some(setting) = event_triggers::off_setting(&session).await? {
-            change(&session, &format!("SET {setting}")).await?;
-        }
-        Ok(session)
+/// Opens a session in which the event triggers of extensions do not fire, if the role may prevent that.
+async fn enter_for_step(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+) -> Result<Session, Fault> {
+    let session = address_standby(server, restore, database)?
+        .session()
+        .await?;
+    if let Some(setting) = event_triggers::off_setting(&session).await? {
+        change(&session, &format!("SET {setting}")).await?;
     }
+    Ok(session)
+}
 
-    async fn select_next(
-        &self,
-        restore: &LoggedRestore,
-        known: Option<KnownState>,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<NextState, Fault> {
-        let selection = Box::pin(self.select(restore, known, layer_reader)).await?;
-        let [database] = selection.databases.as_slice() else {
-            return Err(broken("a standby is not of one database"));
-        };
-        Ok(NextState {
-            time: find_time(restore, database)?,
-            is_undated: database.earlier_time.is_none()
-                && matches!(restore.as_of, Some(Position::Lsn(_))),
-            selection,
-        })
-    }
+async fn select_next(
+    selector: &Selector,
+    restore: &LoggedRestore,
+    known: Option<KnownState>,
+    layer_reader: &dyn LayerReader,
+) -> Result<NextState, Fault> {
+    let selection = Box::pin(selector.select(restore, known, layer_reader)).await?;
+    let [database] = selection.databases.as_slice() else {
+        return Err(broken("a standby is not of one database"));
+    };
+    Ok(NextState {
+        time: find_time(restore, database)?,
+        is_undated: database.earlier_time.is_none()
+            && matches!(restore.as_of, Some(Position::Lsn(_))),
+        selection,
+    })
+}
 
-    /// Returns the restore that goes on in the standby, under its final name.
-    fn address_standby(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-    ) -> Result<DatabaseRestore, Fault> {
-        // A step creates no definitions, and has not asked for a placement.
-        let facts = match database.placement.get() {
-            Some(placement) => placement.facts.clone(),
-            None => database.newest()?.catalog.facts.clone(),
-        };
-        let hidden = RestoreName::new(restore.job, database.number);
-        let mut standby =
-            DatabaseRestore::new(self.target.keeping_role(), &hidden, facts, &database.name);
-        standby.work_db.database.clone_from(&database.name);
-        standby.work_db.marks = Marks::of_standby();
-        Ok(standby)
-    }
+/// Returns the restore that goes on in the standby, under its final name.
+fn address_standby(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+) -> Result<DatabaseRestore, Fault> {
+    // A step creates no definitions, and has not asked for a placement.
+    let facts = match database.placement.get() {
+        Some(placement) => placement.facts.clone(),
+        None => database.newest()?.catalog.facts.clone(),
+    };
+    let hidden = RestoreName::new(restore.job, database.number);
+    let mut standby = DatabaseRestore::new(server.keeping_role(), &hidden, facts, &database.name);
+    standby.work_db.database.clone_from(&database.name);
+    standby.work_db.marks = Marks::of_standby();
+    Ok(standby)
 }
 
 async fn change(session: &Session, sql: &str) -> Result<(), Fault> {

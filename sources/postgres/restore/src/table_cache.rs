@@ -1,27 +1,49 @@
 //! Keeps a table's changed rows on disk between its spans, so that a worker reads those rows only once.
 
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::TableReader;
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, JobId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
+use crate::lock;
 use crate::select::{SelectedDatabase, SelectedRelation};
-use crate::{Restorer, lock};
 
 /// The number of idle relations whose changed rows stay cached on disk for their next span.
 const KEPT_RELATIONS: usize = 4;
 
 /// A job, the index of a database in it, and a relation.
-pub(crate) type RelationKey = (JobId, u32, Oid);
+type RelationKey = (JobId, u32, Oid);
 
 /// A relation with its changes, which are read once.
-pub(crate) type CachedChanges = Arc<OnceCell<Arc<TableReader>>>;
+type CachedChanges = Arc<OnceCell<Arc<TableReader>>>;
 
-impl Restorer {
+/// Opens the readers of tables, and keeps the readers that have changed rows.
+#[derive(Debug)]
+pub(crate) struct TableCache {
+    /// The cached changes, most recent last.
+    changed: Mutex<Vec<(RelationKey, CachedChanges)>>,
+    scratch_dirs: Arc<ScratchDirs>,
+}
+
+impl TableCache {
+    pub(crate) fn new(scratch_dirs: Arc<ScratchDirs>) -> Self {
+        Self {
+            changed: Mutex::default(),
+            scratch_dirs,
+        }
+    }
+
+    /// Drops a job's cached changes.
+    pub(crate) fn forget(&self, job: JobId) {
+        lock(&self.changed).retain(|((owner, ..), _)| *owner != job);
+    }
+
     /// Returns the reader of a relation. Its changed rows are read once for all its spans.
-    pub(crate) async fn open_table(
+    pub(crate) async fn open(
         &self,
         job: JobId,
         selected: &SelectedDatabase,

@@ -6,39 +6,37 @@
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::Fault;
 
-use crate::Restorer;
+use crate::RestoreServer;
 use crate::plan::{TargetFacts, owners};
 use crate::select::Selection;
 
-impl Restorer {
-    /// Returns a restore test without owners, if this role cannot assign them all.
-    pub(crate) async fn fit_to_role(
-        &self,
-        restore: &LoggedRestore,
-        selection: &Selection,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Option<Box<LoggedRestore>>, Fault> {
-        if !restore.job_options.purpose().is_test() {
-            return Ok(None);
-        }
-        let ask = async || {
-            let target = TargetFacts::read(&self.target.maintenance().await?).await?;
-            let mut strangers = target.roles.difference(&target.member_of);
-            if target.is_superuser {
-                return Ok::<_, Fault>(true);
-            }
-            let mut owners = owners(selection, layer_reader).await?;
-            let share = selection.source().find_share(false, layer_reader).await?;
-            owners.retain(|role| !share.has_role(role));
-            Ok(!strangers.any(|role| owners.contains(role)))
-        };
-        if *Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {
-            return Ok(None);
-        }
-        let mut fitted = Box::new(restore.clone());
-        fitted.options.owners = false;
-        Ok(Some(fitted))
+/// Returns a restore test without owners, if this role cannot assign them all.
+pub(crate) async fn fit_to_role(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    selection: &Selection,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<Box<LoggedRestore>>, Fault> {
+    if !restore.job_options.purpose().is_test() {
+        return Ok(None);
     }
+    let ask = async || {
+        let target = TargetFacts::read(&server.maintenance().await?).await?;
+        let mut strangers = target.roles.difference(&target.member_of);
+        if target.is_superuser {
+            return Ok::<_, Fault>(true);
+        }
+        let mut owners = owners(selection, layer_reader).await?;
+        let share = selection.source().find_share(false, layer_reader).await?;
+        owners.retain(|role| !share.has_role(role));
+        Ok(!strangers.any(|role| owners.contains(role)))
+    };
+    if *Box::pin(selection.may_assign_owners.get_or_try_init(ask)).await? {
+        return Ok(None);
+    }
+    let mut fitted = Box::new(restore.clone());
+    fitted.options.owners = false;
+    Ok(Some(fitted))
 }
 
 /// Notes what a restore test leaves out, so that nobody takes it for more than it is.

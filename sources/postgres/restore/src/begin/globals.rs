@@ -7,7 +7,7 @@ use holdfast_source::{LoggedRestore, Notes};
 use holdfast_types::{Fault, Globals};
 use std::collections::BTreeSet;
 
-use crate::Restorer;
+use crate::RestoreServer;
 use crate::plan::GlobalsPlan;
 
 const CONTEXT: &str = "cannot create roles";
@@ -16,46 +16,42 @@ fn is_of_tablespace(statement: &GlobalStatement) -> bool {
     statement.name.starts_with("tablespace ")
 }
 
-impl Restorer {
-    /// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
-    /// each tablespace. Returns the roles that cannot log in for lack of a password.
-    pub(crate) async fn make_globals(
-        &self,
-        restore: &LoggedRestore,
-        session: &Session,
-        mut plan: GlobalsPlan,
-    ) -> Result<Vec<String>, Fault> {
-        let notes = &restore.notes;
-        match create_roles(session, &plan.statements).await {
-            // A provider may refuse the hash of a password only at the commit, which no trial reaches.
-            Err(fault) if !fault.is_retryable() => {
-                create_roles(session, &plan.without_passwords)
-                    .await
-                    .map_err(|_| fault)?;
-                plan.passwordless.refuse_hashes();
-            }
-            created => created?,
+/// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
+/// each tablespace. Returns the roles that cannot log in for lack of a password.
+pub(crate) async fn make_globals(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    session: &Session,
+    mut plan: GlobalsPlan,
+) -> Result<Vec<String>, Fault> {
+    let notes = &restore.notes;
+    match create_roles(session, &plan.statements).await {
+        // A provider may refuse the hash of a password only at the commit, which no trial reaches.
+        Err(fault) if !fault.is_retryable() => {
+            create_roles(session, &plan.without_passwords)
+                .await
+                .map_err(|_| fault)?;
+            plan.passwordless.refuse_hashes();
         }
-        for statement in plan
-            .statements
-            .iter()
-            .filter(|statement| statement.is_of_parameter)
-        {
-            let missing = format!("{} is missing", statement.name);
-            if let Err(fault) = run(session, &missing, &statement.sql).await {
-                run(session, CONTEXT, "SELECT 1").await?;
-                notes.problem(fault.message, Some(&format!("{};", statement.sql)))?;
-            }
-        }
-        create_tablespaces(session, &plan.statements, notes).await?;
-        // Whoever restores only the roles sets their passwords next.
-        if restore.job_options.globals == Globals::Only {
-            return Ok(Vec::new());
-        }
-        plan.passwordless
-            .report_locked_out(&self.target, notes)
-            .await
+        created => created?,
     }
+    for statement in plan
+        .statements
+        .iter()
+        .filter(|statement| statement.is_of_parameter)
+    {
+        let missing = format!("{} is missing", statement.name);
+        if let Err(fault) = run(session, &missing, &statement.sql).await {
+            run(session, CONTEXT, "SELECT 1").await?;
+            notes.problem(fault.message, Some(&format!("{};", statement.sql)))?;
+        }
+    }
+    create_tablespaces(session, &plan.statements, notes).await?;
+    // Whoever restores only the roles sets their passwords next.
+    if restore.job_options.globals == Globals::Only {
+        return Ok(Vec::new());
+    }
+    plan.passwordless.report_locked_out(server, notes).await
 }
 
 async fn create_roles(session: &Session, statements: &[GlobalStatement]) -> Result<(), Fault> {

@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio_postgres::types::Type;
 
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectedRelation};
 use crate::{
-    DatabaseDestination, LoadTarget, RestoreProgress, RestoreReporter, Restorer, Sums, lock,
-    run_on_sessions,
+    DatabaseDestination, LoadTarget, RestoreProgress, RestoreReporter, Sums, lock, run_on_sessions,
 };
 
 /// The maximum size of a table that is read back and checksummed, in bytes. For larger tables, the
@@ -27,41 +27,43 @@ const SUMMED_BYTES: u64 = 16 << 20;
 /// The maximum size of a table that is read back together with others, in bytes.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
-impl Restorer {
-    /// Compares each table in its hidden location with the rows that were loaded. Returns how each
-    /// one differs that does.
-    ///
-    /// # Errors
-    /// A server error.
-    pub(super) async fn compare_held(
-        &self,
-        database: &SelectedDatabase,
-        relations: Vec<&SelectedRelation>,
-        destination: &DatabaseDestination,
-        loaded: &Sums,
-        reporter: &RestoreReporter,
-    ) -> Result<Vec<Fault>, Fault> {
-        let sum_of = |relation: &SelectedRelation| {
-            let sum = loaded.get(&relation.layout.oid);
-            sum.copied().unwrap_or_default()
-        };
-        let session = destination.data_session().await?;
-        let groups = small_groups(&session, database, &relations, destination, loaded).await?;
-        destination.keep_session(session);
-        let same = self.same_in_groups(groups, destination, loaded).await?;
-        let (same, mut queue): (Vec<_>, Vec<_>) = relations
-            .into_iter()
-            .partition(|relation| same.contains(&relation.layout.oid));
-        for relation in same {
-            reporter.ended(
-                &relation.layout.display_name(),
-                sum_of(relation).stored.bytes.0,
-            );
-        }
-        queue.sort_by_key(|relation| sum_of(relation).stored.bytes);
-        let largest_first = queue.into_iter().rev();
-        let mismatches = &Mutex::new(Vec::new());
-        run_on_sessions(self.sessions, largest_first, |relations| async move {
+/// Compares each table in its hidden location with the rows that were loaded. Returns how each
+/// one differs that does.
+///
+/// # Errors
+/// A server error.
+pub(super) async fn compare_tables(
+    resources: &Resources,
+    database: &SelectedDatabase,
+    relations: Vec<&SelectedRelation>,
+    destination: &DatabaseDestination,
+    loaded: &Sums,
+    reporter: &RestoreReporter,
+) -> Result<Vec<Fault>, Fault> {
+    let sum_of = |relation: &SelectedRelation| {
+        let sum = loaded.get(&relation.layout.oid);
+        sum.copied().unwrap_or_default()
+    };
+    let session = destination.data_session().await?;
+    let groups = small_groups(&session, database, &relations, destination, loaded).await?;
+    destination.keep_session(session);
+    let same = same_in_groups(resources, groups, destination, loaded).await?;
+    let (same, mut queue): (Vec<_>, Vec<_>) = relations
+        .into_iter()
+        .partition(|relation| same.contains(&relation.layout.oid));
+    for relation in same {
+        reporter.ended(
+            &relation.layout.display_name(),
+            sum_of(relation).stored.bytes.0,
+        );
+    }
+    queue.sort_by_key(|relation| sum_of(relation).stored.bytes);
+    let largest_first = queue.into_iter().rev();
+    let mismatches = &Mutex::new(Vec::new());
+    run_on_sessions(
+        resources.limits.sessions,
+        largest_first,
+        |relations| async move {
             let session = destination.data_session().await?;
             for relation in relations {
                 let name = relation.layout.display_name();
@@ -74,44 +76,44 @@ impl Restorer {
             }
             destination.keep_session(session);
             Ok(())
-        })
-        .await?;
-        Ok(std::mem::take(&mut lock(mismatches)))
-    }
+        },
+    )
+    .await?;
+    Ok(std::mem::take(&mut lock(mismatches)))
+}
 
-    /// Checksums groups of small tables, and returns the tables that match the loaded rows. The
-    /// others are then compared individually, which identifies the mismatch.
-    async fn same_in_groups(
-        &self,
-        groups: Vec<ReadGroup>,
-        destination: &DatabaseDestination,
-        loaded: &Sums,
-    ) -> Result<BTreeSet<Oid>, Fault> {
-        let same = &Mutex::new(BTreeSet::new());
-        run_on_sessions(self.sessions, groups, |groups| async move {
-            let session = destination.data_session().await?;
-            for group in groups {
-                let group = Arc::new(group);
-                let fetched = group.fetch(None, &session);
-                let rows = fetched.and_then(|blocks| group.split(self.env(), blocks));
-                let rows = rows.await.unwrap_or_default();
-                for (layout, held) in group.relations.iter().zip(rows) {
-                    if loaded
-                        .get(&layout.oid)
-                        .copied()
-                        .unwrap_or_default()
-                        .has(&held.sum)
-                    {
-                        lock(same).insert(layout.oid);
-                    }
+/// Checksums groups of small tables, and returns the tables that match the loaded rows. The
+/// others are then compared individually, which identifies the mismatch.
+async fn same_in_groups(
+    resources: &Resources,
+    groups: Vec<ReadGroup>,
+    destination: &DatabaseDestination,
+    loaded: &Sums,
+) -> Result<BTreeSet<Oid>, Fault> {
+    let same = &Mutex::new(BTreeSet::new());
+    run_on_sessions(resources.limits.sessions, groups, |groups| async move {
+        let session = destination.data_session().await?;
+        for group in groups {
+            let group = Arc::new(group);
+            let fetched = group.fetch(None, &session);
+            let rows = fetched.and_then(|blocks| group.split(resources.server.env(), blocks));
+            let rows = rows.await.unwrap_or_default();
+            for (layout, held) in group.relations.iter().zip(rows) {
+                if loaded
+                    .get(&layout.oid)
+                    .copied()
+                    .unwrap_or_default()
+                    .has(&held.sum)
+                {
+                    lock(same).insert(layout.oid);
                 }
             }
-            destination.keep_session(session);
-            Ok(())
-        })
-        .await?;
-        Ok(std::mem::take(&mut lock(same)))
-    }
+        }
+        destination.keep_session(session);
+        Ok(())
+    })
+    .await?;
+    Ok(std::mem::take(&mut lock(same)))
 }
 
 /// Groups the small tables that can be checksummed, under their hidden names.

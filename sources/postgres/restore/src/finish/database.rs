@@ -12,63 +12,109 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::BTreeSet;
 
-use super::comparison::sum_kept;
+use super::comparison::{compare_tables, sum_kept};
 use super::{keep_existing, remove_provider_sequences};
 use crate::load::absent_tables::{absent, is_of_extension, is_present};
+use crate::load::large_objects::restore_large_objects;
 use crate::load::postponed_rows::postponed;
+use crate::load::small_tables::load_groups;
 use crate::load::table_reads::TableReads;
-use crate::load::{NoProgress, OnRejection, parts_of, postponed_rows, table_of};
-use crate::plan::definitions::DatabaseSchema;
+use crate::load::{NoProgress, OnRejection, SpanLoader, parts_of, postponed_rows, table_of};
+use crate::plan::definitions::{DatabaseSchema, read_definitions};
 use crate::plan::needed_roles::is_original;
+use crate::resources::Resources;
+use crate::role_check::check_roles;
 use crate::select::sequence_values::sequence_values;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{
-    DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter, Restorer,
-    Sums, TableRestore, TargetFacts,
+    DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter,
+    RestoreServer, Sums, TableRestore, TargetFacts,
 };
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
 /// created after it.
 const COMPARED: &str = "phase/compared";
 
-impl Restorer {
+/// Fails if an earlier call finished a database with tables, but the database is now empty. It
+/// must have been dropped externally.
+async fn refuse_empty(
+    server: &RestoreServer,
+    definitions: &DatabaseSchema,
+    new: &DatabaseRestore,
+    place: &str,
+) -> Result<(), Fault> {
+    let mut made = definitions.subset.entries.iter();
+    if made.any(|entry| entry.label == "TABLE") && server.is_vacant(place).await? {
+        Err(new.gone())
+    } else {
+        Ok(())
+    }
+}
+
+/// Finishes one database whose spans have been loaded.
+#[derive(Clone, Copy)]
+pub(crate) struct DatabaseFinisher<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    database: &'a SelectedDatabase,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> DatabaseFinisher<'a> {
+    pub(crate) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        database: &'a SelectedDatabase,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            database,
+            layer_reader,
+        }
+    }
+
     /// Checks a finished database as its roles see it. Only then does the database go whose name it took.
-    pub(super) async fn accept_database(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
+    pub(super) async fn accept(
+        self,
         new: &DatabaseRestore,
         target: &TargetFacts,
-        layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
+        let server = &self.resources.server;
         let mut name = new.hidden();
         if new.spare.is_some() {
             name = new
-                .published_name(&self.target.maintenance().await?)
+                .published_name(&server.maintenance().await?)
                 .await?
                 .unwrap_or(name);
         } else if !new.is_test() {
             name = &new.name;
         }
-        if database.chosen().is_none() {
-            let definitions = self
-                .definitions(restore, database, target, layer_reader)
-                .await?;
-            self.check_roles(restore, database, &definitions, name)
-                .await?;
+        if self.database.chosen().is_none() {
+            let definitions = read_definitions(
+                server,
+                self.restore,
+                self.database,
+                target,
+                self.layer_reader,
+            )
+            .await?;
+            check_roles(server, self.restore, self.database, &definitions, name).await?;
         }
         if !new.replaces_any {
             return Ok(());
         }
-        let session = new.leave_database(self.target.maintenance().await?).await?;
-        let catalog = &database.newest()?.catalog;
-        let is_incomplete = restore.notes.has_problems()
-            || !restore.job_options.shortfalls.is_empty()
-            || database
+        let session = new.leave_database(server.maintenance().await?).await?;
+        let catalog = &self.database.newest()?.catalog;
+        let is_incomplete = self.restore.notes.has_problems()
+            || !self.restore.job_options.shortfalls.is_empty()
+            || self
+                .database
                 .findings
                 .iter()
                 .cloned()
-                .chain(database.without.findings())
+                .chain(self.database.without.findings())
                 .any(|finding| finding.level == PlanLevel::Missing);
         let reason_to_keep = if is_incomplete {
             Some("the restore has problems")
@@ -80,22 +126,21 @@ impl Restorer {
         new.dispose_of_replaced(
             &session,
             reason_to_keep,
-            &RestoreReporter::of(restore, &database.name),
+            &RestoreReporter::of(self.restore, &self.database.name),
         )
         .await
     }
 
     pub(crate) async fn finish_new(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
+        self,
         definitions: &DatabaseSchema,
-        (target, maintenance): (&TargetFacts, Option<Session>),
+        target: &TargetFacts,
+        maintenance: Option<Session>,
         new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        let maintenance = self.target.or_maintenance(maintenance).await?;
-        if !self.target.has_database(&maintenance, new.hidden()).await? {
+        let server = &self.resources.server;
+        let maintenance = server.or_maintenance(maintenance).await?;
+        if !server.has_database(&maintenance, new.hidden()).await? {
             // The database that has the final name is not a restore test's.
             if new.is_test() {
                 return Err(new.gone());
@@ -104,8 +149,8 @@ impl Restorer {
             // publishing will report.
             return match new.published_name(&maintenance).await? {
                 Some(name) => {
-                    self.refuse_empty(definitions, new, name).await?;
-                    self.read_back(restore, database, name).await
+                    refuse_empty(server, definitions, new, name).await?;
+                    self.read_back(name).await
                 }
                 None => Ok(RowSum::default()),
             };
@@ -117,46 +162,45 @@ impl Restorer {
                 return Err(new.gone());
             }
             drop(session);
-            self.refuse_empty(definitions, new, new.hidden()).await?;
-            return self.read_back(restore, database, new.hidden()).await;
+            refuse_empty(server, definitions, new, new.hidden()).await?;
+            return self.read_back(new.hidden()).await;
         }
         let mut sum = RowSum::default();
         let steps = definitions.steps();
-        let is_whole = matches!(database.into, TargetDatabase::New(None));
-        let lacks_objects = !database.without.entries.is_empty()
-            || matches!(database.stage, SelectionStage::First(_));
-        if restore.options.reads_rows() {
+        let is_whole = matches!(self.database.into, TargetDatabase::New(None));
+        let lacks_objects = !self.database.without.entries.is_empty()
+            || matches!(self.database.stage, SelectionStage::First(_));
+        if self.restore.options.reads_rows() {
             // The postponed rows may need them.
             if is_whole {
                 let roles = &target.roles;
-                self.large_objects(
-                    restore,
-                    database,
+                restore_large_objects(
+                    self.resources,
+                    self.restore,
+                    self.database,
                     roles,
                     new.marks(),
                     &session,
-                    layer_reader,
+                    self.layer_reader,
                 )
                 .await?;
             }
             let destination = DatabaseDestination::New(new.clone());
-            sum = self
-                .complete_rows(restore, database, &destination, &session, layer_reader)
-                .boxed()
-                .await?;
-            new.compute_cyclic_columns(restore, database, &session)
+            sum = self.complete_rows(&destination, &session).boxed().await?;
+            new.compute_cyclic_columns(self.restore, self.database, &session)
                 .boxed()
                 .await?;
         }
-        let reporter = RestoreReporter::of(restore, &database.name);
-        new.fill_provider_tables(database, &reporter)
+        let reporter = RestoreReporter::of(self.restore, &self.database.name);
+        new.fill_provider_tables(self.database, &reporter)
             .boxed()
             .await?;
-        new.indexes(&steps, self.index_limits(), &reporter).await?;
-        if !restore.options.schema_only {
-            let mut values = sequence_values(database, layer_reader).await?;
-            remove_provider_sequences(&mut values, database)?;
-            if !is_whole || !database.without.entries.is_empty() {
+        new.indexes(&steps, self.resources.limits.for_indexes(), &reporter)
+            .await?;
+        if !self.restore.options.schema_only {
+            let mut values = sequence_values(self.database, self.layer_reader).await?;
+            remove_provider_sequences(&mut values, self.database)?;
+            if !is_whole || !self.database.without.entries.is_empty() {
                 let made: BTreeSet<Oid> = definitions
                     .subset
                     .entries
@@ -178,52 +222,51 @@ impl Restorer {
                 reporter.problem(&refused, None)?;
             }
         }
-        new.after(&steps, self.index_limits(), &reporter).await?;
+        new.after(&steps, self.resources.limits.for_indexes(), &reporter)
+            .await?;
         // A restore test refreshes no view, because its query may act on other servers.
-        let mut views = match (restore.options.schema_only || new.is_test(), is_whole) {
-            (false, true) => database.newest()?.catalog.matviews.clone(),
+        let mut views = match (self.restore.options.schema_only || new.is_test(), is_whole) {
+            (false, true) => self.database.newest()?.catalog.matviews.clone(),
             _ => Vec::new(),
         };
         if lacks_objects {
             definitions.keep_created(&mut views);
         }
-        new.fill(&steps, &views, self.index_limits(), &reporter)
-            .await?;
+        new.fill(
+            &steps,
+            &views,
+            self.resources.limits.for_indexes(),
+            &reporter,
+        )
+        .await?;
         check_no_crash(session).await?;
         new.finish(&steps, &reporter).await?;
         Ok(sum)
     }
 
-    pub(super) async fn finish_tables(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        tables: &TableRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowSum, Fault> {
+    pub(super) async fn finish_tables(self, tables: &TableRestore) -> Result<RowSum, Fault> {
         let session = tables.session().await?;
         if !tables.marks().exist(&session).await? {
             drop(session);
             // The tables are either published or gone. Publishing reports the latter.
             tables.publish().await?;
-            return self.read_back(restore, database, &database.name).await;
+            return self.read_back(&self.database.name).await;
         }
         let mut sum = RowSum::default();
-        if restore.options.reads_rows() {
+        if self.restore.options.reads_rows() {
             let destination = DatabaseDestination::Existing(tables.clone());
-            sum = self
-                .complete_rows(restore, database, &destination, &session, layer_reader)
-                .boxed()
-                .await?;
+            sum = self.complete_rows(&destination, &session).boxed().await?;
         }
-        let reporter = RestoreReporter::of(restore, &database.name);
-        if !restore.options.schema_only {
-            let values = sequence_values(database, layer_reader).await?;
+        let reporter = RestoreReporter::of(self.restore, &self.database.name);
+        if !self.restore.options.schema_only {
+            let values = sequence_values(self.database, self.layer_reader).await?;
             for refused in tables.sequences(&values).await? {
                 reporter.problem(&refused, None)?;
             }
         }
-        tables.finish(self.index_limits(), &reporter).await?;
+        tables
+            .finish(self.resources.limits.for_indexes(), &reporter)
+            .await?;
         check_no_crash(session).await?;
         Ok(sum)
     }
@@ -231,27 +274,31 @@ impl Restorer {
     /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
     /// compares the loaded sums with the backup's, and the target's contents with the sums.
     pub(crate) async fn complete_rows(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
+        self,
         destination: &DatabaseDestination,
         session: &Session,
-        layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
         let marks = destination.marks();
         let done = marks.with_prefix(session, "part/").await?;
         let absent = absent(marks, session).await?;
         let relations = || {
-            let relations = database.state.relations.iter();
+            let relations = self.database.state.relations.iter();
             relations.filter(|relation| !absent.contains(&relation.layout.oid))
         };
         let mut is_compared = !marks.with_prefix(session, COMPARED).await?.is_empty();
-        let groups = database.groups();
+        let groups = self.database.groups();
         if !(groups.iter()).all(|group| done.contains(&format!("part/{}", group.part()))) {
             is_compared = false;
             let all = KeyRange::all();
-            self.load_groups(restore, database, &all, layer_reader, &mut NoProgress)
-                .await?;
+            load_groups(
+                self.resources,
+                self.restore,
+                self.database,
+                &all,
+                self.layer_reader,
+                &mut NoProgress,
+            )
+            .await?;
         }
         let together = groups.iter().flat_map(|group| &group.relations);
         let together: BTreeSet<Oid> = together.map(|relation| relation.layout.oid).collect();
@@ -274,23 +321,24 @@ impl Restorer {
             )
         });
         for relation in apart {
-            let parts = parts_of(database, relation, layer_reader).await?;
+            let parts = parts_of(self.database, relation, self.layer_reader).await?;
             let is_done = |part| done.contains(&format!("part/{part}"));
             if !parts.iter().all(is_done) {
                 is_compared = false;
                 let name = relation.layout.display_name();
-                restore
-                    .steps
-                    .begin(format!("remaining rows of {}", name.escape_debug()), 0, 0);
-                let all = (&KeyRange::all(), OnRejection::LeaveOut);
-                self.load_range(
-                    restore,
-                    database,
-                    relation,
-                    all,
-                    layer_reader,
-                    &mut NoProgress,
+                self.restore.steps.begin(
+                    format!("remaining rows of {}", name.escape_debug()),
+                    0,
+                    0,
+                );
+                let all = KeyRange::all();
+                SpanLoader::new(
+                    self.resources,
+                    self.restore,
+                    self.database,
+                    self.layer_reader,
                 )
+                .load_range(relation, &all, OnRejection::LeaveOut, &mut NoProgress)
                 .await?;
             }
         }
@@ -302,9 +350,10 @@ impl Restorer {
             let sum: TableSum = from_json(note.as_bytes())?;
             sums.entry(oid).or_default().merge(&sum);
         }
-        let reporter = RestoreReporter::of(restore, &database.name);
+        let reporter = RestoreReporter::of(self.restore, &self.database.name);
         // A table that differs is kept, and does not stop the others. A test has nothing to keep.
-        let is_test = restore.job_options.purpose().is_test() || restore.options.verify_data;
+        let is_test =
+            self.restore.job_options.purpose().is_test() || self.restore.options.verify_data;
         let report = |mismatch: Fault| {
             if is_test {
                 return Err(mismatch);
@@ -314,27 +363,34 @@ impl Restorer {
         let mut total = RowSum::default();
         for relation in relations() {
             let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
-            let check = TableCheck::of(&database.state, relation)?;
-            if database.sample.is_partial(relation.layout.oid) {
+            let check = TableCheck::of(&self.database.state, relation)?;
+            if self.database.sample.is_partial(relation.layout.oid) {
                 check.check_later_layers().or_else(report)?;
             } else {
                 check.check(&loaded, true).or_else(report)?;
             }
             total.merge(&loaded.stored);
         }
-        let differing = postponed_rows::report(database, destination, session, &reporter).await?;
+        let differing =
+            postponed_rows::report(self.database, destination, session, &reporter).await?;
         total.rows.0 = total.rows.0.saturating_sub(differing.missing_rows);
-        if database.condition.is_some() {
+        if self.database.condition.is_some() {
             // Only the server knows which rows it has kept.
-            return sum_kept(database, destination).await;
+            return sum_kept(self.database, destination).await;
         }
-        if !is_compared && !restore.options.schema_only {
+        if !is_compared && !self.restore.options.schema_only {
             let exact =
                 relations().filter(|relation| !differing.tables.contains(&relation.layout.oid));
-            let tables = database.state.relations.len();
+            let tables = self.database.state.relations.len();
             reporter.phase("comparing the rows", tables, total.bytes.0);
-            let compared =
-                self.compare_held(database, exact.collect(), destination, &sums, &reporter);
+            let compared = compare_tables(
+                self.resources,
+                self.database,
+                exact.collect(),
+                destination,
+                &sums,
+                &reporter,
+            );
             let compared = compared.await;
             // A server crash just before empties unlogged tables, but damages nothing. In that case
             // this session, which predates the comparison's, is broken. Its error causes a retry that
@@ -347,43 +403,22 @@ impl Restorer {
         Ok(total)
     }
 
-    /// Fails if an earlier call finished a database with tables, but the database is now empty. It
-    /// must have been dropped externally.
-    async fn refuse_empty(
-        &self,
-        definitions: &DatabaseSchema,
-        new: &DatabaseRestore,
-        place: &str,
-    ) -> Result<(), Fault> {
-        let mut made = definitions.subset.entries.iter();
-        if made.any(|entry| entry.label == "TABLE") && self.target.is_vacant(place).await? {
-            Err(new.gone())
-        } else {
-            Ok(())
-        }
-    }
-
     /// Computes the row sum of the data that an interrupted call restored.
-    async fn read_back(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        place: &str,
-    ) -> Result<RowSum, Fault> {
+    async fn read_back(self, place: &str) -> Result<RowSum, Fault> {
         let mut total = RowSum::default();
-        if restore.options.schema_only {
+        if self.restore.options.schema_only {
             return Ok(total);
         }
-        let session = self.target.connect(place, Purpose::Data).await?;
-        for relation in &database.state.relations {
+        let session = self.resources.server.connect(place, Purpose::Data).await?;
+        for relation in &self.database.state.relations {
             let layout = &relation.layout;
-            let may_be_absent = is_of_extension(relation) || database.chosen().is_none();
+            let may_be_absent = is_of_extension(relation) || self.database.chosen().is_none();
             if may_be_absent && !is_present(&session, layout).await? {
                 continue;
             }
             let mut schema = &layout.schema;
             let mut table = &layout.name;
-            if let TargetDatabase::Existing(tables) = &database.into
+            if let TargetDatabase::Existing(tables) = &self.database.into
                 && let Some(staged) = tables.iter().find(|staged| staged.oid == layout.oid)
             {
                 (schema, table) = (&staged.to_schema, &staged.to_name);

@@ -22,7 +22,7 @@ use super::attachments::Attachment;
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::patterns::KINDS;
 use crate::select::SelectedDatabase;
-use crate::{Restorer, StagedTable, TableRestore, TargetFacts, exists, limit_rights};
+use crate::{RestoreServer, StagedTable, TableRestore, TargetFacts, exists, limit_rights};
 
 const CONTEXT: &str = "cannot inspect the objects related to the restored tables";
 
@@ -190,34 +190,32 @@ format!(
     }
 }
 
-impl Restorer {
-    /// Publishes tables, recreates their missing schemas and reports related objects.
-    ///
-    /// # Errors
-    /// As [`TableRestore::publish`].
-    pub(super) async fn publish_tables(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        tables: &TableRestore,
-        mut related: RelatedObjects,
-    ) -> Result<(), Fault> {
-        let session = self.target.local_session(&database.name).await?;
-        let there = "SELECT nspname FROM pg_catalog.pg_namespace";
-        for row in query_rows(&session, CONTEXT, there).await? {
-            related.schemas.remove(&row.text(0));
-        }
-        let are_as_they_were = tables.publish_into(&related.schemas).await?;
-        for attachment in &related.attachments {
-            attachment.attach(&session, &restore.notes).await?;
-        }
-        // The tables are published, so an error about related objects must not fail the job.
-        let reporting = related.note_next_steps(&session, restore, are_as_they_were);
-        if let Err(fault) = Box::pin(reporting).await {
-            restore.notes.add(fault.to_string());
-        }
-        Ok(())
+/// Publishes tables, recreates their missing schemas and reports related objects.
+///
+/// # Errors
+/// As [`TableRestore::publish`].
+pub(super) async fn publish_tables(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    tables: &TableRestore,
+    mut related: RelatedObjects,
+) -> Result<(), Fault> {
+    let session = server.local_session(&database.name).await?;
+    let there = "SELECT nspname FROM pg_catalog.pg_namespace";
+    for row in query_rows(&session, CONTEXT, there).await? {
+        related.schemas.remove(&row.text(0));
     }
+    let are_as_they_were = tables.publish_into(&related.schemas).await?;
+    for attachment in &related.attachments {
+        attachment.attach(&session, &restore.notes).await?;
+    }
+    // The tables are published, so an error about related objects must not fail the job.
+    let reporting = related.note_next_steps(&session, restore, are_as_they_were);
+    if let Err(fault) = Box::pin(reporting).await {
+        restore.notes.add(fault.to_string());
+    }
+    Ok(())
 }
 
 impl OutsideForeignKey {

@@ -21,8 +21,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::large_object_writer::load_large_objects;
+use crate::Marks;
+use crate::resources::Resources;
 use crate::select::SelectedDatabase;
-use crate::{Marks, Restorer};
 
 /// The number of pages that are read from disk at once.
 const PAGES_AT_ONCE: usize = 512;
@@ -70,49 +71,53 @@ impl<'a> PeekedChunks<'a> {
     }
 }
 
-impl Restorer {
-    /// Restores all large objects of a database, or only reads them if rows are only verified.
-    /// `roles` are the roles that exist on the target.
-    pub async fn large_objects(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        roles: &BTreeSet<String>,
-        marks: &Marks,
-        session: &Session,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
-        let parts = &database.newest()?.catalog.large_objects;
-        if parts.count == 0 || database.sample.skips_large_objects {
-            return Ok(());
-        }
-        let chunks = read_chunks(self.env(), &self.scratch_dirs, database, layer_reader).await?;
-        let mut ahead = PeekedChunks::new(chunks);
-        for (number, name) in parts.descriptions.iter().enumerate() {
-            let mut objects = read_list(database, name, layer_reader).await?;
-            let Some(last) = objects.last().map(|object| object.oid) else {
-                continue;
-            };
-            if restore.options.schema_only {
-                while ahead.upto(last).await?.is_some() {}
-                continue;
-            }
-            for object in &mut objects {
-                for_roles(object, roles, &session.info().user, &restore.options);
-            }
-            let own = stream::try_unfold(&mut ahead, |ahead| async move {
-                Ok::<_, Fault>(ahead.upto(last).await?.map(|chunk| (chunk, ahead)))
-            });
-            let part = number.to_string();
-            let owners = restore.options.owners;
-            let grants = restore.options.grants;
-            let own = own.boxed();
-            load_large_objects(session, marks, &part, &objects, own, owners, grants).await?;
-            // Skip the chunks that an earlier call restored.
-            while ahead.upto(last).await?.is_some() {}
-        }
-        Ok(())
+/// Restores all large objects of a database, or only reads them if rows are only verified.
+/// `roles` are the roles that exist on the target.
+pub(crate) async fn restore_large_objects(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    roles: &BTreeSet<String>,
+    marks: &Marks,
+    session: &Session,
+    layer_reader: &dyn LayerReader,
+) -> Result<(), Fault> {
+    let parts = &database.newest()?.catalog.large_objects;
+    if parts.count == 0 || database.sample.skips_large_objects {
+        return Ok(());
     }
+    let chunks = read_chunks(
+        resources.server.env(),
+        &resources.scratch_dirs,
+        database,
+        layer_reader,
+    )
+    .await?;
+    let mut ahead = PeekedChunks::new(chunks);
+    for (number, name) in parts.descriptions.iter().enumerate() {
+        let mut objects = read_list(database, name, layer_reader).await?;
+        let Some(last) = objects.last().map(|object| object.oid) else {
+            continue;
+        };
+        if restore.options.schema_only {
+            while ahead.upto(last).await?.is_some() {}
+            continue;
+        }
+        for object in &mut objects {
+            for_roles(object, roles, &session.info().user, &restore.options);
+        }
+        let own = stream::try_unfold(&mut ahead, |ahead| async move {
+            Ok::<_, Fault>(ahead.upto(last).await?.map(|chunk| (chunk, ahead)))
+        });
+        let part = number.to_string();
+        let owners = restore.options.owners;
+        let grants = restore.options.grants;
+        let own = own.boxed();
+        load_large_objects(session, marks, &part, &objects, own, owners, grants).await?;
+        // Skip the chunks that an earlier call restored.
+        while ahead.upto(last).await?.is_some() {}
+    }
+    Ok(())
 }
 
 /// Returns the contents of a database's large objects, sorted by OID and offset.

@@ -19,11 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::absent_tables::absent;
 use super::postponed_rows::{postpone, postponed};
-use super::table_of;
+use super::{defer_checks, table_of};
+use crate::database_destination::find_destination;
+use crate::resources::Resources;
 use crate::select::{Base, BaseObject, SelectedDatabase, SelectedRelation, Selection, broken};
 use crate::{
-    DatabaseDestination, LoadOutcome, Restorer, RowBlock, TableRows, load_together,
-    prefer_fast_compression,
+    DatabaseDestination, LoadOutcome, RowBlock, TableRows, load_together, prefer_fast_compression,
 };
 
 /// The maximum number of tables in one transaction.
@@ -191,7 +192,7 @@ impl Selection {
 
 /// Loads groups of tables into one database.
 struct GroupLoader<'a> {
-    restorer: &'a Restorer,
+    resources: &'a Resources,
     restore: &'a LoggedRestore,
     database: &'a SelectedDatabase,
     destination: DatabaseDestination,
@@ -215,80 +216,85 @@ struct GroupTotals {
     sum: RowSum,
 }
 
-impl Restorer {
-    /// Loads the groups in `range`, each exactly once even across repeated calls. If a check
-    /// constraint rejects a row, checks are deferred as for other tables.
-    pub(crate) async fn load_groups(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        range: &KeyRange,
-        layer_reader: &dyn LayerReader,
-        progress: &mut dyn LoadProgress,
-    ) -> Result<(), Fault> {
-        let loaded = self.load_all_of(restore, database, range, layer_reader, progress);
-        self.defer_checks(restore, database, None, range, loaded.await)
-            .await
-    }
+/// Loads the groups in `range`, each exactly once even across repeated calls. If a check
+/// constraint rejects a row, checks are deferred as for other tables.
+pub(crate) async fn load_groups(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    range: &KeyRange,
+    layer_reader: &dyn LayerReader,
+    progress: &mut dyn LoadProgress,
+) -> Result<(), Fault> {
+    let loaded = load_all_of(resources, restore, database, range, layer_reader, progress);
+    defer_checks(
+        &resources.server,
+        restore,
+        database,
+        None,
+        range,
+        loaded.await,
+    )
+    .await
+}
 
-    async fn load_all_of(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        range: &KeyRange,
-        layer_reader: &dyn LayerReader,
-        progress: &mut dyn LoadProgress,
-    ) -> Result<(), Fault> {
-        let destination = self.destination(restore, database, layer_reader).await?;
-        let session = destination.session().await?;
-        prefer_fast_compression(&session).await?;
-        let marks = destination.marks();
-        let (parts, mut skipped, absent) = try_join!(
-            marks.with_prefix(&session, "part/"),
-            postponed(marks, &session),
-            absent(marks, &session)
-        )?;
-        skipped.extend(absent);
-        skipped.extend(
-            parts
-                .iter()
-                .filter_map(|mark| table_of(mark.strip_prefix("part/")?)),
-        );
-        let loader = GroupLoader {
-            skipped,
-            restorer: self,
-            restore,
-            database,
-            destination,
-            session,
-            layer_reader,
-        };
-        let groups = database.groups();
-        let mut groups = groups.iter().peekable();
-        while let Some(group) = groups.next() {
-            if !range.contains(&group.bound()) {
-                continue;
-            }
-            let GroupTotals { read, sum } = loader.load(group).await?;
-            let written = if restore.options.schema_only {
-                ByteCount(0)
-            } else {
-                sum.bytes
-            };
-            let next = groups.peek().map(|next| next.bound());
-            let next = next.filter(|next| range.contains(next));
-            let is_last = next.is_none();
-            let advancing = progress.advance(next, ByteCount(read), written, sum.rows);
-            advancing.await?;
-            if is_last {
-                return Ok(());
-            }
+async fn load_all_of(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    range: &KeyRange,
+    layer_reader: &dyn LayerReader,
+    progress: &mut dyn LoadProgress,
+) -> Result<(), Fault> {
+    let destination = find_destination(&resources.server, restore, database, layer_reader).await?;
+    let session = destination.session().await?;
+    prefer_fast_compression(&session).await?;
+    let marks = destination.marks();
+    let (parts, mut skipped, absent) = try_join!(
+        marks.with_prefix(&session, "part/"),
+        postponed(marks, &session),
+        absent(marks, &session)
+    )?;
+    skipped.extend(absent);
+    skipped.extend(
+        parts
+            .iter()
+            .filter_map(|mark| table_of(mark.strip_prefix("part/")?)),
+    );
+    let loader = GroupLoader {
+        skipped,
+        resources,
+        restore,
+        database,
+        destination,
+        session,
+        layer_reader,
+    };
+    let groups = database.groups();
+    let mut groups = groups.iter().peekable();
+    while let Some(group) = groups.next() {
+        if !range.contains(&group.bound()) {
+            continue;
         }
-        let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
-        progress
-            .advance(None, nothing.0, nothing.1, nothing.2)
-            .await
+        let GroupTotals { read, sum } = loader.load(group).await?;
+        let written = if restore.options.schema_only {
+            ByteCount(0)
+        } else {
+            sum.bytes
+        };
+        let next = groups.peek().map(|next| next.bound());
+        let next = next.filter(|next| range.contains(next));
+        let is_last = next.is_none();
+        let advancing = progress.advance(next, ByteCount(read), written, sum.rows);
+        advancing.await?;
+        if is_last {
+            return Ok(());
+        }
     }
+    let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
+    progress
+        .advance(None, nothing.0, nothing.1, nothing.2)
+        .await
 }
 
 impl GroupLoader<'_> {
@@ -335,7 +341,7 @@ impl GroupLoader<'_> {
             notes.push((format!("{}/together", relation.layout.oid), note));
             rows.push(TableRows { target, blocks });
         }
-        let stream = self.restorer.stream().await?;
+        let stream = self.resources.limits.take_stream().await?;
         if self.restore.options.schema_only {
             rows.clear();
         }
@@ -416,10 +422,11 @@ impl GroupLoader<'_> {
     ) -> Result<(Vec<RowBlock>, TableSum), Fault> {
         let job = self.restore.job;
         let opening = self
-            .restorer
-            .open_table(job, self.database, relation, self.layer_reader);
+            .resources
+            .tables
+            .open(job, self.database, relation, self.layer_reader);
         let table = opening.await?;
         let work = move || table.read_small(base, &forms);
-        self.restorer.env().blocking(work).await
+        self.resources.server.env().blocking(work).await
     }
 }

@@ -10,9 +10,10 @@ use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::objects::mentioned_roles;
+use crate::placement::place_database;
 use crate::select::{SelectedDatabase, TargetDatabase};
 use crate::{
-    Finding, Restorer, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
+    Finding, RestoreServer, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
 };
 
 /// A database's definitions.
@@ -43,83 +44,81 @@ impl DatabaseSchema {
     }
 }
 
-impl Restorer {
-    /// Reads a database's definitions and applies the options. The same backup, options and roles
-    /// yield the same steps on any worker.
-    pub async fn definitions(
-        &self,
-        restore: &LoggedRestore,
-        database: &SelectedDatabase,
-        target: &TargetFacts,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<DatabaseSchema, Fault> {
-        let newest = database.newest()?;
-        let options = &restore.options;
-        let is_test = restore.job_options.purpose().is_test();
-        let bytes = layer_reader
-            .blob(newest.layer, &newest.catalog.schema)
-            .await?;
-        let archive = Archive::parse(&bytes)?;
-        let placement = self.place(restore, database, None, layer_reader).await?;
-        let chosen = database.chosen();
-        let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
-        if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
-            // Tables that exist only temporarily need no owner.
-            let own = made.own(chosen);
-            let others = made
-                .entries
-                .iter_mut()
-                .filter(|entry| !own.contains(&entry.id));
-            others.for_each(|entry| entry.owner = None);
-        }
-        differences.extend(placement.share.remove_from_archive(
-            &mut made,
-            &placement.provided_schemas,
-            target,
-        ));
-        differences.extend(placement.share.describe_former_admins(&made, target));
-        differences.extend(remove_forbidden(&mut made, options, target));
-        if let Some(prepared) = placement.prepared() {
-            differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
-        }
-        if restore.job_options.replace && !options.owners && !target.is_superuser {
-            differences.extend(find_closed_tables(&made, target));
-        }
-        let exists = |role: &str| target.roles.contains(role);
-        keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
-        let missing_roles = limit_rights(&mut made, options.grants, exists);
-        if !missing_roles.is_empty() {
-            let roles = join_names(&missing_roles);
-            let how = format!("left out for roles that do not exist: {roles}");
-            differences.push(Finding::changed("rights", how));
-        }
-        if options.skip_missing_roles {
-            let spared = spare_missing_roles(&mut made, options.owners, exists);
-            differences.extend(spared);
-        }
-        let catalog = &newest.catalog;
-        let lookups = Lookups::of(&made, &catalog.facts, catalog.expressions.as_deref());
-        let usable = target.tablespaces.iter();
-        let usable = usable
-            .filter(|(_, is_usable)| **is_usable)
-            .map(|(name, _)| name.clone());
-        Ok(DatabaseSchema {
-            archive,
-            subset: made,
-            options: PlanOptions {
-                lookups,
-                owners: options.owners,
-                lends_schemas: !target.is_superuser,
-                skip_missing_roles: options.skip_missing_roles,
-                tablespaces: usable.collect(),
-                publications: chosen.is_none(),
-                subscriptions: chosen.is_none() && !is_test,
-                is_test,
-                ..PlanOptions::default()
-            },
-            differences,
-        })
+/// Reads a database's definitions and applies the options. The same backup, options and roles
+/// yield the same steps on any worker.
+pub(crate) async fn read_definitions(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+    database: &SelectedDatabase,
+    target: &TargetFacts,
+    layer_reader: &dyn LayerReader,
+) -> Result<DatabaseSchema, Fault> {
+    let newest = database.newest()?;
+    let options = &restore.options;
+    let is_test = restore.job_options.purpose().is_test();
+    let bytes = layer_reader
+        .blob(newest.layer, &newest.catalog.schema)
+        .await?;
+    let archive = Archive::parse(&bytes)?;
+    let placement = place_database(server, restore, database, None, layer_reader).await?;
+    let chosen = database.chosen();
+    let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
+    if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
+        // Tables that exist only temporarily need no owner.
+        let own = made.own(chosen);
+        let others = made
+            .entries
+            .iter_mut()
+            .filter(|entry| !own.contains(&entry.id));
+        others.for_each(|entry| entry.owner = None);
     }
+    differences.extend(placement.share.remove_from_archive(
+        &mut made,
+        &placement.provided_schemas,
+        target,
+    ));
+    differences.extend(placement.share.describe_former_admins(&made, target));
+    differences.extend(remove_forbidden(&mut made, options, target));
+    if let Some(prepared) = placement.prepared() {
+        differences.extend(prepared.remove_from_archive(&mut made, &newest.catalog.facts));
+    }
+    if restore.job_options.replace && !options.owners && !target.is_superuser {
+        differences.extend(find_closed_tables(&made, target));
+    }
+    let exists = |role: &str| target.roles.contains(role);
+    keep_rights(&mut made, newest.catalog.facts.server_major, target.major);
+    let missing_roles = limit_rights(&mut made, options.grants, exists);
+    if !missing_roles.is_empty() {
+        let roles = join_names(&missing_roles);
+        let how = format!("left out for roles that do not exist: {roles}");
+        differences.push(Finding::changed("rights", how));
+    }
+    if options.skip_missing_roles {
+        let spared = spare_missing_roles(&mut made, options.owners, exists);
+        differences.extend(spared);
+    }
+    let catalog = &newest.catalog;
+    let lookups = Lookups::of(&made, &catalog.facts, catalog.expressions.as_deref());
+    let usable = target.tablespaces.iter();
+    let usable = usable
+        .filter(|(_, is_usable)| **is_usable)
+        .map(|(name, _)| name.clone());
+    Ok(DatabaseSchema {
+        archive,
+        subset: made,
+        options: PlanOptions {
+            lookups,
+            owners: options.owners,
+            lends_schemas: !target.is_superuser,
+            skip_missing_roles: options.skip_missing_roles,
+            tablespaces: usable.collect(),
+            publications: chosen.is_none(),
+            subscriptions: chosen.is_none() && !is_test,
+            is_test,
+            ..PlanOptions::default()
+        },
+        differences,
+    })
 }
 
 /// Finds the tables that show their new owner no row, because every policy is for other roles.

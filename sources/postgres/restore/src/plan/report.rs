@@ -5,9 +5,11 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
 use super::condition::try_condition;
-use super::{ObjectPlan, patterns};
+use super::speed::advise;
+use super::{ObjectPlan, patterns, plan_restore};
+use crate::resources::Resources;
 use crate::select::TargetDatabase;
-use crate::{Finding, PlanLevel, Restorer};
+use crate::{Finding, PlanLevel};
 
 /// The maximum number of unchanged objects that are listed per database. The rest are only counted.
 const FINE_NAMED: usize = 1000;
@@ -171,57 +173,68 @@ fn check_finding(database: Option<&str>, finding: Finding) -> CheckFinding {
     }
 }
 
-impl Restorer {
-    /// The work of [`Self::check`].
-    pub(crate) async fn check_restore(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<MemberCheck, Fault> {
-        let maintenance = self.target.maintenance().await?;
-        let info = maintenance.info();
-        let major = info.major();
-        let minor = info.version % 10_000;
-        let address = self.target.dsn().address();
-        let mut check = MemberCheck {
-            server: format!(
-                "PostgreSQL {major}.{minor} at {address}, role {}",
-                info.user
-            ),
-            ..MemberCheck::default()
-        };
-        // A dry run has no job, so the selection is not cached.
-        let selection = self.select(restore, None, layer_reader);
-        let selection = match Box::pin(selection).await {
-            Ok(selection) => selection,
-            Err(fault) => {
-                let finding = Finding::of_fault("the backup", fault)?;
-                check.findings.push(check_finding(None, finding));
-                return Ok(check);
-            }
-        };
-        let plan = Box::pin(self.plan(restore, &selection, &maintenance, layer_reader)).await?;
-        check.mode = plan.summary(restore);
-        if !restore.options.schema_only && !plan.databases.is_empty() {
-            check.advice = Box::pin(self.advise(&selection, &maintenance, layer_reader)).await?;
+/// Does the work of [`crate::Restorer::check`].
+pub(crate) async fn check_restore(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<MemberCheck, Fault> {
+    let maintenance = resources.server.maintenance().await?;
+    let info = maintenance.info();
+    let major = info.major();
+    let minor = info.version % 10_000;
+    let address = resources.server.dsn().address();
+    let mut check = MemberCheck {
+        server: format!(
+            "PostgreSQL {major}.{minor} at {address}, role {}",
+            info.user
+        ),
+        ..MemberCheck::default()
+    };
+    // A dry run has no job, so the selection is not cached.
+    let selection = resources.selector.select(restore, None, layer_reader);
+    let selection = match Box::pin(selection).await {
+        Ok(selection) => selection,
+        Err(fault) => {
+            let finding = Finding::of_fault("the backup", fault)?;
+            check.findings.push(check_finding(None, finding));
+            return Ok(check);
         }
-        check.findings = plan.report();
-        for database in selection
-            .databases
-            .iter()
-            .filter(|database| database.condition.is_some())
-        {
-            // The plan has reported a missing database.
-            let Ok(session) = self.target.local_session(&database.name).await else {
-                continue;
-            };
-            if let Err(fault) = try_condition(&session, database).await {
-                check.findings.push(check_finding(
-                    None,
-                    Finding::of_fault("the condition", fault)?,
-                ));
-            }
-        }
-        Ok(check)
+    };
+    let plan = Box::pin(plan_restore(
+        resources,
+        restore,
+        &selection,
+        &maintenance,
+        layer_reader,
+    ))
+    .await?;
+    check.mode = plan.summary(restore);
+    if !restore.options.schema_only && !plan.databases.is_empty() {
+        check.advice = Box::pin(advise(
+            &resources.limits,
+            &selection,
+            &maintenance,
+            layer_reader,
+        ))
+        .await?;
     }
+    check.findings = plan.report();
+    for database in selection
+        .databases
+        .iter()
+        .filter(|database| database.condition.is_some())
+    {
+        // The plan has reported a missing database.
+        let Ok(session) = resources.server.local_session(&database.name).await else {
+            continue;
+        };
+        if let Err(fault) = try_condition(&session, database).await {
+            check.findings.push(check_finding(
+                None,
+                Finding::of_fault("the condition", fault)?,
+            ));
+        }
+    }
+    Ok(check)
 }

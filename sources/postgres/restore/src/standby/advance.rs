@@ -9,126 +9,152 @@ use super::position::StandbyPosition;
 use super::readers::{self, OldSnapshots};
 use super::schema_change::{NeedsRebuild, SchemaChange};
 use super::step::Step;
-use super::{NextState, change, find_name, find_offered, silence};
-use crate::{Restorer, TargetFacts};
+use super::{
+    NextState, change, enter_for_step, enter_standby, find_name, find_offered, select_next, silence,
+};
+use crate::TargetFacts;
+use crate::plan::definitions::read_definitions;
+use crate::plan::plan_restore;
+use crate::resources::Resources;
 
-impl Restorer {
-    /// The work of [`Self::advance_standby`].
-    pub(crate) async fn step_standby(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<StandbyStep, Fault> {
-        let name = find_name(restore)?;
-        let session = match self.enter_standby(name).await {
-            // A connection also fails in this way while the standby is swapped.
-            Err(fault)
-                if fault.code == ErrorCode::NotFound
-                    && !self
-                        .target
-                        .has_database(&self.target.maintenance().await?, name)
-                        .await? =>
-            {
-                return Ok(StandbyStep::Dropped);
-            }
-            other => other?,
-        };
-        let Some(old) = StandbyPosition::read(&session)
-            .await?
-            .filter(|position| !position.is_promoted)
-        else {
-            return Ok(StandbyStep::Promoted);
-        };
-        let is_held = Signal::Stay.is_raised(&session).await?;
-        let is_awaited = !is_held && Signal::Hurry.is_raised(&session).await?;
-        drop(session);
-        if old.job != restore.job {
-            return Ok(StandbyStep::TakenOver(old.job));
+/// Does the work of [`crate::Restorer::advance_standby`].
+pub(crate) async fn step_standby(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    layer_reader: &dyn LayerReader,
+) -> Result<StandbyStep, Fault> {
+    let server = &resources.server;
+    let name = find_name(restore)?;
+    let session = match enter_standby(server, name).await {
+        // A connection also fails in this way while the standby is swapped.
+        Err(fault)
+            if fault.code == ErrorCode::NotFound
+                && !server
+                    .has_database(&server.maintenance().await?, name)
+                    .await? =>
+        {
+            return Ok(StandbyStep::Dropped);
         }
-        let offered = find_offered(restore, layer_reader);
-        if old.is_outdated || is_held || offered <= old.offered {
-            return Ok(StandbyStep::Kept(old.describe(is_awaited)));
-        }
-
-        let quiet = silence(restore);
-        let next = self
-            .select_next(&quiet, Some(old.known()), layer_reader)
-            .await?;
-        old.check_origin(next.database())?;
-        let mut position = old;
-        let session = self.enter_for_step(restore, next.database()).await?;
-        position.begin_change(&session).await?;
-        if Signal::Stay.is_raised(&session).await? {
-            return Ok(StandbyStep::Kept(position.describe(false)));
-        }
-        let mut snapshots = OldSnapshots::Right;
-        if position.precedes(&next)? {
-            match Box::pin(self.take_step(restore, &session, &next, &mut position, layer_reader))
-                .await
-            {
-                Err(fault) if fault.cause.get::<NeedsRebuild>().is_some() => {
-                    change(&session, "ROLLBACK").await?;
-                    position.begin_change(&session).await?;
-                    position.is_outdated = true;
-                    restore.steps.clear();
-                    restore.notes.add(fault.message);
-                }
-                other => {
-                    snapshots = other?;
-                    Box::pin(self.find_blocker(&quiet, &next, &mut position, layer_reader)).await?;
-                }
-            }
-        }
-        position.offered = offered;
-        readers::commit(&self.target, &session, &position, snapshots).await?;
-        Ok(StandbyStep::Kept(position.describe(is_awaited)))
+        other => other?,
+    };
+    let Some(old) = StandbyPosition::read(&session)
+        .await?
+        .filter(|position| !position.is_promoted)
+    else {
+        return Ok(StandbyStep::Promoted);
+    };
+    let is_held = Signal::Stay.is_raised(&session).await?;
+    let is_awaited = !is_held && Signal::Hurry.is_raised(&session).await?;
+    drop(session);
+    if old.job != restore.job {
+        return Ok(StandbyStep::TakenOver(old.job));
+    }
+    let offered = find_offered(restore, layer_reader);
+    if old.is_outdated || is_held || offered <= old.offered {
+        return Ok(StandbyStep::Kept(old.describe(is_awaited)));
     }
 
-    /// Moves the definitions and the rows to a state. The session holds the position's lock.
-    pub(super) async fn take_step(
-        &self,
-        restore: &LoggedRestore,
-        session: &Session,
-        next: &NextState,
-        position: &mut StandbyPosition,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<OldSnapshots, Fault> {
-        let catalog = &next.database().newest()?.catalog;
-        if position.checked_schema != catalog.schema {
-            let target = TargetFacts::read(&self.target.maintenance().await?).await?;
-            let definitions = self
-                .definitions(restore, next.database(), &target, layer_reader)
+    let quiet = silence(restore);
+    let next = select_next(&resources.selector, &quiet, Some(old.known()), layer_reader).await?;
+    old.check_origin(next.database())?;
+    let mut position = old;
+    let session = enter_for_step(server, restore, next.database()).await?;
+    position.begin_change(&session).await?;
+    if Signal::Stay.is_raised(&session).await? {
+        return Ok(StandbyStep::Kept(position.describe(false)));
+    }
+    let mut snapshots = OldSnapshots::Right;
+    if position.precedes(&next)? {
+        match Box::pin(take_step(
+            resources,
+            restore,
+            &session,
+            &next,
+            &mut position,
+            layer_reader,
+        ))
+        .await
+        {
+            Err(fault) if fault.cause.get::<NeedsRebuild>().is_some() => {
+                change(&session, "ROLLBACK").await?;
+                position.begin_change(&session).await?;
+                position.is_outdated = true;
+                restore.steps.clear();
+                restore.notes.add(fault.message);
+            }
+            other => {
+                snapshots = other?;
+                Box::pin(find_blocker(
+                    resources,
+                    &quiet,
+                    &next,
+                    &mut position,
+                    layer_reader,
+                ))
                 .await?;
-            if definitions.hash_early(catalog)? != position.early_definitions {
-                let step = SchemaChange {
-                    restorer: self,
-                    restore,
-                    session,
-                    next,
-                    definitions,
-                };
-                return Box::pin(step.take(position, layer_reader)).await;
             }
         }
-        Box::pin(Step::new(self, restore, session, next, layer_reader).take(position)).await
     }
+    position.offered = offered;
+    readers::commit(server, &session, &position, snapshots).await?;
+    Ok(StandbyStep::Kept(position.describe(is_awaited)))
+}
 
-    /// Records what would block the promotion of a state. A known cause may have been removed since.
-    async fn find_blocker(
-        &self,
-        restore: &LoggedRestore,
-        next: &NextState,
-        position: &mut StandbyPosition,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
-        let schema = &next.database().newest()?.catalog.schema;
-        if position.checked_schema != *schema || position.blocker.is_some() {
-            let maintenance = self.target.maintenance().await?;
-            let plan =
-                Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
-            position.blocker = plan.refuse().err().map(|fault| fault.message);
-            position.checked_schema.clone_from(schema);
+/// Moves the definitions and the rows to a state. The session holds the position's lock.
+pub(super) async fn take_step(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    session: &Session,
+    next: &NextState,
+    position: &mut StandbyPosition,
+    layer_reader: &dyn LayerReader,
+) -> Result<OldSnapshots, Fault> {
+    let catalog = &next.database().newest()?.catalog;
+    if position.checked_schema != catalog.schema {
+        let target = TargetFacts::read(&resources.server.maintenance().await?).await?;
+        let definitions = read_definitions(
+            &resources.server,
+            restore,
+            next.database(),
+            &target,
+            layer_reader,
+        )
+        .await?;
+        if definitions.hash_early(catalog)? != position.early_definitions {
+            let step = SchemaChange {
+                resources,
+                restore,
+                session,
+                next,
+                definitions,
+            };
+            return Box::pin(step.take(position, layer_reader)).await;
         }
-        Ok(())
     }
+    Box::pin(Step::new(resources, restore, session, next, layer_reader).take(position)).await
+}
+
+/// Records what would block the promotion of a state. A known cause may have been removed since.
+async fn find_blocker(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    next: &NextState,
+    position: &mut StandbyPosition,
+    layer_reader: &dyn LayerReader,
+) -> Result<(), Fault> {
+    let schema = &next.database().newest()?.catalog.schema;
+    if position.checked_schema != *schema || position.blocker.is_some() {
+        let maintenance = resources.server.maintenance().await?;
+        let plan = Box::pin(plan_restore(
+            resources,
+            restore,
+            &next.selection,
+            &maintenance,
+            layer_reader,
+        ))
+        .await?;
+        position.blocker = plan.refuse().err().map(|fault| fault.message);
+        position.checked_schema.clone_from(schema);
+    }
+    Ok(())
 }

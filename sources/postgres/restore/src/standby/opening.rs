@@ -9,13 +9,20 @@ use holdfast_types::{Fault, Millis, RowSum};
 
 use super::large_objects::LargeObjectStep;
 use super::position::{StandbyPosition, mark_unlogged_rows};
+use super::promotion::last_step::check_promotable;
 use super::readers::check_reader;
-use super::{access, change, find_name, find_time, is_standby, scheduled_jobs, silence};
+use super::{
+    access, change, enter_standby, find_name, find_time, is_standby, scheduled_jobs, select_next,
+    silence,
+};
+use crate::database_destination::find_destination;
+use crate::finish::database::DatabaseFinisher;
 use crate::finish::publish::end_sessions;
+use crate::plan::definitions::read_definitions;
+use crate::resources::Resources;
 use crate::select::{SelectedDatabase, broken};
 use crate::{
-    DatabaseDestination, DatabaseRestore, Marks, RestoreName, RestoreReporter, Restorer,
-    TargetFacts,
+    DatabaseDestination, DatabaseRestore, Marks, RestoreName, RestoreReporter, TargetFacts,
 };
 
 fn check_roles(standby: &Standby, target: &TargetFacts, own_role: &str) -> Result<(), Fault> {
@@ -65,44 +72,62 @@ pub(super) async fn set_problems_apart(session: &Session) -> Result<(), Fault> {
     change(session, &format!("UPDATE {table} SET mark = mark || '/early' WHERE mark ~ '^problem/' AND mark !~ '/early$'")).await
 }
 
-impl Restorer {
+/// Gives a job its standby: either the existing database, or a database that the job has loaded.
+#[derive(Clone, Copy)]
+pub(crate) struct StandbyOpening<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> StandbyOpening<'a> {
+    pub(crate) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            layer_reader,
+        }
+    }
+
     /// Whether a job must load a database, because there is no standby or its definitions are outdated.
-    pub(crate) async fn needs_new_standby(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<bool, Fault> {
-        let Some(standby) = &restore.job_options.standby else {
-            return self.check_promotable(restore).await.map(|()| false);
+    pub(crate) async fn needs_new_standby(self) -> Result<bool, Fault> {
+        let server = &self.resources.server;
+        let Some(standby) = &self.restore.job_options.standby else {
+            return check_promotable(server, self.restore).await.map(|()| false);
         };
-        let maintenance = self.target.maintenance().await?;
+        let maintenance = server.maintenance().await?;
         let target = TargetFacts::read(&maintenance).await?;
         check_roles(standby, &target, &maintenance.info().user)?;
         if let Some(reader) = &standby.reader {
             check_reader(&maintenance, reader).await?;
         }
-        let mut without_rows = silence(restore);
+        let mut without_rows = silence(self.restore);
         without_rows.options.schema_only = true;
-        let next = self.select_next(&without_rows, None, layer_reader).await?;
+        let next = select_next(
+            &self.resources.selector,
+            &without_rows,
+            None,
+            self.layer_reader,
+        )
+        .await?;
         let database = next.database();
-        let definitions = self
-            .definitions(restore, database, &target, layer_reader)
-            .await?;
+        let definitions =
+            read_definitions(server, self.restore, database, &target, self.layer_reader).await?;
         definitions.check_passive()?;
-        let hidden = RestoreName::new(restore.job, database.number);
+        let hidden = RestoreName::new(self.restore.job, database.number);
         if !is_standby(&maintenance, &database.name).await? {
             check_own_database(&database.name, &maintenance.info().database)?;
             scheduled_jobs::check_name_is_free(&maintenance, database).await?;
             return Ok(true);
         }
-        if self
-            .target
-            .has_database(&maintenance, hidden.database())
-            .await?
-        {
+        if server.has_database(&maintenance, hidden.database()).await? {
             return Ok(true);
         }
-        let session = self.enter_standby(&database.name).await?;
+        let session = enter_standby(server, &database.name).await?;
         let Some(position) = StandbyPosition::read(&session).await? else {
             let message = format!(
                 "database {} has the comment of a standby, but not its position",
@@ -116,62 +141,59 @@ impl Restorer {
     }
 
     /// Publishes the database that the job has loaded, if any. Then makes the standby the job's own.
-    pub(crate) async fn open_standby(
-        &self,
-        restore: &LoggedRestore,
-        standby: &Standby,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowSum, Fault> {
-        let hidden = RestoreName::new(restore.job, 0);
+    pub(crate) async fn open_standby(self, standby: &Standby) -> Result<RowSum, Fault> {
+        let server = &self.resources.server;
+        let hidden = RestoreName::new(self.restore.job, 0);
         let mut sum = RowSum::default();
-        if self
-            .target
-            .has_database(&self.target.maintenance().await?, hidden.database())
+        if server
+            .has_database(&server.maintenance().await?, hidden.database())
             .await?
         {
-            let selection = self.selection(restore, layer_reader).await?;
+            let selection = self
+                .resources
+                .selector
+                .select_cached(self.restore, self.layer_reader)
+                .await?;
             let database = selection
                 .databases
                 .first()
                 .ok_or_else(|| broken("it has no database"))?;
             let DatabaseDestination::New(new) =
-                self.destination(restore, database, layer_reader).await?
+                find_destination(server, self.restore, database, self.layer_reader).await?
             else {
                 return Err(broken("a standby is not a new database"));
             };
-            sum = self
-                .complete_standby(restore, database, &new, layer_reader)
-                .boxed()
-                .await?;
-            self.take_over(restore, standby, new.hidden()).await?;
-            self.swap_in(restore, &new).await?;
+            sum = self.complete_standby(database, &new).boxed().await?;
+            self.take_over(standby, new.hidden()).await?;
+            self.swap_in(&new).await?;
         }
-        self.forget(restore.job);
-        restore.steps.clear();
-        let maintenance = self.target.maintenance().await?;
-        if let Err(fault) = self.tool(maintenance.info().major()).await {
+        self.resources.forget(self.restore.job);
+        self.restore.steps.clear();
+        let maintenance = server.maintenance().await?;
+        if let Err(fault) = self
+            .resources
+            .find_dump_tool(maintenance.info().major())
+            .await
+        {
             let hint = fault.hint.unwrap_or_default();
-            restore.notes.add(format!(
+            self.restore.notes.add(format!(
                 "each schema change will rebuild the standby: {}; {hint}",
                 fault.message
             ));
         }
         let former = name_former(hidden.database());
-        if self.target.has_database(&maintenance, &former).await? {
-            self.target.drop_hidden(&maintenance, &former).await?;
+        if server.has_database(&maintenance, &former).await? {
+            server.drop_hidden(&maintenance, &former).await?;
         }
-        self.take_over(restore, standby, find_name(restore)?)
-            .await?;
+        self.take_over(standby, find_name(self.restore)?).await?;
         Ok(sum)
     }
 
     /// Checks and indexes the loaded rows. Then one transaction turns the restore's marks into a standby's.
     async fn complete_standby(
-        &self,
-        restore: &LoggedRestore,
+        self,
         database: &SelectedDatabase,
         new: &DatabaseRestore,
-        layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
         // If the server crashes and empties the unlogged tables, this session fails.
         let session = new.session().await?;
@@ -179,29 +201,34 @@ impl Restorer {
             return Ok(RowSum::default());
         }
         let target = TargetFacts::read(&session).await?;
-        let mut definitions = self
-            .definitions(restore, database, &target, layer_reader)
-            .await?;
+        let mut definitions = read_definitions(
+            &self.resources.server,
+            self.restore,
+            database,
+            &target,
+            self.layer_reader,
+        )
+        .await?;
         definitions.keep_early();
         let steps = definitions.steps();
-        let limits = self.index_limits();
-        let reporter = RestoreReporter::of(restore, &database.name);
+        let limits = self.resources.limits.for_indexes();
+        let reporter = RestoreReporter::of(self.restore, &database.name);
         let mut position = StandbyPosition::default();
         let large_objects = LargeObjectStep {
-            restore,
+            restore: self.restore,
             session: &session,
             database,
-            scratch_dirs: &self.scratch_dirs,
-            layer_reader,
+            scratch_dirs: &self.resources.scratch_dirs,
+            layer_reader: self.layer_reader,
             may_wait: false,
         };
         position.large_objects = large_objects.take(None, false).boxed().await?;
         let destination = DatabaseDestination::New(new.clone());
-        let sum = self
-            .complete_rows(restore, database, &destination, &session, layer_reader)
+        let sum = DatabaseFinisher::new(self.resources, self.restore, database, self.layer_reader)
+            .complete_rows(&destination, &session)
             .boxed()
             .await?;
-        new.compute_cyclic_columns(restore, database, &session)
+        new.compute_cyclic_columns(self.restore, database, &session)
             .boxed()
             .await?;
         new.indexes(&steps, limits, &reporter).await?;
@@ -220,7 +247,7 @@ impl Restorer {
         mark_unlogged_rows(&session).await?;
         access::restrict(&session).await?;
         scheduled_jobs::let_launcher_write(&session, database).await?;
-        position.move_to(&database.state, find_time(restore, database)?)?;
+        position.move_to(&database.state, find_time(self.restore, database)?)?;
         position.compared_at = position.time;
         let catalog = &database.newest()?.catalog;
         position.early_definitions = definitions.hash_early(catalog)?;
@@ -230,14 +257,9 @@ impl Restorer {
     }
 
     /// Gives a standby the job's settings, unless it is promoted or a newer job has it.
-    async fn take_over(
-        &self,
-        restore: &LoggedRestore,
-        standby: &Standby,
-        name: &str,
-    ) -> Result<(), Fault> {
-        let is_free = |position: &StandbyPosition| position.is_free_for(restore.job);
-        let session = self.enter_standby(name).await?;
+    async fn take_over(self, standby: &Standby, name: &str) -> Result<(), Fault> {
+        let is_free = |position: &StandbyPosition| position.is_free_for(self.restore.job);
+        let session = enter_standby(&self.resources.server, name).await?;
         if !StandbyPosition::read(&session)
             .await?
             .as_ref()
@@ -253,7 +275,7 @@ impl Restorer {
                 standby.reader.as_deref(),
             )
             .await?;
-            position.job = restore.job;
+            position.job = self.restore.job;
             position.reader.clone_from(&standby.reader);
             position.is_delayed = standby.delay > Millis(0);
             position.is_outdated = false;
@@ -263,14 +285,14 @@ impl Restorer {
         position.commit(&session).await
     }
 
-    async fn swap_in(&self, restore: &LoggedRestore, new: &DatabaseRestore) -> Result<(), Fault> {
-        let session = self.target.maintenance().await?;
+    async fn swap_in(self, new: &DatabaseRestore) -> Result<(), Fault> {
+        let session = self.resources.server.maintenance().await?;
         if is_standby(&session, &new.name).await? {
             return replace_standby(&session, new).await;
         }
         new.free_name(&session).await?;
         new.rename(&session, &new.name).await?;
-        new.drop_replaced(&session, &RestoreReporter::of(restore, &new.name))
+        new.drop_replaced(&session, &RestoreReporter::of(self.restore, &new.name))
             .await
     }
 }

@@ -20,15 +20,16 @@ use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, NEXT_STEP, OPEN_EARLY, RowSum, write_time_note};
 
-use self::last_step::{ClaimedStandby, end_standby};
+use self::last_step::{ClaimedStandby, LastStep, end_standby};
 use self::late_definitions::{DEFINED, LateDefinitions, OPENED};
 use super::cutover::record::CutoverRecord;
 use super::position::mark_unlogged_rows;
 use super::readers::{self, OldSnapshots};
-use super::{NextState, access, change, find_name, promoters};
+use super::{NextState, access, change, enter_standby, find_name, promoters};
 use crate::load::postponed_rows;
+use crate::resources::Resources;
 use crate::select::SelectedDatabase;
-use crate::{DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter, Restorer};
+use crate::{DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter};
 
 /// Names the rows that the last step has left out, or that a crash has removed since.
 async fn report_missing_rows(
@@ -109,55 +110,79 @@ async fn add_needed(
     late.add_access(restore, database).await.map(drop)
 }
 
-impl Restorer {
-    pub(crate) async fn promote(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowSum, Fault> {
-        let promoted = self.try_promotion(restore, layer_reader).boxed().await;
+/// Promotes the standby of one job.
+#[derive(Clone, Copy)]
+pub(crate) struct StandbyPromotion<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> StandbyPromotion<'a> {
+    pub(crate) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            layer_reader,
+        }
+    }
+
+    pub(crate) async fn promote(self) -> Result<RowSum, Fault> {
+        let promoted = self.try_promotion().boxed().await;
         if promoted.as_ref().is_err_and(|fault| !fault.is_retryable())
-            && let Ok(session) = self.enter_standby(find_name(restore)?).await
+            && let Ok(session) =
+                enter_standby(&self.resources.server, find_name(self.restore)?).await
         {
             // The promotion's own error matters more.
-            let _ = promoters::withdraw(&session, restore.job).await;
+            let _ = promoters::withdraw(&session, self.restore.job).await;
         }
         promoted
     }
 
-    async fn try_promotion(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowSum, Fault> {
-        let Some(mut claimed) = self.claim_standby(restore, layer_reader).boxed().await? else {
+    async fn try_promotion(self) -> Result<RowSum, Fault> {
+        let Some(mut claimed) = LastStep::new(self.resources, self.restore, self.layer_reader)
+            .claim_standby()
+            .boxed()
+            .await?
+        else {
             return Ok(RowSum::default());
         };
         if !claimed.position.is_promoted {
-            self.prepare_server(restore, &claimed.next, layer_reader)
+            LastStep::new(self.resources, self.restore, self.layer_reader)
+                .prepare_server(&claimed.next)
                 .boxed()
                 .await?;
-            self.commit_last_step(restore, &mut claimed, layer_reader)
-                .boxed()
-                .await?;
+            self.commit_last_step(&mut claimed).boxed().await?;
         }
         let next = &claimed.next;
         let database = next.database();
-        if restore
+        if self
+            .restore
             .as_of
             .is_none_or(|position| position.time().is_some())
         {
-            restore.notes.add(write_time_note(next.time));
+            self.restore.notes.add(write_time_note(next.time));
         }
-        let session = self.enter_standby(&database.name).await?;
+        let session = enter_standby(&self.resources.server, &database.name).await?;
         let is_move = CutoverRecord::is_closed_at(&session, next.time).await?;
-        let late = LateDefinitions::plan(self, restore, database, &session, is_move, layer_reader)
-            .boxed()
-            .await?;
+        let late = LateDefinitions::plan(
+            self.resources,
+            self.restore,
+            database,
+            &session,
+            is_move,
+            self.layer_reader,
+        )
+        .boxed()
+        .await?;
         if !late.has_done(OPENED).await? {
             // A reader's locks would hold up the definitions.
             readers::end_others(&session).await?;
-            add_needed(&late, restore, next, layer_reader)
+            add_needed(&late, self.restore, next, self.layer_reader)
                 .boxed()
                 .await?;
             // The owner may have connected already. Its sessions would keep the standby's settings.
@@ -169,112 +194,116 @@ impl Restorer {
             .boxed()
             .await?;
         let empty_views = late.name_empty_views().await?;
-        let has_problems = restore.notes.has_problems();
-        restore.notes.add(announce_opening(
+        let has_problems = self.restore.notes.has_problems();
+        self.restore.notes.add(announce_opening(
             &database.name,
             empty_views.as_deref(),
             has_problems,
         ));
 
         late.finish().boxed().await?;
-        self.target.wait_for_standbys(restore).boxed().await;
-        restore.notes.add(format!(
+        self.resources
+            .server
+            .wait_for_standbys(self.restore)
+            .boxed()
+            .await;
+        self.restore.notes.add(format!(
             "{NEXT_STEP}protect the promoted database in a new collection, with `holdfast protect`"
         ));
-        restore.steps.clear();
+        self.restore.steps.clear();
         Ok(RowSum::default())
     }
 
     /// Takes the last step, together with the opening if the server has enough locks for that.
-    async fn commit_last_step(
-        &self,
-        restore: &LoggedRestore,
-        claimed: &mut ClaimedStandby,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
-        if !can_lock_all(&self.enter_standby(find_name(restore)?).await?).await? {
-            return self
-                .take_last_step_alone(restore, claimed, layer_reader)
-                .boxed()
-                .await;
-        }
-        match self
-            .open_at_once(restore, claimed, layer_reader)
-            .boxed()
-            .await
+    async fn commit_last_step(self, claimed: &mut ClaimedStandby) -> Result<(), Fault> {
+        if !can_lock_all(&enter_standby(&self.resources.server, find_name(self.restore)?).await?)
+            .await?
         {
+            return self.take_last_step_alone(claimed).boxed().await;
+        }
+        match self.open_at_once(claimed).boxed().await {
             // The last step may have brought many objects.
             Err(fault) if is_lock_table_full(&fault) => {}
             opened => return opened,
         }
-        match self.claim_standby(restore, layer_reader).boxed().await? {
+        match LastStep::new(self.resources, self.restore, self.layer_reader)
+            .claim_standby()
+            .boxed()
+            .await?
+        {
             Some(mut again) if !again.position.is_promoted => {
-                self.take_last_step_alone(restore, &mut again, layer_reader)
-                    .boxed()
-                    .await
+                self.take_last_step_alone(&mut again).boxed().await
             }
             _ => Ok(()),
         }
     }
 
     /// Takes the last step and opens the database, in one transaction.
-    async fn open_at_once(
-        &self,
-        restore: &LoggedRestore,
-        claimed: &mut ClaimedStandby,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
+    async fn open_at_once(self, claimed: &mut ClaimedStandby) -> Result<(), Fault> {
         let (session, mut position, _) =
-            self.begin_promotion(restore, claimed, layer_reader).await?;
+            LastStep::new(self.resources, self.restore, self.layer_reader)
+                .begin_promotion(claimed)
+                .await?;
         let next = &claimed.next;
         let adding = async {
             readers::end_others(&session).await?;
             access::lock_out_writers(&session).await?;
-            end_standby(self, &session, restore, next, &mut position, layer_reader).await?;
+            end_standby(
+                self.resources,
+                &session,
+                self.restore,
+                next,
+                &mut position,
+                self.layer_reader,
+            )
+            .await?;
             let is_move = CutoverRecord::is_closed_at(&session, next.time).await?;
             let inside = session.enclose().await?;
             let mut late = LateDefinitions::plan(
-                self,
-                restore,
+                self.resources,
+                self.restore,
                 next.database(),
                 &inside,
                 is_move,
-                layer_reader,
+                self.layer_reader,
             )
             .await?;
             late.enclose_in(&session);
-            add_needed(&late, restore, next, layer_reader).await?;
+            add_needed(&late, self.restore, next, self.layer_reader).await?;
             late.record(OPENED).await
         };
-        let added = readers::overrule(&self.target, &session, true, adding.boxed()).await;
+        let added = readers::overrule(&self.resources.server, &session, true, adding.boxed()).await;
         if added.as_ref().is_err_and(is_lock_table_full) {
             // No other session can even connect until these locks are free.
             change(&session, "ROLLBACK").await?;
         }
         added?;
-        readers::commit(&self.target, &session, &position, OldSnapshots::Wrong).await
+        readers::commit(
+            &self.resources.server,
+            &session,
+            &position,
+            OldSnapshots::Wrong,
+        )
+        .await
     }
 
     /// Commits the last step by itself. Until the opening, only the setting of a standby keeps its owner from
     /// writing.
-    async fn take_last_step_alone(
-        &self,
-        restore: &LoggedRestore,
-        claimed: &mut ClaimedStandby,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
+    async fn take_last_step_alone(self, claimed: &mut ClaimedStandby) -> Result<(), Fault> {
         let (session, mut position, snapshots) =
-            self.begin_promotion(restore, claimed, layer_reader).await?;
+            LastStep::new(self.resources, self.restore, self.layer_reader)
+                .begin_promotion(claimed)
+                .await?;
         end_standby(
-            self,
+            self.resources,
             &session,
-            restore,
+            self.restore,
             &claimed.next,
             &mut position,
-            layer_reader,
+            self.layer_reader,
         )
         .await?;
-        readers::commit(&self.target, &session, &position, snapshots).await
+        readers::commit(&self.resources.server, &session, &position, snapshots).await
     }
 }
 

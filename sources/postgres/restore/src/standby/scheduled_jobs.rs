@@ -6,6 +6,7 @@
 //! rename or swap its database.
 
 use futures::FutureExt;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_schema::{Archive, EntryId, Kind, Plan, PlanOptions};
 use holdfast_postgres_server::identifier::{identifier_list, literal, qualified, quote};
 use holdfast_postgres_server::layout::{Handling, Layout, WholeReason};
@@ -21,13 +22,14 @@ use tokio_postgres::error::SqlState;
 
 use super::creation::{create_all, list_after_rows, record_missing, record_problem};
 use super::table_writer::{STAGED, TableWriter};
-use super::{NextState, change, silence};
+use super::{NextState, change, select_next, silence};
 use crate::destination::fallbacks::reason;
 use crate::load::absent_tables::is_present;
-use crate::plan::definitions::DatabaseSchema;
+use crate::plan::definitions::{DatabaseSchema, read_definitions};
+use crate::resources::Resources;
 use crate::select::skipped_objects::{CRON_SCHEMA, PG_CRON, find_cron_entries};
 use crate::select::{SelectedDatabase, broken};
-use crate::{Finding, RestoreServer, Restorer, TargetFacts, try_in_savepoint, without_values};
+use crate::{Finding, RestoreServer, TargetFacts, try_in_savepoint, without_values};
 
 const CONTEXT: &str = "cannot move the jobs of pg_cron";
 
@@ -203,115 +205,114 @@ fn plan_definitions(definitions: &DatabaseSchema) -> Plan {
     Plan::of(&subset, &options)
 }
 
-impl Restorer {
-    /// Gives a standby pg_cron and its jobs, if its source has them. `session` is in the transaction that promotes it,
-    /// after the last step, and before the sequences and the late definitions. No job runs before that commits.
-    pub(super) async fn add_scheduled_jobs(
-        &self,
-        restore: &LoggedRestore,
-        session: &Session,
-        next: &NextState,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<(), Fault> {
-        let database = next.database();
-        if !has_extension(database)? {
-            return Ok(());
-        }
-        let target = TargetFacts::read(&self.target.maintenance().await?).await?;
-        let definitions = self
-            .definitions(restore, database, &target, layer_reader)
-            .await?;
-        let plan = plan_definitions(&definitions);
-        let steps = plan.before.iter().chain(list_after_rows(&plan));
-        let rejected = create_all(session, &restore.steps, steps.collect()).await?;
-        record_missing(session, &rejected).await?;
-
-        let mut tables = database.job_tables.iter();
-        let whole = if tables.any(|table| database.state.lacks_known_changes(table)) {
-            Some(
-                self.select_next(&silence(restore), None, layer_reader)
-                    .await?,
-            )
-        } else {
-            None
-        };
-        let database = whole.as_ref().unwrap_or(next).database();
-        for table in &database.job_tables {
-            let layout = &table.layout;
-            let opening = TableReader::open(
-                &database.state,
-                table,
-                None,
-                &self.scratch_dirs,
-                layer_reader,
-            );
-            let reader = opening.boxed().await?;
-            let Some(why) = self
-                .load_job_table(restore, session, database, &reader, layer_reader)
-                .boxed()
-                .await?
-            else {
-                continue;
-            };
-            let what = format!(
-                "the rows of {} are missing: {why}",
-                layout.display_name().escape_debug()
-            );
-            let remedy = "schedule the jobs again with cron.schedule; `holdfast query` shows them";
-            record_problem(session, &format!("kept/jobs/{}", layout.oid), &what, remedy).await?;
-        }
-        if rejected.is_empty() {
-            check_launcher(session, &database.name).await?;
-        }
-        Ok(())
+/// Gives a standby pg_cron and its jobs, if its source has them. `session` is in the transaction that promotes it,
+/// after the last step, and before the sequences and the late definitions. No job runs before that commits.
+pub(super) async fn add_scheduled_jobs(
+    resources: &Resources,
+    restore: &LoggedRestore,
+    session: &Session,
+    next: &NextState,
+    layer_reader: &dyn LayerReader,
+) -> Result<(), Fault> {
+    let database = next.database();
+    if !has_extension(database)? {
+        return Ok(());
     }
+    let target = TargetFacts::read(&resources.server.maintenance().await?).await?;
+    let definitions =
+        read_definitions(&resources.server, restore, database, &target, layer_reader).await?;
+    let plan = plan_definitions(&definitions);
+    let steps = plan.before.iter().chain(list_after_rows(&plan));
+    let rejected = create_all(session, &restore.steps, steps.collect()).await?;
+    record_missing(session, &rejected).await?;
 
-    /// Inserts the rows of one of the extension's tables. Returns the reason if they are missing.
-    ///
-    /// They pass through a temporary table, because the server may have another version of the extension.
-    async fn load_job_table(
-        &self,
-        restore: &LoggedRestore,
-        session: &Session,
-        database: &SelectedDatabase,
-        reader: &Arc<TableReader>,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Option<String>, Fault> {
-        let layout = &reader.layout;
-        if !is_present(session, layout).await? {
-            return Ok(Some("the table is missing".to_owned()));
-        }
-        let columns: Vec<String> = layout
-            .columns
-            .iter()
-            .map(|column| format!("{} {}", quote(&column.name), column.type_name))
-            .collect();
-        let sql = format!(
-            "DROP TABLE IF EXISTS pg_temp.{STAGED}; CREATE TEMPORARY TABLE {STAGED} ({}) ON COMMIT DROP",
-            columns.join(", ")
+    let mut tables = database.job_tables.iter();
+    let whole = if tables.any(|table| database.state.lacks_known_changes(table)) {
+        Some(select_next(&resources.selector, &silence(restore), None, layer_reader).await?)
+    } else {
+        None
+    };
+    let database = whole.as_ref().unwrap_or(next).database();
+    for table in &database.job_tables {
+        let layout = &table.layout;
+        let opening = TableReader::open(
+            &database.state,
+            table,
+            None,
+            &resources.scratch_dirs,
+            layer_reader,
         );
-        run(session, CONTEXT, &sql).await?;
-        let staged = Layout {
-            schema: "pg_temp".to_owned(),
-            name: STAGED.to_owned(),
-            ..layout.clone()
+        let reader = opening.boxed().await?;
+        let Some(why) = load_job_table(
+            &resources.scratch_dirs,
+            restore,
+            session,
+            database,
+            &reader,
+            layer_reader,
+        )
+        .boxed()
+        .await?
+        else {
+            continue;
         };
-        let writer =
-            TableWriter::open(session, database, &staged, self.scratch_dirs.take().await?).await?;
-        if let Err(fault) = writer.load(reader, layer_reader).boxed().await? {
-            restore
-                .notes
-                .problem(fault.message, fault.hint.as_deref())?;
-        }
-        if layout.name == "job" {
-            redirect_jobs(restore, session, database).await?;
-        }
-        let table = qualified(&layout.schema, &layout.name);
-        let shared = list_shared_columns(session, &table).await?;
-        let sql = format!("INSERT INTO {table} ({shared}) SELECT {shared} FROM pg_temp.{STAGED}");
-        let refusal = try_in_savepoint(session, CONTEXT, &sql).await?;
-        Ok(refusal.map(|fault| reason(CONTEXT, &without_values(fault))))
+        let what = format!(
+            "the rows of {} are missing: {why}",
+            layout.display_name().escape_debug()
+        );
+        let remedy = "schedule the jobs again with cron.schedule; `holdfast query` shows them";
+        record_problem(session, &format!("kept/jobs/{}", layout.oid), &what, remedy).await?;
     }
+    if rejected.is_empty() {
+        check_launcher(session, &database.name).await?;
+    }
+    Ok(())
+}
+
+/// Inserts the rows of one of the extension's tables. Returns the reason if they are missing.
+///
+/// They pass through a temporary table, because the server may have another version of the extension.
+async fn load_job_table(
+    scratch_dirs: &Arc<ScratchDirs>,
+    restore: &LoggedRestore,
+    session: &Session,
+    database: &SelectedDatabase,
+    reader: &Arc<TableReader>,
+    layer_reader: &dyn LayerReader,
+) -> Result<Option<String>, Fault> {
+    let layout = &reader.layout;
+    if !is_present(session, layout).await? {
+        return Ok(Some("the table is missing".to_owned()));
+    }
+    let columns: Vec<String> = layout
+        .columns
+        .iter()
+        .map(|column| format!("{} {}", quote(&column.name), column.type_name))
+        .collect();
+    let sql = format!(
+        "DROP TABLE IF EXISTS pg_temp.{STAGED}; CREATE TEMPORARY TABLE {STAGED} ({}) ON COMMIT DROP",
+        columns.join(", ")
+    );
+    run(session, CONTEXT, &sql).await?;
+    let staged = Layout {
+        schema: "pg_temp".to_owned(),
+        name: STAGED.to_owned(),
+        ..layout.clone()
+    };
+    let writer = TableWriter::open(session, database, &staged, scratch_dirs.take().await?).await?;
+    if let Err(fault) = writer.load(reader, layer_reader).boxed().await? {
+        restore
+            .notes
+            .problem(fault.message, fault.hint.as_deref())?;
+    }
+    if layout.name == "job" {
+        redirect_jobs(restore, session, database).await?;
+    }
+    let table = qualified(&layout.schema, &layout.name);
+    let shared = list_shared_columns(session, &table).await?;
+    let sql = format!("INSERT INTO {table} ({shared}) SELECT {shared} FROM pg_temp.{STAGED}");
+    let refusal = try_in_savepoint(session, CONTEXT, &sql).await?;
+    Ok(refusal.map(|fault| reason(CONTEXT, &without_values(fault))))
 }
 
 /// Returns the columns that both a table and the staged rows have, as a list for SQL.

@@ -43,10 +43,11 @@ use super::readers::{self, OldSnapshots};
 use super::rejected_rows::read_mixed_names;
 use super::source_objects::{SourceObjects, SourceTable};
 use super::step::Step;
-use super::{NextState, access, change, scheduled_jobs};
+use super::{NextState, access, address_standby, change, scheduled_jobs};
+use crate::Marks;
 use crate::destination::fallbacks::list_problems;
 use crate::plan::definitions::DatabaseSchema;
-use crate::{Marks, Restorer};
+use crate::resources::Resources;
 
 pub(super) use self::scratch_databases::drop_leftovers;
 
@@ -86,7 +87,7 @@ struct RehearsedChange {
 
 /// A step to a state with other early definitions.
 pub(super) struct SchemaChange<'a> {
-    pub(super) restorer: &'a Restorer,
+    pub(super) resources: &'a Resources,
     pub(super) restore: &'a LoggedRestore,
     /// It holds the position's lock.
     pub(super) session: &'a Session,
@@ -184,7 +185,7 @@ impl SchemaChange<'_> {
             .tables
             .retain(|oid, _| !old.tables.get(oid).is_some_and(is_mixed));
         let snapshots = Step::new(
-            self.restorer,
+            self.resources,
             self.restore,
             self.session,
             self.next,
@@ -212,11 +213,11 @@ impl SchemaChange<'_> {
     ) -> Result<RehearsedChange, Fault> {
         let model = scratch.build_model().boxed().await?;
         let old = scratch
-            .dump(
-                &self
-                    .restorer
-                    .address_standby(self.restore, self.next.database())?,
-            )
+            .dump(&address_standby(
+                &self.resources.server,
+                self.restore,
+                self.next.database(),
+            )?)
             .await?;
         let new = scratch.dump(&model).await?;
         let tables = TableChange::list(objects, position, &self.next.database().state)?;
@@ -303,7 +304,7 @@ impl SchemaChange<'_> {
             Ok(())
         };
         readers::overrule(
-            &self.restorer.target,
+            &self.resources.server,
             self.session,
             self.is_promotion(),
             running,

@@ -5,8 +5,8 @@ use holdfast_source::{LoggedRestore, StandbyName, StandbyServer};
 use holdfast_types::Fault;
 use std::time::Duration;
 
-use super::{find_name, is_standby};
-use crate::{RestoreName, Restorer};
+use super::{enter_standby, find_name, is_standby};
+use crate::{RestoreName, RestoreServer};
 
 /// Selects the server's time in seconds, its uptime in milliseconds, and whether two databases exist. One
 /// statement reads both, because a job renames one to the other.
@@ -24,47 +24,41 @@ const HAS_TABLES: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c
 /// The upper half of a system identifier is the second in which `initdb` ran.
 const CREATION_SHIFT: u32 = 32;
 
-impl Restorer {
-    /// See [`holdfast_source::LoggedSource::inspect_standby_server`].
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn inspect_standby_server(
-        &self,
-        restore: &LoggedRestore,
-    ) -> Result<StandbyServer, Fault> {
-        let name = find_name(restore)?;
-        let hidden = RestoreName::new(restore.job, 0);
-        let session = self.target.maintenance().await?;
-        let row = session
-            .query_one(STATE, &[&name, &hidden.database()])
-            .await?;
-        let read_count = |column: usize| u64::try_from(row.get::<_, i64>(column)).unwrap_or(0);
-        let name = if !row.get::<_, bool>(2) {
-            StandbyName::Free
-        } else if is_standby(&session, name).await? || self.is_in_use(name).await? {
-            StandbyName::Taken
-        } else {
-            StandbyName::EmptyDatabase
-        };
-        let id = read_system_id(&session).await?;
-        Ok(StandbyServer {
-            id,
-            age: id
-                .map(|id| Duration::from_secs(read_count(0).saturating_sub(id >> CREATION_SHIFT))),
-            uptime: Duration::from_millis(read_count(1)),
-            name,
-            has_loaded_database: row.get(3),
-        })
-    }
+/// Reads the server's identity and age, and finds out what has the standby's name there.
+pub(crate) async fn inspect_standby_server(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+) -> Result<StandbyServer, Fault> {
+    let name = find_name(restore)?;
+    let hidden = RestoreName::new(restore.job, 0);
+    let session = server.maintenance().await?;
+    let row = session
+        .query_one(STATE, &[&name, &hidden.database()])
+        .await?;
+    let read_count = |column: usize| u64::try_from(row.get::<_, i64>(column)).unwrap_or(0);
+    let name = if !row.get::<_, bool>(2) {
+        StandbyName::Free
+    } else if is_standby(&session, name).await? || is_in_use(server, name).await? {
+        StandbyName::Taken
+    } else {
+        StandbyName::EmptyDatabase
+    };
+    let id = read_system_id(&session).await?;
+    Ok(StandbyServer {
+        id,
+        age: id.map(|id| Duration::from_secs(read_count(0).saturating_sub(id >> CREATION_SHIFT))),
+        uptime: Duration::from_millis(read_count(1)),
+        name,
+        has_loaded_database: row.get(3),
+    })
+}
 
-    /// Whether a database has tables, or keeps the role out.
-    async fn is_in_use(&self, name: &str) -> Result<bool, Fault> {
-        match self.enter_standby(name).await {
-            Ok(session) => Ok(session.query_one(HAS_TABLES, &[]).await?.get(0)),
-            Err(fault) if fault.is_retryable() => Err(fault),
-            Err(_) => Ok(true),
-        }
+/// Whether a database has tables, or keeps the role out.
+async fn is_in_use(server: &RestoreServer, name: &str) -> Result<bool, Fault> {
+    match enter_standby(server, name).await {
+        Ok(session) => Ok(session.query_one(HAS_TABLES, &[]).await?.get(0)),
+        Err(fault) if fault.is_retryable() => Err(fault),
+        Err(_) => Ok(true),
     }
 }
 

@@ -25,11 +25,12 @@ use super::rejected_rows::RejectedRows;
 use super::table_changes::TableChanges;
 use super::table_writer::{ApplyOutcome, TableWriter};
 use super::write_order::WriteOrder;
-use super::{NextState, change, silence};
+use super::{NextState, change, select_next, silence};
 use crate::load::absent_tables::absent;
 use crate::load::generated_columns::compute_columns;
+use crate::resources::Resources;
 use crate::select::broken;
-use crate::{ComputedTable, Marks, Restorer};
+use crate::{ComputedTable, Marks};
 
 /// Makes the server look up each staged key in its index. It has no statistics of them.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
@@ -37,7 +38,7 @@ const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hash
 const USE_ANY_PLAN: &str = "SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL enable_mergejoin = on";
 
 pub(super) struct Step<'a> {
-    restorer: &'a Restorer,
+    resources: &'a Resources,
     restore: &'a LoggedRestore,
     session: &'a Session,
     next: &'a NextState,
@@ -51,14 +52,14 @@ pub(super) struct Step<'a> {
 
 impl<'a> Step<'a> {
     pub(super) fn new(
-        restorer: &'a Restorer,
+        resources: &'a Resources,
         restore: &'a LoggedRestore,
         session: &'a Session,
         next: &'a NextState,
         layer_reader: &'a dyn LayerReader,
     ) -> Self {
         Self {
-            restorer,
+            resources,
             restore,
             session,
             next,
@@ -96,7 +97,7 @@ impl<'a> Step<'a> {
             restore: self.restore,
             session: self.session,
             database: self.next.database(),
-            scratch_dirs: &self.restorer.scratch_dirs,
+            scratch_dirs: &self.resources.scratch_dirs,
             layer_reader: self.layer_reader,
             may_wait: !self.is_promotion() && !self.order.reads_anything(),
         };
@@ -177,7 +178,7 @@ impl<'a> Step<'a> {
         let chain = ChainReader {
             layer_reader: self.layer_reader,
             log: log.as_ref(),
-            scratch_dirs: &self.restorer.scratch_dirs,
+            scratch_dirs: &self.resources.scratch_dirs,
         };
         let layers = self.state().stored_layers();
         for (place, layer) in layers.iter().enumerate() {
@@ -333,7 +334,7 @@ impl<'a> Step<'a> {
         for table in self.rejected.list_new(known) {
             let writer = self.open_writer(table).await?;
             if readers::overrule(
-                &self.restorer.target,
+                &self.resources.server,
                 self.session,
                 self.is_promotion(),
                 writer.truncate(),
@@ -418,7 +419,7 @@ impl<'a> Step<'a> {
     }
 
     async fn open_writer(&self, table: Oid) -> Result<TableWriter<'a>, Fault> {
-        let scratch = self.restorer.scratch_dirs.take().await?;
+        let scratch = self.resources.scratch_dirs.take().await?;
         TableWriter::open(
             self.session,
             self.next.database(),
@@ -444,17 +445,20 @@ impl<'a> Step<'a> {
             state,
             relation,
             None,
-            &self.restorer.scratch_dirs,
+            &self.resources.scratch_dirs,
             self.layer_reader,
         )
         .await
     }
 
     async fn select_whole(&self) -> Result<NextState, Fault> {
-        let whole = self
-            .restorer
-            .select_next(&silence(self.restore), None, self.layer_reader)
-            .await?;
+        let whole = select_next(
+            &self.resources.selector,
+            &silence(self.restore),
+            None,
+            self.layer_reader,
+        )
+        .await?;
         if whole.time != self.next.time {
             return Err(explain_other_state(&whole));
         }

@@ -13,9 +13,11 @@ use super::orders::{Order, OrderReply, Task};
 use super::prepared::PreparedPromotion;
 use super::record::CutoverRecord;
 use super::signal::Signal;
-use crate::Restorer;
+use crate::resources::Resources;
 use crate::standby::position::StandbyPosition;
-use crate::standby::{NextState, find_name, find_offered, promoters, silence};
+use crate::standby::{
+    NextState, enter_standby, find_name, find_offered, promoters, select_next, silence,
+};
 
 /// The interval between two looks at the order, or at the collection for a state that an order awaits.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,7 +29,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_STALE_STATES: u32 = 10;
 
 pub(crate) struct OrderedPromotion<'a> {
-    restorer: &'a Restorer,
+    resources: &'a Resources,
     /// It is outside the transaction, and has the signal for the standby's job.
     outside: Option<Session>,
     prepared: Option<PreparedPromotion>,
@@ -104,9 +106,9 @@ async fn watch_command(session: &Session, job: JobId, progress: JobProgress) -> 
 }
 
 impl<'a> OrderedPromotion<'a> {
-    pub(crate) fn new(restorer: &'a Restorer) -> Self {
+    pub(crate) fn new(resources: &'a Resources) -> Self {
         Self {
-            restorer,
+            resources,
             outside: None,
             prepared: None,
             progress: JobProgress::default(),
@@ -139,7 +141,7 @@ impl<'a> OrderedPromotion<'a> {
             {
                 return Err(lost());
             }
-            prepared.open(self.restorer, restore).boxed().await?;
+            prepared.open(self.resources, restore).boxed().await?;
             return Ok(CutoverTurn::Opened);
         }
         if is_state_fresh {
@@ -164,7 +166,7 @@ impl<'a> OrderedPromotion<'a> {
         let (Task::Reach { time } | Task::Finish { time, .. }) = order.task else {
             return Ok(());
         };
-        let restorer = self.restorer;
+        let resources = self.resources;
         let Some(mut prepared) = self.prepared.take() else {
             return self.prepare(outside, restore, layer_reader).await;
         };
@@ -177,20 +179,20 @@ impl<'a> OrderedPromotion<'a> {
             return Ok(());
         };
         if !prepared
-            .fits(restorer, restore, &next, layer_reader)
+            .fits(resources, restore, &next, layer_reader)
             .await?
         {
             // A deploy has come in between. The transaction ends here, and the next turn prepares anew.
             return Ok(());
         }
         prepared
-            .take_step(restorer, restore, &next, layer_reader)
+            .take_step(resources, restore, &next, layer_reader)
             .await?;
         let mut sums = Vec::new();
         if let Task::Finish { compared, .. } = &order.task {
             sums = sum_standby(&prepared.session, compared).await?;
             prepared
-                .finish(restorer, restore, &next, layer_reader)
+                .finish(resources, restore, &next, layer_reader)
                 .await?;
             prepared.seal().await?;
         }
@@ -218,7 +220,7 @@ impl<'a> OrderedPromotion<'a> {
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
         Signal::Stay.raise(outside).await?;
-        match PreparedPromotion::prepare(self.restorer, restore, layer_reader)
+        match PreparedPromotion::prepare(self.resources, restore, layer_reader)
             .boxed()
             .await
         {
@@ -248,9 +250,12 @@ impl<'a> OrderedPromotion<'a> {
             return Ok(None);
         }
         let quiet = silence(restore);
-        let selecting = self
-            .restorer
-            .select_next(&quiet, Some(position.known()), layer_reader);
+        let selecting = select_next(
+            &self.resources.selector,
+            &quiet,
+            Some(position.known()),
+            layer_reader,
+        );
         let next = selecting.await?;
         position.check_origin(next.database())?;
         if next.time < time || !position.precedes(&next)? {
@@ -283,7 +288,7 @@ impl CutoverPromotion for OrderedPromotion<'_> {
         let outside = match self.outside.take() {
             Some(outside) => outside,
             None => {
-                let outside = self.restorer.enter_standby(find_name(restore)?).await?;
+                let outside = enter_standby(&self.resources.server, find_name(restore)?).await?;
                 let position = StandbyPosition::read(&outside).await?;
                 if position.is_none_or(|position| position.is_promoted) {
                     return Ok(CutoverTurn::Opened);

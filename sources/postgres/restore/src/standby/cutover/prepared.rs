@@ -21,14 +21,15 @@ use super::logins::describe_missing_password;
 use super::signal::Signal;
 use super::{Difference, Findings};
 use crate::finish::matviews::mark_filled;
-use crate::plan::definitions::DatabaseSchema;
+use crate::plan::definitions::{DatabaseSchema, read_definitions};
+use crate::resources::Resources;
 use crate::standby::position::{StandbyPosition, hash};
-use crate::standby::promotion::last_step::end_standby;
+use crate::standby::promotion::last_step::{LastStep, end_standby};
 use crate::standby::promotion::late_definitions::{ANALYZED, DEFINED, LateDefinitions, OPENED};
 use crate::standby::readers::{self, OldSnapshots};
 use crate::standby::step::Step;
-use crate::standby::{NextState, access, change, silence};
-use crate::{Marks, RestoreReporter, Restorer, TargetFacts};
+use crate::standby::{NextState, access, address_standby, change, silence};
+use crate::{Marks, RestoreReporter, TargetFacts};
 
 /// How much of the pause may go into filling materialised views again, with the very last rows.
 const VIEW_BUDGET: Duration = Duration::from_millis(200);
@@ -84,13 +85,13 @@ fn hash_definitions(definitions: &DatabaseSchema) -> Result<String, Fault> {
 impl PreparedPromotion {
     /// Does all that can precede the last commits.
     pub(super) async fn prepare(
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         let restore = &silence(restore);
-        let claimed = restorer
-            .claim_standby(restore, layer_reader)
+        let claimed = LastStep::new(resources, restore, layer_reader)
+            .claim_standby()
             .boxed()
             .await?;
         let mut claimed = claimed
@@ -100,21 +101,21 @@ impl PreparedPromotion {
         for database in &mut claimed.next.selection.databases {
             database.findings.retain(|finding| !finding.is_of_time());
         }
-        let locked_out = restorer
-            .prepare_server(restore, &claimed.next, layer_reader)
+        let locked_out = LastStep::new(resources, restore, layer_reader)
+            .prepare_server(&claimed.next)
             .boxed()
             .await?;
-        analyze(restorer, restore, &claimed.next, layer_reader)
+        analyze(resources, restore, &claimed.next, layer_reader)
             .boxed()
             .await?;
 
-        let (session, position, _) = restorer
-            .begin_promotion(restore, &mut claimed, layer_reader)
+        let (session, position, _) = LastStep::new(resources, restore, layer_reader)
+            .begin_promotion(&mut claimed)
             .boxed()
             .await?;
         let watched = session.share();
         let preparing = Self::fill_transaction(
-            restorer,
+            resources,
             restore,
             session,
             position,
@@ -122,7 +123,7 @@ impl PreparedPromotion {
             layer_reader,
         );
         let mut prepared =
-            readers::overrule(&restorer.target, &watched, true, preparing.boxed()).await?;
+            readers::overrule(&resources.server, &watched, true, preparing.boxed()).await?;
         let differences = locked_out
             .iter()
             .map(|role| describe_missing_password(role));
@@ -131,7 +132,7 @@ impl PreparedPromotion {
     }
 
     async fn fill_transaction(
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         session: Session,
         position: StandbyPosition,
@@ -142,7 +143,8 @@ impl PreparedPromotion {
         access::lock_out_writers(&session).await?;
         let inside = session.enclose().await?;
         let mut late =
-            LateDefinitions::plan(restorer, restore, database, &inside, true, layer_reader).await?;
+            LateDefinitions::plan(resources, restore, database, &inside, true, layer_reader)
+                .await?;
         late.enclose_in(&session);
         late.add_policies().await?;
         late.add_rights(restore).await?;
@@ -176,7 +178,7 @@ impl PreparedPromotion {
             finishing: Duration::ZERO,
         };
         prepared
-            .try_finishing(restorer, restore, next, layer_reader)
+            .try_finishing(resources, restore, next, layer_reader)
             .await?;
         Signal::Prepared.raise(&prepared.session).await?;
         Ok(prepared)
@@ -185,16 +187,16 @@ impl PreparedPromotion {
     /// Finishes once for a trial, which shows what will fail and how long it will take.
     async fn try_finishing(
         &mut self,
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let clock = &restorer.env().clock;
+        let clock = &resources.server.env().clock;
         let position = self.position.clone();
         change(&self.session, "SAVEPOINT trial").await?;
         let began = clock.monotonic();
-        self.finish(restorer, restore, next, layer_reader).await?;
+        self.finish(resources, restore, next, layer_reader).await?;
         self.seal().await?;
         self.finishing = clock.monotonic().saturating_sub(began);
         change(
@@ -224,7 +226,7 @@ impl PreparedPromotion {
     /// Returns whether a later state has the definitions and settings that were prepared.
     pub(super) async fn fits(
         &mut self,
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
@@ -233,11 +235,16 @@ impl PreparedPromotion {
         if catalog.schema == self.schema {
             return Ok(catalog.facts == self.facts);
         }
-        let target = TargetFacts::read(&restorer.target.maintenance().await?).await?;
+        let target = TargetFacts::read(&resources.server.maintenance().await?).await?;
         let quiet = silence(restore);
-        let definitions = restorer
-            .definitions(&quiet, next.database(), &target, layer_reader)
-            .await?;
+        let definitions = read_definitions(
+            &resources.server,
+            &quiet,
+            next.database(),
+            &target,
+            layer_reader,
+        )
+        .await?;
         let fits = catalog.facts == self.facts
             && hash_definitions(&definitions)? == self.blueprint
             && definitions.hash_early(catalog)? == self.position.early_definitions;
@@ -250,7 +257,7 @@ impl PreparedPromotion {
     /// Moves the rows to a state that [fits](Self::fits).
     pub(super) async fn take_step(
         &mut self,
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
@@ -259,7 +266,7 @@ impl PreparedPromotion {
         let session = self.late.standby.session().await?;
         // A step may exchange the keys of two rows.
         change(&session, "SET CONSTRAINTS ALL DEFERRED").await?;
-        let step = Step::new(restorer, restore, &session, next, layer_reader);
+        let step = Step::new(resources, restore, &session, next, layer_reader);
         step.take(&mut self.position).boxed().await?;
         change(&session, "SET CONSTRAINTS ALL IMMEDIATE").await?;
         self.collect_notes();
@@ -269,7 +276,7 @@ impl PreparedPromotion {
     /// Adds what no step can follow. The rows must be those of `next`.
     pub(super) async fn finish(
         &mut self,
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         next: &NextState,
         layer_reader: &dyn LayerReader,
@@ -278,7 +285,7 @@ impl PreparedPromotion {
         let database = next.database();
         let session = self.late.standby.session().await?;
         end_standby(
-            restorer,
+            resources,
             &session,
             restore,
             next,
@@ -320,7 +327,7 @@ impl PreparedPromotion {
     /// Commits. The user has accepted every problem by now, so they become plain notes.
     pub(super) async fn open(
         mut self,
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
     ) -> Result<(), Fault> {
         let sequences = std::mem::take(&mut self.sequences);
@@ -328,7 +335,7 @@ impl PreparedPromotion {
             .set_sequences(sequences, self.position.time)
             .await?;
         readers::commit(
-            &restorer.target,
+            &resources.server,
             &self.session,
             &self.position,
             OldSnapshots::Wrong,
@@ -355,22 +362,21 @@ impl PreparedPromotion {
 
 /// Renews the statistics of the tables. They do a standby no harm, so they are committed at once.
 async fn analyze(
-    restorer: &Restorer,
+    resources: &Resources,
     restore: &LoggedRestore,
     next: &NextState,
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
     let database = next.database();
-    let work_db = restorer.address_standby(restore, database)?.work_db;
+    let work_db = address_standby(&resources.server, restore, database)?.work_db;
     let session = work_db.open().await?;
     let target = TargetFacts::read(&session).await?;
-    let definitions = restorer
-        .definitions(restore, database, &target, layer_reader)
-        .await?;
+    let definitions =
+        read_definitions(&resources.server, restore, database, &target, layer_reader).await?;
     let paths = definitions.steps().running_paths;
     let reporter = RestoreReporter::of(restore, &database.name);
     work_db
-        .analyze(&session, restorer.index_limits(), &paths, &reporter)
+        .analyze(&session, resources.limits.for_indexes(), &paths, &reporter)
         .await
 }
 

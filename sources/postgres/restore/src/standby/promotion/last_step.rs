@@ -6,13 +6,21 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::standby::Promotion;
 use holdfast_types::{ErrorCode, Fault, Lsn, Position, Timestamp};
 
-use crate::Restorer;
+use crate::RestoreServer;
+use crate::begin::globals::make_globals;
+use crate::plan::plan_restore;
+use crate::resources::Resources;
+use crate::standby::advance::take_step;
 use crate::standby::cutover::record::CutoverRecord;
 use crate::standby::position::StandbyPosition;
 use crate::standby::readers::{self, OldSnapshots};
+use crate::standby::scheduled_jobs::add_scheduled_jobs;
 use crate::standby::schema_change::drop_leftovers;
 use crate::standby::write_order::rebuild_reading_indexes;
-use crate::standby::{NextState, access, find_name, find_offered, promoters, silence};
+use crate::standby::{
+    NextState, access, enter_for_step, enter_standby, find_name, find_offered, promoters,
+    select_next, silence,
+};
 
 /// A standby that a promotion has claimed, and the state that it is to get.
 pub(in crate::standby) struct ClaimedStandby {
@@ -64,7 +72,7 @@ fn check_direction(
 
 /// Makes the standby an ordinary database in the session's transaction. Its rows must be those of `next`.
 pub(in crate::standby) async fn end_standby(
-    restorer: &Restorer,
+    resources: &Resources,
     session: &Session,
     restore: &LoggedRestore,
     next: &NextState,
@@ -72,64 +80,90 @@ pub(in crate::standby) async fn end_standby(
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
     rebuild_reading_indexes(session, restore, &next.database().newest()?.catalog.facts).await?;
-    Box::pin(restorer.add_scheduled_jobs(restore, session, next, layer_reader)).await?;
+    Box::pin(add_scheduled_jobs(
+        resources,
+        restore,
+        session,
+        next,
+        layer_reader,
+    ))
+    .await?;
     position.is_promoted = true;
     position.promoted_lsn = find_lsn(restore);
     position.offered = find_offered(restore, layer_reader);
     Ok(())
 }
 
-impl Restorer {
-    /// Refuses a promotion before it has changed anything.
-    pub(in crate::standby) async fn check_promotable(
-        &self,
-        restore: &LoggedRestore,
-    ) -> Result<(), Fault> {
-        let name = find_name(restore)?;
-        let shown = name.escape_debug();
-        if !self
-            .target
-            .has_database(&self.target.maintenance().await?, name)
-            .await?
-        {
-            let message = format!("the server has no standby {shown}");
-            return Err(Fault::not_found(message)
+/// Refuses a promotion before it has changed anything.
+pub(in crate::standby) async fn check_promotable(
+    server: &RestoreServer,
+    restore: &LoggedRestore,
+) -> Result<(), Fault> {
+    let name = find_name(restore)?;
+    let shown = name.escape_debug();
+    if !server
+        .has_database(&server.maintenance().await?, name)
+        .await?
+    {
+        let message = format!("the server has no standby {shown}");
+        return Err(Fault::not_found(message)
                 .hint("if the standby has another name than its source, give that with --new-db-name; or restore the database"));
+    }
+    let Some(position) = StandbyPosition::read(&enter_standby(server, name).await?).await? else {
+        let message = format!("database {shown} is not a standby");
+        return Err(Fault::precondition(message).hint("it may be promoted already"));
+    };
+    if position.is_delayed && restore.job_options.promotion == Some(Promotion::Unnamed) {
+        let message = format!("standby {shown} is delayed, so its promotion needs a time");
+        let hint = format!(
+            "promote it as of {}, which it has now, as of a later time or point, or as of latest",
+            position.time
+        );
+        return Err(Fault::invalid(message).hint(hint));
+    }
+    Ok(())
+}
+
+/// Claims a standby and moves it to its final state. Both a plain promotion and a cutover begin in this way.
+#[derive(Clone, Copy)]
+pub(in crate::standby) struct LastStep<'a> {
+    resources: &'a Resources,
+    restore: &'a LoggedRestore,
+    layer_reader: &'a dyn LayerReader,
+}
+
+impl<'a> LastStep<'a> {
+    pub(in crate::standby) fn new(
+        resources: &'a Resources,
+        restore: &'a LoggedRestore,
+        layer_reader: &'a dyn LayerReader,
+    ) -> Self {
+        Self {
+            resources,
+            restore,
+            layer_reader,
         }
-        let Some(position) = StandbyPosition::read(&self.enter_standby(name).await?).await? else {
-            let message = format!("database {shown} is not a standby");
-            return Err(Fault::precondition(message).hint("it may be promoted already"));
-        };
-        if position.is_delayed && restore.job_options.promotion == Some(Promotion::Unnamed) {
-            let message = format!("standby {shown} is delayed, so its promotion needs a time");
-            let hint = format!(
-                "promote it as of {}, which it has now, as of a later time or point, or as of latest",
-                position.time
-            );
-            return Err(Fault::invalid(message).hint(hint));
-        }
-        Ok(())
     }
 
     /// Takes the standby from its job and from earlier promotions. Returns `None` after a whole promotion.
-    pub(in crate::standby) async fn claim_standby(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Option<ClaimedStandby>, Fault> {
-        let guard = self.enter_standby(find_name(restore)?).await?;
+    pub(in crate::standby) async fn claim_standby(self) -> Result<Option<ClaimedStandby>, Fault> {
+        let guard = enter_standby(&self.resources.server, find_name(self.restore)?).await?;
         if StandbyPosition::read(&guard).await?.is_none() {
             return Ok(None);
         }
-        promoters::claim(&guard, restore.job).await?;
+        promoters::claim(&guard, self.restore.job).await?;
         if let Err(fault) = readers::check_unlocked(&guard).await {
-            restore.notes.add(format!("{}: end it", fault.message));
+            self.restore.notes.add(format!("{}: end it", fault.message));
         }
         let position = StandbyPosition::seize(&guard).await?;
-        let quiet = silence(restore);
-        let next = self
-            .select_next(&quiet, Some(position.known()), layer_reader)
-            .await?;
+        let quiet = silence(self.restore);
+        let next = select_next(
+            &self.resources.selector,
+            &quiet,
+            Some(position.known()),
+            self.layer_reader,
+        )
+        .await?;
         position.check_origin(next.database())?;
         if position.is_promoted {
             let begun = NamedState {
@@ -138,7 +172,7 @@ impl Restorer {
             };
             let asked = NamedState {
                 time: next.time,
-                lsn: find_lsn(restore),
+                lsn: find_lsn(self.restore),
             };
             check_same_state(begun, asked)?;
             return Ok(Some(ClaimedStandby {
@@ -147,12 +181,16 @@ impl Restorer {
                 guard: None,
             }));
         }
-        CutoverRecord::check_reached(&guard, find_offered(restore, layer_reader), next.time)
-            .await?;
-        check_direction(position.time, next.time, restore.job_options.promotion)?;
+        CutoverRecord::check_reached(
+            &guard,
+            find_offered(self.restore, self.layer_reader),
+            next.time,
+        )
+        .await?;
+        check_direction(position.time, next.time, self.restore.job_options.promotion)?;
         for note in quiet.notes.take_all() {
             if note.is_problem {
-                restore.notes.problem(note.text, None)?;
+                self.restore.notes.problem(note.text, None)?;
             }
         }
         Ok(Some(ClaimedStandby {
@@ -165,29 +203,37 @@ impl Restorer {
     /// Refuses a state that the server cannot have, and creates the roles that the server lacks. Returns those
     /// that cannot log in for lack of a password.
     pub(in crate::standby) async fn prepare_server(
-        &self,
-        restore: &LoggedRestore,
+        self,
         next: &NextState,
-        layer_reader: &dyn LayerReader,
     ) -> Result<Vec<String>, Fault> {
-        let maintenance = self.target.maintenance().await?;
-        let plan =
-            Box::pin(self.plan(restore, &next.selection, &maintenance, layer_reader)).await?;
+        let maintenance = self.resources.server.maintenance().await?;
+        let plan = Box::pin(plan_restore(
+            self.resources,
+            self.restore,
+            &next.selection,
+            &maintenance,
+            self.layer_reader,
+        ))
+        .await?;
         plan.refuse()?;
-        plan.note(restore)?;
-        Box::pin(self.make_globals(restore, &maintenance, plan.globals)).await
+        plan.note(self.restore)?;
+        Box::pin(make_globals(
+            &self.resources.server,
+            self.restore,
+            &maintenance,
+            plan.globals,
+        ))
+        .await
     }
 
     /// Begins the promotion's transaction. It moves the standby to the claimed state, and takes away what only a
     /// standby has.
     pub(in crate::standby) async fn begin_promotion(
-        &self,
-        restore: &LoggedRestore,
+        self,
         claimed: &mut ClaimedStandby,
-        layer_reader: &dyn LayerReader,
     ) -> Result<(Session, StandbyPosition, OldSnapshots), Fault> {
         let next = &claimed.next;
-        let session = self.enter_for_step(restore, next.database()).await?;
+        let session = enter_for_step(&self.resources.server, self.restore, next.database()).await?;
         let mut position = StandbyPosition::seize(&session).await?;
         claimed.guard = None;
         if position != claimed.position {
@@ -195,8 +241,15 @@ impl Restorer {
                 "another process has changed the standby",
             ));
         }
-        drop_leftovers(&self.target, &session).await?;
-        let stepping = self.take_step(restore, &session, next, &mut position, layer_reader);
+        drop_leftovers(&self.resources.server, &session).await?;
+        let stepping = take_step(
+            self.resources,
+            self.restore,
+            &session,
+            next,
+            &mut position,
+            self.layer_reader,
+        );
         let snapshots = stepping.boxed().await?;
         access::replace_reader(&session, position.reader.take().as_deref(), None).await?;
         access::release(&session).await?;

@@ -24,15 +24,14 @@ use tokio_postgres::error::SqlState;
 use super::partitioned_keys::PartitionedKey;
 use crate::finish::matviews::mark_filled;
 use crate::finish::{keep_existing, remove_provider_sequences};
-use crate::plan::definitions::DatabaseSchema;
+use crate::plan::definitions::{DatabaseSchema, read_definitions};
+use crate::resources::Resources;
 use crate::role_check::{RoleProblem, check_roles_in};
 use crate::select::SelectedDatabase;
 use crate::select::sequence_values::sequence_values;
 use crate::standby::cutover::record::CutoverRecord;
-use crate::standby::{access, large_objects, scheduled_jobs, silence};
-use crate::{
-    DatabaseRestore, IndexLimits, RestoreProgress, RestoreReporter, Restorer, TargetFacts,
-};
+use crate::standby::{access, address_standby, large_objects, scheduled_jobs, silence};
+use crate::{DatabaseRestore, IndexLimits, RestoreProgress, RestoreReporter, TargetFacts};
 
 /// The phase after which the sequences have their values, and the application's roles their rights.
 pub(in crate::standby) const DEFINED: &str = "defined";
@@ -122,19 +121,19 @@ fn remove_move_settings(facts: &mut DatabaseFacts) {
 impl LateDefinitions {
     /// Plans for a standby that has the early definitions of `database`, as `session` sees it.
     pub(in crate::standby) async fn plan(
-        restorer: &Restorer,
+        resources: &Resources,
         restore: &LoggedRestore,
         database: &SelectedDatabase,
         session: &Session,
         is_move: bool,
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
-        let target = TargetFacts::read(&restorer.target.maintenance().await?).await?;
-        let definitions = restorer
-            .definitions(restore, database, &target, layer_reader)
-            .await?;
+        let server = &resources.server;
+        let target = TargetFacts::read(&server.maintenance().await?).await?;
+        let definitions =
+            read_definitions(server, restore, database, &target, layer_reader).await?;
         let mut plan = definitions.plan_late();
-        let mut standby = restorer.address_standby(restore, database)?;
+        let mut standby = address_standby(server, restore, database)?;
         standby.work_db.validates = false;
         // No backup reads a closed database, so its last state may only have caught the moment of closing.
         standby.facts.allow_connections = true;
@@ -153,7 +152,7 @@ impl LateDefinitions {
             job_rights: extract_job_rights(&definitions, &mut plan),
             last_comments: extract_last_comments(&definitions, &mut plan),
             reporter: RestoreReporter::of(restore, &database.name),
-            limits: restorer.index_limits(),
+            limits: resources.limits.for_indexes(),
             views: database.newest()?.catalog.matviews.clone(),
             standby,
             definitions,

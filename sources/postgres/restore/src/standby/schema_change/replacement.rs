@@ -19,7 +19,7 @@ use crate::standby::creation::{create_all, list_after_rows, record_missing, reco
 use crate::standby::position::StandbyPosition;
 use crate::standby::readers::{self, OldSnapshots};
 use crate::standby::step::Step;
-use crate::standby::{access, change};
+use crate::standby::{access, address_standby, change};
 use crate::{Marks, set_path, try_in_savepoint};
 
 const CONTEXT: &str = "cannot replace the standby's definitions";
@@ -79,7 +79,7 @@ impl SchemaChange<'_> {
         let known = list_problems(&Marks::of_standby(), self.session).await?;
         let replacing = self.drop_and_restore(position, layer_reader).boxed();
         readers::overrule(
-            &self.restorer.target,
+            &self.resources.server,
             self.session,
             self.is_promotion(),
             replacing,
@@ -143,7 +143,7 @@ impl SchemaChange<'_> {
         self.defer_checks(plan).await?;
         position.tables.clear();
         let step = Step::new(
-            self.restorer,
+            self.resources,
             self.restore,
             self.session,
             self.next,
@@ -187,9 +187,7 @@ impl SchemaChange<'_> {
 
     /// Removes the checks that may read other tables, as the restore of a standby does. The promotion adds them back.
     async fn defer_checks(&self, plan: &Plan) -> Result<(), Fault> {
-        let standby = self
-            .restorer
-            .address_standby(self.restore, self.next.database())?;
+        let standby = address_standby(&self.resources.server, self.restore, self.next.database())?;
         let shown = query_rows(self.session, CONTEXT, "SHOW synchronous_commit").await?;
         let durability: String = shown.iter().map(|row| row.text(0)).collect();
         let sql = format!(

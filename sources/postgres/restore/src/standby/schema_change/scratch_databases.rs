@@ -57,12 +57,15 @@ impl<'a> ScratchDatabases<'a> {
         step: &'a SchemaChange<'a>,
         server_objects: &'a ServerObjects,
     ) -> Result<Self, Fault> {
-        drop_leftovers(&step.restorer.target, step.session).await?;
+        drop_leftovers(&step.resources.server, step.session).await?;
         Ok(Self {
             step,
             server_objects,
             standby: read_database_oid(step.session).await?,
-            tool: step.restorer.tool(step.session.info().major()).await?,
+            tool: step
+                .resources
+                .find_dump_tool(step.session.info().major())
+                .await?,
             reporter: RestoreReporter::of(&silence(step.restore), &step.next.database().name),
             names: Vec::new(),
         })
@@ -99,17 +102,21 @@ impl<'a> ScratchDatabases<'a> {
     /// The name is random, because a worker that has lost the position's lock may still be rehearsing.
     async fn build(&mut self, plan: &Plan) -> Result<DatabaseRestore, Fault> {
         let SchemaChange {
-            restorer,
+            resources,
             restore,
             next,
             ..
         } = self.step;
         let mut nonce = [0; 4];
-        restorer.env().entropy.fill(&mut nonce);
+        resources.server.env().entropy.fill(&mut nonce);
         let name = RestoreName::of_rehearsal(restore.job, self.standby, u32::from_be_bytes(nonce));
         let facts = next.database().newest()?.catalog.facts.clone();
-        let mut new =
-            DatabaseRestore::new(restorer.target.clone(), &name, facts, &next.database().name);
+        let mut new = DatabaseRestore::new(
+            resources.server.clone(),
+            &name,
+            facts,
+            &next.database().name,
+        );
         new.replaces_standby = true;
         self.names.push(new.hidden().to_owned());
         new.create(None, false).boxed().await?;
@@ -119,7 +126,7 @@ impl<'a> ScratchDatabases<'a> {
             }
             other => other?,
         }
-        let limits = restorer.index_limits();
+        let limits = resources.limits.for_indexes();
         new.indexes(plan, limits, &self.reporter).boxed().await?;
         new.work_db
             .after(&plan.after, limits, &self.reporter)
@@ -168,7 +175,7 @@ impl<'a> ScratchDatabases<'a> {
     }
 
     pub(super) async fn drop_all(self) -> Result<(), Fault> {
-        let session = self.step.restorer.target.maintenance().await?;
+        let session = self.step.resources.server.maintenance().await?;
         for name in &self.names {
             drop_database(&session, name).await?;
         }

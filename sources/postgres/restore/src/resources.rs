@@ -1,0 +1,98 @@
+//! What all restores onto one server share within a worker: the server's address, limits and caches.
+
+use holdfast_env::Env;
+use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_schema::DumpTool;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_types::{Fault, JobId};
+use std::sync::Arc;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::selector::Selector;
+use crate::table_cache::TableCache;
+use crate::{IndexLimits, RestoreServer};
+
+/// The least number of sessions that compare rows and build indexes.
+const MIN_SESSIONS: usize = 4;
+
+/// The server memory that those sessions share, in MiB.
+const INDEX_MEMORY_MIB: u64 = 1024;
+
+/// The parts that the steps of a restore borrow. A step that needs only one part takes only that part.
+#[derive(Debug)]
+pub(crate) struct Resources {
+    pub(crate) server: RestoreServer,
+    /// The directory to search first for PostgreSQL's client programs.
+    pub(crate) tool_directory: Option<String>,
+    pub(crate) limits: SessionLimits,
+    pub(crate) selector: Selector,
+    pub(crate) tables: TableCache,
+    pub(crate) scratch_dirs: Arc<ScratchDirs>,
+}
+
+impl Resources {
+    pub(crate) fn new(env: Env, dsn: Dsn, scratch_dirs: Arc<ScratchDirs>) -> Self {
+        let server = RestoreServer::new(env, dsn);
+        Self {
+            tool_directory: None,
+            limits: SessionLimits::default(),
+            selector: Selector::new(server.clone(), Arc::clone(&scratch_dirs)),
+            tables: TableCache::new(Arc::clone(&scratch_dirs)),
+            server,
+            scratch_dirs,
+        }
+    }
+
+    /// Finds a `pg_dump` for a server of version `major`.
+    pub(crate) async fn find_dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
+        DumpTool::find(self.server.env(), major, self.tool_directory.as_deref()).await
+    }
+
+    /// Drops a job's cached data.
+    pub(crate) fn forget(&self, job: JobId) {
+        self.selector.forget(job);
+        self.tables.forget(job);
+    }
+}
+
+/// Limits the work that restores ask of the server at once.
+#[derive(Debug)]
+pub(crate) struct SessionLimits {
+    /// Limits the number of loads that send rows at once.
+    streams: Semaphore,
+    /// The number of sessions for work that is not split into spans.
+    pub(crate) sessions: usize,
+}
+
+impl Default for SessionLimits {
+    fn default() -> Self {
+        Self {
+            streams: Semaphore::new(Semaphore::MAX_PERMITS),
+            sessions: MIN_SESSIONS,
+        }
+    }
+}
+
+impl SessionLimits {
+    /// Returns the limits for a server to which `streams` connections may send rows at once.
+    pub(crate) fn new(streams: usize) -> Self {
+        Self {
+            streams: Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS)),
+            // An index build has parallel workers of its own.
+            sessions: (streams / 2).max(MIN_SESSIONS),
+        }
+    }
+
+    pub(crate) fn for_indexes(&self) -> IndexLimits {
+        IndexLimits {
+            sessions: self.sessions,
+            memory: INDEX_MEMORY_MIB,
+        }
+    }
+
+    /// Waits for a free stream to the server.
+    pub(crate) async fn take_stream(&self) -> Result<SemaphorePermit<'_>, Fault> {
+        let permit = self.streams.acquire().await;
+        permit.map_err(|_| Fault::internal("the restorer was closed"))
+    }
+}
