@@ -2,7 +2,7 @@
 
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore, StandbyStep};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, JobId, Timestamp};
 
 use super::cutover::signal::Signal;
 use super::position::StandbyPosition;
@@ -17,6 +17,34 @@ use crate::plan::definitions::read_definitions;
 use crate::plan::plan_restore;
 use crate::resources::Resources;
 
+/// What a job does with a standby that is not promoted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StandbyAction {
+    /// Stop, because this other job keeps the standby now.
+    YieldTo(JobId),
+    /// Leave the standby at its present state.
+    Stay,
+    /// Read the offered state, and try to move the standby there.
+    Advance,
+}
+
+/// Decides what `job` does with the state of the time `offered`. `is_held` says that a cutover has asked the job
+/// to leave the standby alone.
+fn choose_action(
+    position: &StandbyPosition,
+    job: JobId,
+    offered: Option<Timestamp>,
+    is_held: bool,
+) -> StandbyAction {
+    if position.job != job {
+        StandbyAction::YieldTo(position.job)
+    } else if position.is_outdated || is_held || offered <= position.offered {
+        StandbyAction::Stay
+    } else {
+        StandbyAction::Advance
+    }
+}
+
 /// Does the work of [`crate::Restorer::advance_standby`].
 pub(crate) async fn step_standby(
     resources: &Resources,
@@ -26,14 +54,16 @@ pub(crate) async fn step_standby(
     let server = &resources.server;
     let name = find_name(restore)?;
     let session = match enter_standby(server, name).await {
-        // A connection also fails in this way while the standby is swapped.
-        Err(fault)
-            if fault.code == ErrorCode::NotFound
-                && !server
-                    .has_database(&server.maintenance().await?, name)
-                    .await? =>
-        {
-            return Ok(StandbyStep::Dropped);
+        Err(fault) if fault.code == ErrorCode::NotFound => {
+            // A connection also fails in this way while the standby is swapped.
+            let exists = server
+                .has_database(&server.maintenance().await?, name)
+                .await?;
+            return if exists {
+                Err(fault)
+            } else {
+                Ok(StandbyStep::Dropped)
+            };
         }
         other => other?,
     };
@@ -46,12 +76,11 @@ pub(crate) async fn step_standby(
     let is_held = Signal::Stay.is_raised(&session).await?;
     let is_awaited = !is_held && Signal::Hurry.is_raised(&session).await?;
     drop(session);
-    if old.job != restore.job {
-        return Ok(StandbyStep::TakenOver(old.job));
-    }
     let offered = find_offered(restore, layer_reader);
-    if old.is_outdated || is_held || offered <= old.offered {
-        return Ok(StandbyStep::Kept(old.describe(is_awaited)));
+    match choose_action(&old, restore.job, offered, is_held) {
+        StandbyAction::YieldTo(job) => return Ok(StandbyStep::TakenOver(job)),
+        StandbyAction::Stay => return Ok(StandbyStep::Kept(old.describe(is_awaited))),
+        StandbyAction::Advance => {}
     }
 
     let quiet = silence(restore);
@@ -157,4 +186,33 @@ async fn find_blocker(
         position.checked_schema.clone_from(schema);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StandbyAction::{Advance, Stay, YieldTo};
+    use super::*;
+
+    #[test]
+    fn only_its_own_job_advances_a_standby_and_only_to_a_new_state() {
+        for (job, tried, offered, is_outdated, is_held, expected) in [
+            (7, Some(5), Some(6), false, false, Advance),
+            (7, None, Some(6), false, false, Advance),
+            (7, Some(5), Some(5), false, false, Stay),
+            (7, Some(5), Some(4), false, false, Stay),
+            (7, None, None, false, false, Stay),
+            (7, Some(5), Some(6), true, false, Stay),
+            (7, Some(5), Some(6), false, true, Stay),
+            (6, Some(5), Some(6), false, false, YieldTo(JobId(7))),
+            (6, Some(5), Some(5), true, true, YieldTo(JobId(7))),
+        ] {
+            let mut position = StandbyPosition::default();
+            position.job = JobId(7);
+            position.offered = tried.map(Timestamp::from_millis);
+            position.is_outdated = is_outdated;
+            let offered = offered.map(Timestamp::from_millis);
+            let action = choose_action(&position, JobId(job), offered, is_held);
+            assert_eq!(action, expected, "{job} {offered:?} {is_held} {position:?}");
+        }
+    }
 }

@@ -59,7 +59,15 @@ impl CutoverRecord {
         asked: Option<Timestamp>,
         reached: Timestamp,
     ) -> Result<(), Fault> {
-        match Self::read(session).await? {
+        Self::refuse_earlier_state(Self::read(session).await?, asked, reached)
+    }
+
+    fn refuse_earlier_state(
+        record: Option<Self>,
+        asked: Option<Timestamp>,
+        reached: Timestamp,
+    ) -> Result<(), Fault> {
+        match record {
             Some(Self::Closed { time, .. }) if asked == Some(time) && reached < time => {
                 let message = format!(
                     "the collection has the state of {reached}, and the cutover needs that of {time}"
@@ -100,5 +108,33 @@ impl CutoverRecord {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cutover_accepts_no_state_before_its_closing() {
+        let at = Timestamp::from_millis;
+        let closed = || CutoverRecord::Closed {
+            time: at(5),
+            version: String::new(),
+            sequences: Vec::new(),
+        };
+        for (record, asked, reached, is_allowed) in [
+            (Some(closed()), Some(5), 5, true),
+            (Some(closed()), Some(5), 4, false),
+            // These promotions have not asked for the state of a closing.
+            (Some(closed()), Some(4), 4, true),
+            (Some(closed()), None, 4, true),
+            (Some(CutoverRecord::Closing), Some(5), 4, true),
+            (None, Some(5), 4, true),
+        ] {
+            let case = format!("{record:?} {asked:?} {reached}");
+            let checked = CutoverRecord::refuse_earlier_state(record, asked.map(at), at(reached));
+            assert_eq!(checked.is_ok(), is_allowed, "{case}");
+        }
     }
 }

@@ -113,7 +113,18 @@ pub(in crate::standby) async fn check_promotable(
         let message = format!("database {shown} is not a standby");
         return Err(Fault::precondition(message).hint("it may be promoted already"));
     };
-    if position.is_delayed && restore.job_options.promotion == Some(Promotion::Unnamed) {
+    check_delay(name, &position, restore.job_options.promotion)
+}
+
+/// Refuses to promote a delayed standby without a time: the latest state may contain the very accident against
+/// which the delay protects.
+fn check_delay(
+    name: &str,
+    position: &StandbyPosition,
+    promotion: Option<Promotion>,
+) -> Result<(), Fault> {
+    if position.is_delayed && promotion == Some(Promotion::Unnamed) {
+        let shown = name.escape_debug();
         let message = format!("standby {shown} is delayed, so its promotion needs a time");
         let hint = format!(
             "promote it as of {}, which it has now, as of a later time or point, or as of latest",
@@ -263,6 +274,21 @@ mod tests {
 
     fn at(second: u64) -> Timestamp {
         Timestamp::from_millis(second * 1000)
+    }
+
+    #[test]
+    fn a_delayed_standby_is_promoted_only_to_a_state_that_the_user_names() {
+        for (is_delayed, promotion, is_allowed) in [
+            (false, Promotion::Unnamed, true),
+            (true, Promotion::Unnamed, false),
+            (true, Promotion::Latest, true),
+            (true, Promotion::Named, true),
+        ] {
+            let mut position = StandbyPosition::default();
+            position.is_delayed = is_delayed;
+            let checked = check_delay("shop", &position, Some(promotion));
+            assert_eq!(checked.is_ok(), is_allowed, "{is_delayed} {promotion:?}");
+        }
     }
 
     #[test]
