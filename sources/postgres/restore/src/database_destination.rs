@@ -118,7 +118,11 @@ pub(crate) fn placed_destination(
             };
             let keeps_name =
                 new.replaces_standby || matches!(selected.stage, SelectionStage::First(_));
-            let spare = begin::spare_name(restore, name).filter(|_| !keeps_name);
+            let spare = if keeps_name {
+                None
+            } else {
+                begin::spare_name(restore, name)
+            };
             new.replaces_any &= spare.is_none();
             DatabaseDestination::New(match (&placement.site, spare) {
                 (BuildPlace::InPlace(prepared), _) => new.in_place(prepared.clone()),

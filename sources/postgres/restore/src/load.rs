@@ -348,9 +348,8 @@ impl<'a> SpanLoader<'a> {
         {
             loader.changed(parts, covered.changed, progress).await?;
         }
-        let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
         progress
-            .advance(None, nothing.0, nothing.1, nothing.2)
+            .advance(None, ByteCount(0), ByteCount(0), RowCount(0))
             .await
     }
 }
@@ -435,9 +434,10 @@ impl PartLoader<'_> {
                 .map(Some);
         }
         match load_noted(&self.session, marks, &self.target, part, rows, note).await {
-            Err(fault)
-                if !self.target.is_lenient && marks.rejects_rows(&self.session, &fault).await? =>
-            {
+            Err(fault) if !self.target.is_lenient => {
+                if !marks.rejects_rows(&self.session, &fault).await? {
+                    return Err(fault);
+                }
                 postpone(marks, &self.session, &[self.oid].into()).await?;
                 Ok(None)
             }

@@ -147,16 +147,15 @@ pub(crate) async fn plan_restore<'a>(
             SelectionStage::Only => {}
             // The plan of the first stage covers the whole database.
             SelectionStage::Rest => continue,
-            SelectionStage::First(_)
-                if Box::pin(is_open(server, restore, selected, maintenance)).await? =>
-            {
-                continue;
-            }
-            SelectionStage::First(_) if plan.target.may_create_databases => {}
             SelectionStage::First(_) => {
-                let why = "the role may not create databases, which first tables need";
-                let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
-                plan.add(None, [Finding::blocks(object(selected), why, help)]);
+                if Box::pin(is_open(server, restore, selected, maintenance)).await? {
+                    continue;
+                }
+                if !plan.target.may_create_databases {
+                    let why = "the role may not create databases, which first tables need";
+                    let help = "ALTER ROLE … CREATEDB, or leave out first_tables";
+                    plan.add(None, [Finding::blocks(object(selected), why, help)]);
+                }
             }
         }
         place_database(server, restore, selected, Some(maintenance), layer_reader).await?;
@@ -288,12 +287,17 @@ fn twins(selected: &SelectedDatabase, taken: &mut BTreeSet<[String; 3]>) -> Vec<
             tables.collect()
         }
     };
-    let twins = places.into_iter().filter_map(|(place, object)| {
-        let why = "another object in the backup would get the same name";
-        let help = "restore them one after the other, under different names";
-        (!taken.insert(place)).then(|| Finding::blocks(object, why, help))
-    });
-    twins.collect()
+
+    let why = "another object in the backup would get the same name";
+    let help = "restore them one after the other, under different names";
+    let mut findings = Vec::new();
+    for (place, object) in places {
+        let is_free = taken.insert(place);
+        if !is_free {
+            findings.push(Finding::blocks(object, why, help));
+        }
+    }
+    findings
 }
 
 /// Returns a finding for each partition that is not restored although its parent is. Rows would

@@ -187,8 +187,11 @@ impl ProviderShare {
                 share.admins.insert(role.name.clone());
             }
         }
-        let only_admin = share.admins.first().filter(|_| share.admins.len() == 1);
-        let default_admin = share.admins.get(USUAL_ADMIN).or(only_admin);
+        let default_admin = if share.admins.len() == 1 {
+            share.admins.first()
+        } else {
+            share.admins.get(USUAL_ADMIN)
+        };
         share.default_admin = default_admin
             .filter(|name| !table_owners.contains(*name))
             .cloned();

@@ -83,7 +83,9 @@ pub(crate) async fn check_roles(
         return Ok(());
     }
     match server.keeping_role().local_session(name).await {
-        Ok(session) => drop(check_roles_in(&session, restore, database, definitions).await?),
+        Ok(session) => {
+            check_roles_in(&session, restore, database, definitions).await?;
+        }
         Err(fault) if fault.is_retryable() => return Err(fault),
         Err(fault) => note_unchecked(restore, database, &fault),
     }

@@ -256,10 +256,12 @@ async fn select_databases(
     layer_reader: &dyn LayerReader,
 ) -> Result<Result<Vec<SelectedDatabase>, Fault>, Fault> {
     // With a log, the point lies after the layers.
-    let in_layers = restore.as_of.filter(|_| log.is_none());
+    let in_layers = if log.is_none() { restore.as_of } else { None };
     let mut unknown = UnknownObjects::new(layer_reader);
     if let Some(time) = in_layers.and_then(Position::time) {
-        chains.values_mut().for_each(|chain| trim_to(time, chain));
+        for chain in chains.values_mut() {
+            trim_to(time, chain);
+        }
     }
     let mut databases = Vec::new();
     let choices = match choose(restore, &chains) {

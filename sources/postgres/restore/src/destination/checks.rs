@@ -280,11 +280,13 @@ impl WorkDatabase {
         // Add all checks before validating any, because validating a parent's check also covers its
         // children's.
         notes.reverse();
-        let (adds, validations): (Vec<_>, Vec<_>) = notes
+        let (mut statements, validations): (Vec<_>, Vec<_>) = notes
             .into_iter()
             .partition(|(mark, _)| mark.ends_with("/add"));
-        let validations = validations.into_iter().filter(|_| self.validates);
-        for (mark, sql) in adds.into_iter().chain(validations) {
+        if self.validates {
+            statements.extend(validations);
+        }
+        for (mark, sql) in statements {
             let number = mark.rsplit_once('/').map_or("", |(number, _)| number);
             let lookup = match lookups.get(&format!("{LOOKUP}{number}")) {
                 Some(note) => {

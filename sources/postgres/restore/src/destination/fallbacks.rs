@@ -333,8 +333,12 @@ impl WorkDatabase {
             };
             match self.marks.run_once(session, &way).await {
                 Ok(()) => return Ok(true),
-                Err(fault) if is_final(session, &fault).await => {}
-                Err(fault) => return Err(fault),
+                Err(fault) => {
+                    let is_rejected = is_final(session, &fault).await;
+                    if !is_rejected {
+                        return Err(fault);
+                    }
+                }
             }
         }
         Ok(false)
@@ -456,10 +460,11 @@ impl WorkDatabase {
             let reason = reason(&context, &fault);
             if let Some(owned) = &step.ownership {
                 let exact = format!("{}\n{}", owned.make, owned.give);
-                if session.info().superuser
-                    && try_in_savepoint(session, &context, &exact).await?.is_none()
-                {
-                    continue;
+                if session.info().superuser {
+                    let rejection = try_in_savepoint(session, &context, &exact).await?;
+                    if rejection.is_none() {
+                        continue;
+                    }
                 }
                 if try_in_savepoint(session, &context, &owned.make)
                     .await?

@@ -122,7 +122,8 @@ impl PreparedDatabase {
         let profile = find_profile(session).await?;
         let info = session.info();
         let is_providers = rows.iter().all(|row| {
-            let (holds_rows, schema) = (row.flag(0), row.text(1));
+            let holds_rows = row.flag(0);
+            let schema = row.text(1);
             let is_of_staff = is_staff(profile, &row.text(3));
             if holds_rows {
                 let is_listed = profile.has_table(&info.database, &schema, &row.text(2));

@@ -57,8 +57,9 @@ impl DatabaseRestore {
             return Ok(());
         }
         let is_half_dropped = target.is_half_dropped(session, &replaced).await?;
-        let Some(reason) = reason_to_keep.filter(|_| !is_half_dropped) else {
-            return target.drop_hidden(session, &replaced).await;
+        let reason = match reason_to_keep {
+            Some(reason) if !is_half_dropped => reason,
+            _ => return target.drop_hidden(session, &replaced).await,
         };
         let mut kept = with_ending(&self.name, "_before_restore");
         let mut number = 1;

@@ -111,7 +111,8 @@ impl TableRestore {
         let mut expressions = expressions::capture(&session).await?;
         options.lookups.lend_paths(&mut expressions);
         let is_direct = session.info().is_direct;
-        drop((session, outside));
+        drop(session);
+        drop(outside);
         let options = DumpOptions {
             is_direct,
             schemas: self.stages.values().cloned().collect(),
@@ -214,8 +215,9 @@ impl TableRestore {
         taken: &mut BTreeSet<String>,
     ) -> Result<(), Fault> {
         for row in query_rows(session, CONTEXT, &followers(old)).await? {
-            let (kind, schema, name): (String, String, String) =
-                (row.text(0), row.text(1), row.text(2));
+            let kind = row.text(0);
+            let schema = row.text(1);
+            let name = row.text(2);
             let new = free_name(&name, &table.name, &table.to_name, taken);
             taken.insert(new.clone());
             if new != name {

@@ -46,10 +46,11 @@ pub(crate) async fn make(
         }
         refusal.get_or_insert(fault);
     }
-    if session.info().major() >= OWN_PATH_SINCE
-        && Box::pin(make_through_functions(session, marks, step, context)).await?
-    {
-        return Ok(());
+    if session.info().major() >= OWN_PATH_SINCE {
+        let is_made = Box::pin(make_through_functions(session, marks, step, context)).await?;
+        if is_made {
+            return Ok(());
+        }
     }
     Err(refusal.unwrap_or_else(|| Fault::internal("a step has no search path")))
 }
@@ -79,7 +80,10 @@ async fn make_through_functions(
 ) -> Result<bool, Fault> {
     let uses = step.lookup.uses.iter().flat_map(Uses::functions);
     let names: Vec<String> = uses.map(literal).collect();
-    let Some(path) = step.lookup.first.as_ref().filter(|_| !names.is_empty()) else {
+    if names.is_empty() {
+        return Ok(false);
+    }
+    let Some(path) = &step.lookup.first else {
         return Ok(false);
     };
     let sql = format!(

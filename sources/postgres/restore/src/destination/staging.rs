@@ -282,11 +282,12 @@ impl TableRestore {
         let mut owned = BTreeMap::new();
         let mut free = BTreeSet::new();
         for row in query_rows(&session, "cannot list sequences", &self.staged_sequences()).await? {
-            match row.maybe(2) {
-                Some(table) => {
-                    drop(owned.insert((row.text(0), table.to_owned(), row.text(3)), row.text(1)))
-                }
-                None => drop(free.insert((row.text(0), row.text(1)))),
+            let schema = row.text(0);
+            let name = row.text(1);
+            if let Some(table) = row.maybe(2) {
+                owned.insert((schema, table.to_owned(), row.text(3)), name);
+            } else {
+                free.insert((schema, name));
             }
         }
         let place = |value: &SequenceValue| {

@@ -35,7 +35,8 @@ impl RestoreServer {
 
 async fn confirm_commits(session: &Session, restore: &LoggedRestore) -> Result<(), Fault> {
     let row = session.query_one(STANDBYS, &[]).await?;
-    let (is_synchronous, is_connected): (bool, bool) = (row.get(0), row.get(1));
+    let is_synchronous: bool = row.get(0);
+    let is_connected: bool = row.get(1);
     if !is_synchronous {
         return Ok(());
     }

@@ -173,7 +173,9 @@ impl WorkDatabase {
         let done = self.marks.with_prefix(session, "entry/").await?;
         let (before, left): (Vec<&Step>, Vec<&Step>) =
             steps.iter().partition(|step| done.contains(&step.mark));
-        before.iter().for_each(|step| progress.ended(&step.name, 0));
+        for step in &before {
+            progress.ended(&step.name, 0);
+        }
         commit_asynchronously(session).await?;
         for group in in_groups(left, |_| 0, |step| shared_lookup(step, 0)) {
             let are_done = self.run_together(session, &group).await?;
@@ -202,8 +204,12 @@ impl WorkDatabase {
             for step in std::mem::take(&mut left) {
                 match self.marks.run_once(session, step).await {
                     Ok(()) => {}
-                    Err(fault) if is_final(session, &fault).await => left.push(step),
-                    Err(fault) => return Err(fault),
+                    Err(fault) => {
+                        if !is_final(session, &fault).await {
+                            return Err(fault);
+                        }
+                        left.push(step);
+                    }
                 }
             }
             if left.len() == before {

@@ -68,7 +68,8 @@ impl Attachment {
             ));
             return Ok(());
         };
-        let (is_attached, may_block) = (parent.flag(0), parent.flag(1));
+        let is_attached = parent.flag(0);
+        let may_block = parent.flag(1);
         if is_attached {
             return Ok(());
         }

@@ -162,7 +162,10 @@ async fn compare_one(
     let sent = loaded.stored.rows.0;
     let held = if is_summed(session, layout, target, &loaded.stored) {
         let held = sum_table(session, layout, &target.schema, &target.table).await?;
-        Some(held.stored.rows.0).filter(|_| held.canonical() != loaded.canonical())
+        if held.canonical() == loaded.canonical() {
+            return Ok(None);
+        }
+        Some(held.stored.rows.0)
     } else {
         count(session, layout, target)
             .await?

@@ -396,7 +396,9 @@ impl<'a> DatabaseFinisher<'a> {
             // this session, which predates the comparison's, is broken. Its error causes a retry that
             // reloads them.
             marks.exist(session).await?;
-            compared?.into_iter().try_for_each(report)?;
+            for mismatch in compared? {
+                report(mismatch)?;
+            }
             let phase = COMPARED.trim_start_matches("phase/");
             marks.flush(session, phase).await?;
         }

@@ -217,7 +217,10 @@ async fn make_in_memory(
         };
         // The server reports a lack of shared memory as a full disk.
         let lacks_memory = matches!(sql_state(&fault), Some("53100" | "53200"));
-        match remedies.next().filter(|_| lacks_memory) {
+        if !lacks_memory {
+            return Err(fault);
+        }
+        match remedies.next() {
             Some(remedy) => run(session, "cannot set up a session", remedy).await?,
             None => return Err(fault),
         }

@@ -93,8 +93,10 @@ impl WorkDatabase {
                         progress.ended(&name, 0);
                         filled.push((view, clock.monotonic().saturating_sub(began)));
                     }
-                    Err(fault) if !is_final(&session, &fault).await => return Err(fault),
                     Err(fault) => {
+                        if !is_final(&session, &fault).await {
+                            return Err(fault);
+                        }
                         progress.given_up(&name);
                         failed.push((view, fault));
                     }
@@ -144,7 +146,10 @@ impl WorkDatabase {
                 view.schema.escape_debug(),
                 view.name.escape_debug()
             ),
-            sql: renamed.filter(|_| may_rename).unwrap_or(refresh),
+            sql: match renamed {
+                Some(renamed) if may_rename => renamed,
+                _ => refresh,
+            },
             reads_rows: true,
             lookup: Lookup::under(plan.running_paths.get(&place)),
             ..Step::default()

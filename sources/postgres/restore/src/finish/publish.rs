@@ -223,9 +223,13 @@ impl DatabaseRestore {
         if !inside.is_empty() {
             match self.work_db.target.local_session(name).await {
                 Ok(own) => self.set_all(&own, &inside, progress).await?,
-                // An earlier attempt has set everything, and so has closed the database.
-                Err(_) if is_closed(session, name).await? => {}
-                Err(fault) => return Err(fault),
+                Err(fault) => {
+                    // If the database is closed, an earlier attempt has already set everything.
+                    let was_set = is_closed(session, name).await?;
+                    if !was_set {
+                        return Err(fault);
+                    }
+                }
             }
         }
         self.set_all(session, &outside, progress).await

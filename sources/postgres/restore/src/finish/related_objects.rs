@@ -184,7 +184,9 @@ format!(
             let lines = lines.into_iter().map(|line| format!("{NEXT_STEP}{line}"));
             // A job would cut a longer one, and a part of a statement must not be shown.
             let lines = lines.filter(|line| line.len() <= MAX_NOTE_BYTES);
-            lines.for_each(|line| notes.add(line));
+            for line in lines {
+                notes.add(line);
+            }
         }
         Ok(())
     }

@@ -284,10 +284,11 @@ impl LoadTarget {
         }
         let shapes = read_shapes(session, types.values().copied().collect()).await?;
         let shape_of = |column: &Column| {
+            if column.as_text {
+                return ValueShape::Plain;
+            }
             let own = types.get(&column.name).and_then(|oid| shapes.get(oid));
-            own.filter(|_| !column.as_text)
-                .cloned()
-                .unwrap_or(ValueShape::Plain)
+            own.cloned().unwrap_or(ValueShape::Plain)
         };
         self.values = LoadableValues::new(self.columns.iter().map(shape_of).collect());
         Ok(())

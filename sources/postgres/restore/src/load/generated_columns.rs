@@ -131,10 +131,14 @@ pub async fn compute_unindexed_columns(
             .key_columns()
             .map(|column| quote(&column.name))
             .collect();
+        if key.is_empty() {
+            continue;
+        }
         let index = format!("holdfast_key_{}", layout.oid);
         let table = qualified(&layout.schema, &layout.name);
         let sql = format!("CREATE INDEX {index} ON {table} ({})", key.join(", "));
-        if !key.is_empty() && try_in_savepoint(session, CONTEXT, &sql).await?.is_none() {
+        let rejection = try_in_savepoint(session, CONTEXT, &sql).await?;
+        if rejection.is_none() {
             dropping += &format!("DROP INDEX {};", qualified(&layout.schema, &index));
         }
     }
@@ -192,7 +196,11 @@ impl DatabaseRestore {
             return Ok(());
         }
         let reads = TableReads::find(session).await?;
-        if !reads.has_cycle || !self.marks().begin(session, "phase/computed").await? {
+        if !reads.has_cycle {
+            return Ok(());
+        }
+        let has_begun = self.marks().begin(session, "phase/computed").await?;
+        if !has_begun {
             return Ok(());
         }
         layouts.retain(|layout| reads.rank(layout).has_reading_column);

@@ -94,7 +94,7 @@ async fn describe(
         if owners {
             sql += &format!("ALTER {target} OWNER TO {};", quote(&object.owner));
         }
-        if let Some(given) = object.grants.as_ref().filter(|_| rights) {
+        if rights && let Some(given) = &object.grants {
             for statement in grants(&target, owners.then_some(&object.owner), given) {
                 sql += &format!("{statement};");
             }

@@ -108,12 +108,17 @@ pub(crate) async fn copy_leniently(
                     loaded += count;
                     continue;
                 }
-                Err(fault) if !marks.rejects_rows(session, &fault).await? => return Err(fault),
                 Err(fault) => fault,
             };
-            if is_check_violation(&fault)
-                && let Some(partitions) = move_to_root(session, &mut target, context).await?
-            {
+            if !marks.rejects_rows(session, &fault).await? {
+                return Err(fault);
+            }
+            let partitions = if is_check_violation(&fault) {
+                move_to_root(session, &mut target, context).await?
+            } else {
+                None
+            };
+            if let Some(partitions) = partitions {
                 differences.partitions = partitions;
                 batches.push(batch);
             } else if batch.len() > 1 && differences.missing < MAX_ISOLATED_ROWS {
@@ -236,8 +241,11 @@ async fn move_to_root(
     );
     let tree = query_rows(session, context, &sql).await?;
     let is_local = !tree.iter().any(|row| row.flag(2));
+    if !is_local {
+        return Ok(None);
+    }
     let mut names = tree.iter().map(|row| (row.text(0), row.text(1)));
-    let Some(root) = names.next().filter(|_| is_local) else {
+    let Some(root) = names.next() else {
         return Ok(None);
     };
     (target.schema, target.table) = root;

@@ -291,9 +291,8 @@ async fn load_all_of(
             return Ok(());
         }
     }
-    let nothing = (ByteCount(0), ByteCount(0), RowCount(0));
     progress
-        .advance(None, nothing.0, nothing.1, nothing.2)
+        .advance(None, ByteCount(0), ByteCount(0), RowCount(0))
         .await
 }
 
@@ -350,18 +349,22 @@ impl GroupLoader<'_> {
         match outcome {
             Ok(LoadOutcome::Loaded { .. }) => return Ok(loaded),
             Ok(LoadOutcome::AlreadyLoaded) => {}
-            Err(fault) if !marks.rejects_rows(&self.session, &fault).await? => return Err(fault),
-            // The tables are then loaded one by one. The group's mark keeps any other worker from
-            // loading them too.
-            Err(_) if marks.begin(&self.session, &mark).await? => {
-                let tables = relations
-                    .iter()
-                    .map(|relation| relation.layout.oid)
-                    .collect();
-                postpone(marks, &self.session, &tables).await?;
-                self.session.execute("COMMIT").await?;
+            Err(fault) => {
+                if !marks.rejects_rows(&self.session, &fault).await? {
+                    return Err(fault);
+                }
+                // The tables are then loaded one by one. The group's mark keeps any other worker from
+                // loading them too.
+                let has_begun = marks.begin(&self.session, &mark).await?;
+                if has_begun {
+                    let tables = relations
+                        .iter()
+                        .map(|relation| relation.layout.oid)
+                        .collect();
+                    postpone(marks, &self.session, &tables).await?;
+                    self.session.execute("COMMIT").await?;
+                }
             }
-            Err(_) => {}
         }
         Ok(GroupTotals::default())
     }

@@ -2,7 +2,7 @@
 
 use super::objects::{doubt, find_libc_locale, finding};
 use super::target_facts::TargetFacts;
-use super::trial::{try_objects, try_properties};
+use super::trial::{TrialOutcome, try_objects, try_properties};
 use super::{Finding, MISSING_ROLE, PlanLevel};
 use crate::RestoreServer;
 use holdfast_postgres_schema::globals::DatabaseFacts;
@@ -147,9 +147,15 @@ impl RestoredDatabase<'_> {
         let entries = &self.archive.entries;
         let doubtful = entries.iter();
         let doubtful = doubtful.filter(|entry| doubt(entry, self.target).is_some());
-        let doubtful: Vec<&Entry> = doubtful.filter(|_| !self.options.is_test).collect();
+        let doubtful: Vec<&Entry> = if self.options.is_test {
+            Vec::new()
+        } else {
+            doubtful.collect()
+        };
         let answers = try_objects(server, self.target, &doubtful).await?;
-        let refused = answers.iter().filter(|(_, reason)| reason.is_some());
+        let refused = answers
+            .iter()
+            .filter(|(_, outcome)| matches!(outcome, TrialOutcome::Refused(_)));
         let refused = refused.map(|(id, _)| *id).filter(|id| !vital.contains(id));
         let refused: BTreeSet<EntryId> = refused.collect();
         let missing = if refused.is_empty() {

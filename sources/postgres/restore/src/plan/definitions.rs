@@ -70,7 +70,9 @@ pub(crate) async fn read_definitions(
             .entries
             .iter_mut()
             .filter(|entry| !own.contains(&entry.id));
-        others.for_each(|entry| entry.owner = None);
+        for entry in others {
+            entry.owner = None;
+        }
     }
     differences.extend(placement.share.remove_from_archive(
         &mut made,
@@ -172,27 +174,25 @@ fn remove_forbidden(
         .iter()
         .filter(|entry| entry.kind() == Kind::Extension && needs_superuser(&entry.name));
     let extensions: BTreeSet<EntryId> = extensions.map(|entry| entry.id).collect();
+    let is_forbidden = |entry: &mut Entry| match (entry.label.as_str(), &entry.owner) {
+        ("COMMENT", _) => {
+            let is_on_extension = entry.needs.iter().any(|need| extensions.contains(need));
+            is_on_extension
+                || entry
+                    .definition
+                    .contains("\"public\" IS 'standard public schema'")
+        }
+        ("DEFAULT ACL", Some(role)) => {
+            !options.owners && target.roles.contains(role) && !target.member_of.contains(role)
+        }
+        _ => false,
+    };
     let mut strangers = BTreeSet::new();
-    archive
-        .entries
-        .retain(|entry| match (entry.label.as_str(), &entry.owner) {
-            ("COMMENT", _) => {
-                let is_on_extension = entry.needs.iter().any(|need| extensions.contains(need));
-                !is_on_extension
-                    && !entry
-                        .definition
-                        .contains("\"public\" IS 'standard public schema'")
-            }
-            ("DEFAULT ACL", Some(role))
-                if !options.owners
-                    && target.roles.contains(role)
-                    && !target.member_of.contains(role) =>
-            {
-                strangers.insert(role.clone());
-                false
-            }
-            _ => true,
-        });
+    for removed in archive.entries.extract_if(.., is_forbidden) {
+        if removed.label == "DEFAULT ACL" {
+            strangers.extend(removed.owner);
+        }
+    }
     let how = format!(
         "left out for roles that the restoring role is not a member of: {}",
         join_names(&strangers)
@@ -208,8 +208,8 @@ pub fn select_definitions(
 ) -> Result<(Archive, Vec<Finding>), Fault> {
     made.remove(&database.without.entries);
     let mut differences = Vec::new();
-    if let (TargetDatabase::New(Some(chosen)), true) =
-        (&database.into, options.skip_missing_foreign_keys)
+    if options.skip_missing_foreign_keys
+        && let TargetDatabase::New(Some(chosen)) = &database.into
     {
         differences.extend(skip_foreign_keys(&mut made, chosen));
     }

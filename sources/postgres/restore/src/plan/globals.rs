@@ -60,7 +60,10 @@ pub(super) async fn plan(
         && restore.job_options.globals != Scope::Without
         && !restore.into_existing
         && !restore.job_options.purpose().is_test();
-    let Some(first) = selection.databases.first().filter(|_| is_wanted) else {
+    if !is_wanted {
+        return Ok(Default::default());
+    }
+    let Some(first) = selection.databases.first() else {
         return Ok(Default::default());
     };
     let catalog = &first.newest()?.catalog;

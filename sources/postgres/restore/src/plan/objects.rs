@@ -2,7 +2,7 @@
 
 use super::database::RestoredDatabase;
 use super::target_facts::TargetFacts;
-use super::trial::TrialErrors;
+use super::trial::{TrialOutcome, TrialOutcomes};
 use super::{Finding, MISSING_ROLE};
 use holdfast_postgres_schema::{Entry, Kind, is_kept, manual_sql};
 use holdfast_postgres_server::sql_tokens::{Token, Tokens, unquote};
@@ -18,7 +18,7 @@ pub(super) fn finding(
     database: &RestoredDatabase<'_>,
     entry: &Entry,
     is_vital: bool,
-    answers: &TrialErrors,
+    answers: &TrialOutcomes,
 ) -> Option<Finding> {
     let is_object = !matches!(entry.kind(), Kind::Session | Kind::Database | Kind::Rows);
     if !is_object || !is_kept(entry, database.options) {
@@ -80,7 +80,7 @@ fn refusal(
     database: &RestoredDatabase<'_>,
     entry: &Entry,
     is_vital: bool,
-    answers: &TrialErrors,
+    answers: &TrialOutcomes,
 ) -> Option<Finding> {
     let (why, help) = doubt(entry, database.target)?;
     // Some managed services let their administrator create extensions anyway.
@@ -88,9 +88,9 @@ fn refusal(
         entry.kind() == Kind::Extension && database.target.extensions.contains_key(&entry.name);
     let object = entry.display_name();
     Some(match (answers.get(&entry.id), is_vital) {
-        (Some(None), _) => return None,
-        (Some(Some(reason)), true) => Finding::blocks(object, reason, help),
-        (Some(Some(reason)), false) => {
+        (Some(TrialOutcome::Allowed), _) => return None,
+        (Some(TrialOutcome::Refused(reason)), true) => Finding::blocks(object, reason, help),
+        (Some(TrialOutcome::Refused(reason)), false) => {
             Finding::refused(object, reason).help(manual_sql(entry, database.options))
         }
         (None, true) if !may_succeed => Finding::blocks(object, why, help),
@@ -121,8 +121,9 @@ fn version(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
 fn roles(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
     let target = database.target;
     let blocks = |why: String, help: &str| Some(Finding::blocks(entry.display_name(), why, help));
-    let owner = entry.own_owner().filter(|_| database.options.owners);
-    if let Some(owner) = owner {
+    if database.options.owners
+        && let Some(owner) = entry.own_owner()
+    {
         let shown = owner.escape_debug();
         if !target.roles.contains(owner) {
             return blocks(format!("its owner {shown} does not exist"), MISSING_ROLE);

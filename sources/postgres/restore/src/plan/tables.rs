@@ -318,8 +318,13 @@ impl<'a> Dependencies<'a> {
     fn others(&self, entry: &Entry) -> Vec<&'a Entry> {
         let names_others =
             entry.kind() == Kind::ForeignKey || ["POLICY", "RULE"].contains(&entry.label.as_str());
-        let needs = entry.needs.iter().filter(|_| names_others);
-        let needs = needs.filter_map(|need| self.by_id.get(need).copied());
+        if !names_others {
+            return Vec::new();
+        }
+        let needs = entry
+            .needs
+            .iter()
+            .filter_map(|need| self.by_id.get(need).copied());
         needs
             .filter(|need| is_relation(need) && !self.chosen.contains(&need.oid))
             .collect()

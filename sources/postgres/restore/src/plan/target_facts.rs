@@ -201,7 +201,9 @@ impl TargetFacts {
             .zip(refusals(server, &statements).await?)
         {
             match refusal {
-                None => drop(self.locales.insert(name)),
+                None => {
+                    self.locales.insert(name);
+                }
                 Some(fault) if fault.is_retryable() => return Err(fault),
                 Some(_) => {}
             }

@@ -17,9 +17,6 @@ use tokio_postgres::error::SqlState;
 
 const CONTEXT: &str = "cannot test which objects the server accepts";
 
-/// The reason that the server rejects each tried object, or `None` if it accepts it.
-pub(super) type TrialErrors = BTreeMap<EntryId, Option<String>>;
-
 /// Tries each statement separately, and returns the server's error for each.
 pub(super) async fn refusals(
     server: &RestoreServer,
@@ -71,6 +68,17 @@ fn trial(entry: &Entry) -> Option<String> {
     }
 }
 
+/// What the server has answered to the trial of an object.
+pub(super) enum TrialOutcome {
+    /// The role has the privileges to create the object.
+    Allowed,
+    /// The server refuses the object for this reason.
+    Refused(String),
+}
+
+/// The outcome of each conclusive trial.
+pub(super) type TrialOutcomes = BTreeMap<EntryId, TrialOutcome>;
+
 /// Tries objects that the server may reject. The result omits those whose trial is inconclusive.
 ///
 /// # Errors
@@ -79,7 +87,7 @@ pub(super) async fn try_objects(
     server: &RestoreServer,
     target: &TargetFacts,
     entries: &[&Entry],
-) -> Result<TrialErrors, Fault> {
+) -> Result<TrialOutcomes, Fault> {
     let tried = entries.iter();
     let tried: Vec<(&Entry, String)> = tried
         .filter_map(|entry| Some((*entry, trial(entry)?)))
@@ -94,12 +102,12 @@ pub(super) async fn try_objects(
             let is_unknown = is_extension && !target.extensions.contains_key(&entry.name);
             let answer = match refusal {
                 Some(fault) if is_unknown || is_privilege_error(&fault) => {
-                    Some(reason(CONTEXT, &fault))
+                    TrialOutcome::Refused(reason(CONTEXT, &fault))
                 }
                 // Inconclusive: this database already has the extension or lacks one that it needs,
                 // a lock is held, or the session ended.
                 Some(fault) if is_extension || fault.is_retryable() => return None,
-                _ => None,
+                _ => TrialOutcome::Allowed,
             };
             Some((entry.id, answer))
         });

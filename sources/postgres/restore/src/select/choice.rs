@@ -223,7 +223,8 @@ fn choose_tables<'a>(
                 let name = name_of(&requested.database, entry);
                 let is_requested =
                     names.contains(&name) || patterns.iter().any(|pattern| pattern.covers(&name));
-                if !is_requested && taken.insert((oid, entry.layout.oid)) {
+                if !is_requested && !taken.contains(&(oid, entry.layout.oid)) {
+                    taken.insert((oid, entry.layout.oid));
                     let (database, parent) = place_table(restore, &requested.database, parent)?;
                     let staged = beside_parent(&entry.layout, &parent);
                     groups.entry((oid, database)).or_default().push(staged);

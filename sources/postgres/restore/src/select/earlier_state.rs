@@ -122,7 +122,11 @@ impl LogRestore<'_> {
         }
         let Some(finding) = self.judge(selected, &state, gaps).await? else {
             let is_end = matches!(state.extension, LogAddition::None);
-            let named = self.layer_reader.named_end(newest.layer).filter(|_| is_end);
+            let named = if is_end {
+                self.layer_reader.named_end(newest.layer)
+            } else {
+                None
+            };
             gaps.note_covered(named.unwrap_or(state.time));
             return Ok(None);
         };

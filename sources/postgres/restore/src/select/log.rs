@@ -45,7 +45,10 @@ impl LogRestore<'_> {
 
     /// Returns the time that the user asked for, if any.
     pub(super) fn requested_time(&self) -> Option<Timestamp> {
-        self.as_of.time().filter(|_| !self.is_upper_bound())
+        if self.is_upper_bound() {
+            return None;
+        }
+        self.as_of.time()
     }
 
     /// Whether a layer certainly has no commit after the restore point.

@@ -205,8 +205,9 @@ impl<'a> GapFinder<'a> {
             .is_none_or(|needed| needed.contains(&gap.key));
         // An object of the layer is skipped under its name there, whatever it is called now.
         let is_new = !self.names.contains_key(&gap.key) || gap.is_of_partition;
-        let relation = gap.relation.as_ref().filter(|_| is_new);
-        let is_excluded = relation.is_some_and(|(schema, name)| self.is_excluded(schema, name));
+        let relation = gap.relation.as_ref();
+        let is_excluded =
+            is_new && relation.is_some_and(|(schema, name)| self.is_excluded(schema, name));
         is_needed && !is_excluded && !self.skipped.contains(&gap.key)
     }
 

@@ -143,10 +143,11 @@ pub(super) async fn check_log(
             "while the follower was disconnected",
         )?);
     }
-    let of_layer = base
-        .definitions
-        .as_ref()
-        .filter(|_| segments.len() <= RECENT_SEGMENTS);
+    let of_layer = if segments.len() <= RECENT_SEGMENTS {
+        base.definitions.as_ref()
+    } else {
+        None
+    };
     if let Some(then) = of_layer
         .map(|definitions| &definitions.objects)
         .or(marks.as_ref())

@@ -84,7 +84,10 @@ impl UnknownObjects {
     /// # Errors
     /// `NotCovered` if there are any.
     pub(crate) fn refuse(&self, as_of: Option<Position>) -> Result<(), Fault> {
-        let (Some(as_of), false) = (as_of, self.objects.is_empty()) else {
+        if self.objects.is_empty() {
+            return Ok(());
+        }
+        let Some(as_of) = as_of else {
             return Ok(());
         };
         let named = self.objects.iter().take(NAMED).cloned();

@@ -116,26 +116,28 @@ impl DatabaseSchema {
             .collect();
         // A column's sequence can only have the owner of its table.
         early.sort_by_key(|entry| entry.kind() == Kind::Sequence);
-        let owners = early
-            .iter()
-            .filter(|_| self.options.owners)
-            .filter_map(|entry| {
-                Some(Step {
-                    mark: format!("entry/{}/owner", entry.id),
-                    name: format!("the owner of {}", entry.display_name()),
-                    sql: text::as_sent(
-                        self.options
-                            .wrap_owner_statement(entry, owner_statement(entry)?)
-                            + ";",
-                    ),
-                    remedy: Some(text::as_sent(owner_statement(entry)? + ";")),
-                    ownership: write_owner(entry).map(|give| Ownership {
-                        make: String::new(),
-                        give,
-                    }),
-                    ..Step::default()
-                })
-            });
+        let owned = if self.options.owners {
+            early.as_slice()
+        } else {
+            &[]
+        };
+        let owners = owned.iter().filter_map(|entry| {
+            Some(Step {
+                mark: format!("entry/{}/owner", entry.id),
+                name: format!("the owner of {}", entry.display_name()),
+                sql: text::as_sent(
+                    self.options
+                        .wrap_owner_statement(entry, owner_statement(entry)?)
+                        + ";",
+                ),
+                remedy: Some(text::as_sent(owner_statement(entry)? + ";")),
+                ownership: write_owner(entry).map(|give| Ownership {
+                    make: String::new(),
+                    give,
+                }),
+                ..Step::default()
+            })
+        });
         let mut plan = Plan::of(&late, &self.options);
         // The others are grants that the rights repeat.
         let first = plan

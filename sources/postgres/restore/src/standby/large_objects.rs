@@ -111,7 +111,8 @@ impl<'a> LargeObjectStep<'a> {
                 .unwrap_or_default(),
             copies: state.point().map(|point| point.list_copies(PG_LARGEOBJECT)),
         };
-        let difference = match old.filter(|_| is_continued) {
+        let continued = if is_continued { old } else { None };
+        let difference = match continued {
             Some(old) if old == new || old.copies.is_some() && old.copies == new.copies => {
                 return Ok(Some(new));
             }
@@ -227,7 +228,8 @@ async fn exchange_pages(
         let written = last_added.as_ref().filter(|page| page.oid == old.oid);
         let is_replaced =
             written.is_some_and(|page| page.offset == old.offset && page.end() >= old.end());
-        if !is_replaced && last_cut.replace(old.oid) != Some(old.oid) {
+        if !is_replaced && last_cut != Some(old.oid) {
+            last_cut = Some(old.oid);
             let size = written.map_or(0, |page| page.end());
             writer.cut(OidRange::of(old.oid), size).await?;
         }

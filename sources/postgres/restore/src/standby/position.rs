@@ -125,7 +125,11 @@ impl TableRecord {
         let mut records = BTreeMap::new();
         for relation in &state.relations {
             let layout = &relation.layout;
-            let point = state.point().filter(|_| relation.changes.is_empty());
+            let point = if relation.changes.is_empty() {
+                state.point()
+            } else {
+                None
+            };
             let record = Self {
                 form: SourceTable::of(layout).hash()?,
                 file: layout.file_node,

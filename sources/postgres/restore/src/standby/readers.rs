@@ -111,9 +111,14 @@ async fn end_readers(watcher: &Session, database: &str, own: i32) -> Result<(), 
     let sql = format!(
         "{END_SESSIONS} WHERE {MAY_END} AND datname = $1 AND pid <> {own} AND application_name !~ '^holdfast'"
     );
-    while watcher.query(IS_CLOSED, &[&database]).await?.is_empty()
-        || !watcher.query(&sql, &[&database]).await?.is_empty()
-    {
+    loop {
+        let is_closed = !watcher.query(IS_CLOSED, &[&database]).await?.is_empty();
+        if is_closed {
+            let ended = watcher.query(&sql, &[&database]).await?;
+            if ended.is_empty() {
+                break;
+            }
+        }
         tokio::time::sleep(END_INTERVAL).await;
     }
     Ok(())

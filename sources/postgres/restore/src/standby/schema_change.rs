@@ -257,7 +257,11 @@ impl SchemaChange<'_> {
             };
             tracing::debug!(%fault, "a guess of a schema change was wrong");
             guesses += 1;
-            if guesses > MAX_GUESSES || !guess.widen(&culprits) {
+            if guesses > MAX_GUESSES {
+                return Err(fault);
+            }
+            let is_wider = guess.widen(&culprits);
+            if !is_wider {
                 return Err(fault);
             }
         };

@@ -120,8 +120,11 @@ impl<'a> Step<'a> {
                     self.tables.give_up(*table);
                 }
             }
-            if !self.is_promotion() && Box::pin(self.find_drift(new_layers)).await? {
-                position.compared_at = self.next.time;
+            if !self.is_promotion() {
+                let has_compared = Box::pin(self.find_drift(new_layers)).await?;
+                if has_compared {
+                    position.compared_at = self.next.time;
+                }
             }
         }
         let snapshots = Box::pin(self.correct_unknown()).await?;

@@ -72,7 +72,10 @@ impl<'a> TableChanges<'a> {
 
     /// Returns the number of rows that they must add, if it is known.
     fn net_rows(&self) -> Option<i64> {
-        self.entry.net_rows.filter(|_| !self.increment.overlaps)
+        if self.increment.overlaps {
+            return None;
+        }
+        self.entry.net_rows
     }
 
     /// Reading them blocks.
@@ -149,8 +152,8 @@ struct KeyConditions {
 impl TableWriter<'_> {
     /// After any other outcome, the table must be compared.
     pub(super) async fn apply(self, changes: &TableChanges<'_>) -> Result<ApplyOutcome, Fault> {
-        let Some(Some(net_rows)) = self.attempt(Box::pin(self.write_changes(changes))).await?
-        else {
+        let written = self.attempt(Box::pin(self.write_changes(changes))).await?;
+        let Some(net_rows) = written.flatten() else {
             return Ok(ApplyOutcome::Unable);
         };
         if changes.increment.overlaps && self.count_rows().await? != changes.entry.rows {
@@ -183,12 +186,13 @@ impl TableWriter<'_> {
         let Some(conditions) = self.write_key_conditions().await? else {
             return Ok(None);
         };
-        if !kinds.has_incomplete_rows
-            && let Some(net_rows) = self
+        if !kinds.has_incomplete_rows {
+            let updated = self
                 .attempt(Box::pin(self.update_rows(changes, &kinds, &conditions)))
-                .await?
-        {
-            return Ok(Some(net_rows));
+                .await?;
+            if updated.is_some() {
+                return Ok(updated);
+            }
         }
         self.stage_keys(changes.list_keys(|_| true)).await?;
         let (deleted, old_rows) = if kinds.has_incomplete_rows {
@@ -239,7 +243,13 @@ impl TableWriter<'_> {
             "UPDATE ONLY {table} t SET {} FROM pg_temp.{STAGED} s WHERE {condition}",
             settings.join(", ")
         );
-        if settings.is_empty() || self.execute(&update).await? < staged {
+        let may_lack_rows = if settings.is_empty() {
+            true
+        } else {
+            let updated = self.execute(&update).await?;
+            updated < staged
+        };
+        if may_lack_rows {
             let insert = format!(
                 "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE SELECT * FROM pg_temp.{STAGED} s \
                  WHERE NOT EXISTS (SELECT FROM ONLY {table} t WHERE {condition} OFFSET 0)",

@@ -207,7 +207,9 @@ impl TableWriter<'_> {
         let mut blocks = read_blocks(state, forms, layer_reader, &checked);
         while let Some(block) = blocks.try_next().await? {
             let adding = self.scratch.blocking(move |_| {
-                rows_of(&block.bytes, wanted.columns).try_for_each(|row| wanted.take(row?))?;
+                for row in rows_of(&block.bytes, wanted.columns) {
+                    wanted.take(row?)?;
+                }
                 Ok(wanted)
             });
             wanted = adding.await?;

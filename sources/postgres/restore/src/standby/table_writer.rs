@@ -263,7 +263,9 @@ impl<'a> TableWriter<'a> {
                 batch.extend(row);
             }
             let taking = self.scratch.blocking(move |_| {
-                batch.into_iter().try_for_each(|row| take(&mut sink, row))?;
+                for row in batch {
+                    take(&mut sink, row)?;
+                }
                 Ok((sink, take))
             });
             (sink, take) = taking.await?;

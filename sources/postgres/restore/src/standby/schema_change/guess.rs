@@ -182,14 +182,17 @@ impl<'a> Guess<'a> {
         let mut new_order = Vec::new();
         for (object, partner) in new.objects.iter().zip(find_partners([old, new], sources)) {
             new_order.push(partner.unwrap_or(pairs.len()));
-            pairs.extend(partner.is_none().then(|| start(object)));
+            if partner.is_none() {
+                pairs.push(start(object));
+            }
         }
         let needs = resolve_needs(new, new_order.iter().copied());
         for ((object, id), needs) in new.objects.iter().zip(&new_order).zip(needs) {
-            let oid = sources[1]
-                .oids
-                .get(&object.title)
-                .filter(|_| object.entry.kind() == Kind::Table);
+            let oid = if object.entry.kind() == Kind::Table {
+                sources[1].oids.get(&object.title)
+            } else {
+                None
+            };
             let pair = &mut pairs[*id];
             pair.entry = &object.entry;
             pair.new = Some(object);
@@ -322,7 +325,10 @@ impl<'a> Guess<'a> {
     }
 
     fn find_kept(&self, id: PairId) -> Option<KeptObject<'a>> {
-        let pair = Some(&self.pairs[id]).filter(|_| !self.replaced.contains(&id))?;
+        if self.replaced.contains(&id) {
+            return None;
+        }
+        let pair = &self.pairs[id];
         Some(KeptObject {
             id,
             old: pair.old?,

@@ -246,8 +246,9 @@ impl<'a> Rehearsal<'a> {
             let count = self.waiting.len();
             for mut attempt in std::mem::take(&mut self.waiting) {
                 attempt.fault = self.try_statement(&attempt).await?;
-                self.waiting
-                    .extend(Some(attempt).filter(|attempt| attempt.fault.is_some()));
+                if attempt.fault.is_some() {
+                    self.waiting.push(attempt);
+                }
             }
             if self.waiting.len() == count {
                 return Ok(());
@@ -274,7 +275,7 @@ impl<'a> Rehearsal<'a> {
             && GONE
                 .iter()
                 .any(|state| sql_state(&fault) == Some(state.code()));
-        Ok(Some(fault).filter(|_| !is_gone))
+        Ok(if is_gone { None } else { Some(fault) })
     }
 
     /// Fails if a statement is left for an object that cannot wait.
@@ -313,9 +314,8 @@ impl<'a> Rehearsal<'a> {
         // A table that is dropped may need a function that needs it.
         let owners = index_owners(tables.chain(guess.list_dropped()));
         for property in Property::list(self.twin).await?.into_values() {
-            if let Some(owner) = owners
-                .get(&property.owner)
-                .filter(|_| property.has_dependencies)
+            if let Some(owner) = owners.get(&property.owner)
+                && property.has_dependencies
             {
                 self.queue_removal(*owner, property.undo);
             }
@@ -365,9 +365,8 @@ impl<'a> Rehearsal<'a> {
     ) -> Result<(), Fault> {
         let owners = index_owners(self.guess.list_kept().map(|kept| (kept.id, kept.new)));
         for (sql, property) in Property::list(self.twin).await? {
-            if let Some(owner) = owners
-                .get(&property.owner)
-                .filter(|_| !wanted.contains_key(&sql))
+            if let Some(owner) = owners.get(&property.owner)
+                && !wanted.contains_key(&sql)
             {
                 self.queue_removal(*owner, property.undo);
             }
@@ -383,9 +382,9 @@ impl<'a> Rehearsal<'a> {
         let present = Property::list(self.twin).await?;
         let owners = index_owners(self.guess.list_new());
         for (sql, property) in wanted {
-            if let Some(owner) = owners
-                .get(&property.owner)
-                .filter(|_| is_due(property) && !present.contains_key(sql))
+            if let Some(owner) = owners.get(&property.owner)
+                && is_due(property)
+                && !present.contains_key(sql)
             {
                 self.queue(*owner, sql.clone());
             }

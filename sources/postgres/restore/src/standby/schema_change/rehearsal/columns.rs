@@ -101,10 +101,8 @@ impl<'a> Rehearsal<'a> {
             let subject = (table.id, table.old);
             let rename = format!("ALTER TABLE {} RENAME", table.old.quote());
             for column in read_columns(self.twin, table.old).await? {
-                if let Some(new) = change
-                    .renamed
-                    .get(&column.name)
-                    .filter(|_| !column.is_inherited)
+                if let Some(new) = change.renamed.get(&column.name)
+                    && !column.is_inherited
                 {
                     let aside = format!("holdfast_aside_{}", back.len());
                     self.queue(
