@@ -31,52 +31,21 @@ const LOOKUP: &str = "lookup/";
 /// Selects the checks of tables and domains, except those of extensions and the provider. Inherited checks are
 /// removed and added with their parent's. A check whose text contains invalid characters cannot be
 /// read, and stays.
-const CHECKS: &str = "SELECT CASE WHEN c.contypid <> 0 \
-       THEN (SELECT format('ALTER DOMAIN %I.%I', n.nspname, t.typname) FROM pg_catalog.pg_type AS t \
-             JOIN pg_catalog.pg_namespace AS n ON n.oid = t.typnamespace WHERE t.oid = c.contypid) \
-       ELSE (SELECT format('ALTER TABLE %I.%I', n.nspname, r.relname) FROM pg_catalog.pg_class AS r \
-             JOIN pg_catalog.pg_namespace AS n ON n.oid = r.relnamespace WHERE r.oid = c.conrelid) END, \
-     quote_ident(c.conname), pg_catalog.pg_get_constraintdef(c.oid), c.oid, \
-     COALESCE((SELECT n.nspname FROM pg_catalog.pg_namespace AS n JOIN pg_catalog.pg_class AS r ON r.relnamespace = n.oid WHERE r.oid = c.conrelid), \
-       (SELECT n.nspname FROM pg_catalog.pg_namespace AS n JOIN pg_catalog.pg_type AS t ON t.typnamespace = n.oid WHERE t.oid = c.contypid)), \
-     COALESCE((SELECT r.relname FROM pg_catalog.pg_class AS r WHERE r.oid = c.conrelid), \
-       (SELECT t.typname FROM pg_catalog.pg_type AS t WHERE t.oid = c.contypid)) \
-     FROM pg_catalog.pg_constraint AS c \
-     WHERE c.contype = 'c' AND c.coninhcount = 0 AND c.convalidated AND c.oid >= 16384 \
-       AND pg_catalog.pg_has_role(COALESCE((SELECT r.relowner FROM pg_catalog.pg_class AS r WHERE r.oid = c.conrelid), \
-         (SELECT t.typowner FROM pg_catalog.pg_type AS t WHERE t.oid = c.contypid)), 'USAGE') \
-       AND NOT (pg_catalog.getdatabaseencoding() = 'SQL_ASCII' AND pg_catalog.pg_get_constraintdef(c.oid) ~ '[^\\x01-\\x7F]') \
-       AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.objid IN (c.conrelid, c.contypid) \
-         AND e.classid IN ('pg_catalog.pg_class'::pg_catalog.regclass, 'pg_catalog.pg_type'::pg_catalog.regclass))";
+const CHECKS: &str = include_str!("checks.sql");
 
 /// Holds for a check if a column has its domain within an array, a composite or a range. The server
 /// cannot validate such a check again, so it is only removed if it may reject a row.
-const IS_NESTED: &str = "(c.contypid <> 0 AND EXISTS (WITH RECURSIVE holder(oid, is_nested, is_stored) AS (SELECT c.contypid, false, false \
-     UNION SELECT t.oid, h.is_nested OR t.typtype <> 'd', h.is_nested AND COALESCE(r.relkind IN ('r', 'p', 'm'), false) FROM holder AS h \
-     JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid = h.oid \
-     LEFT JOIN pg_catalog.pg_class AS r ON (r.tableoid, r.oid) = (d.classid, d.objid) \
-     JOIN pg_catalog.pg_type AS t ON t.oid = CASE WHEN d.classid = d.refclassid THEN d.objid ELSE r.reltype END) \
-     SELECT FROM holder WHERE is_stored))";
+const IS_NESTED: &str = include_str!("check_is_nested.sql");
 
 /// Holds for a check whose text refers to the time, the role, the database's name or a setting.
 const MAY_VARY: &str = "pg_catalog.pg_get_constraintdef(c.oid) ~* '(current_|user|date|time|now\\(|age\\(|random|setting|privilege|pg_)'";
 
 /// Holds for a check that depends on a user-defined function or operator.
-const CALLS_USER_CODE: &str = "EXISTS (SELECT FROM pg_catalog.pg_depend AS d \
-     WHERE d.classid = 'pg_catalog.pg_constraint'::pg_catalog.regclass AND d.objid = c.oid \
-       AND d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
-       AND d.refobjid >= 16384 \
-       AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.classid = d.refclassid AND e.objid = d.refobjid \
-         AND e.deptype = 'e'))";
+const CALLS_USER_CODE: &str = include_str!("check_calls_user_code.sql");
 
 /// Selects the foreign keys between extension tables that hold user rows. `CREATE EXTENSION`
 /// creates them, but the rows are loaded in any order.
-const CONFIGURATION_KEYS: &str = "SELECT format('ALTER TABLE %I.%I', n.nspname, r.relname), quote_ident(c.conname), pg_catalog.pg_get_constraintdef(c.oid), \
-       c.oid, n.nspname, r.relname \
-     FROM pg_catalog.pg_constraint AS c JOIN pg_catalog.pg_class AS r ON r.oid = c.conrelid \
-     JOIN pg_catalog.pg_namespace AS n ON n.oid = r.relnamespace \
-     WHERE c.contype = 'f' AND c.conparentid = 0 AND c.convalidated AND pg_catalog.pg_has_role(r.relowner, 'USAGE') \
-       AND EXISTS (SELECT FROM pg_catalog.pg_extension AS x WHERE c.conrelid = ANY (x.extconfig))";
+const CONFIGURATION_KEYS: &str = include_str!("configuration_keys.sql");
 
 /// The schema of a check's table or domain.
 const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n.oid = COALESCE( \
@@ -221,11 +190,12 @@ impl WorkDatabase {
                 break;
             }
             for check in checks {
-                let object = check.text(0);
-                let name = check.text(1);
-                let definition = check.text(2);
-                let uses = of_constraint(session, check.oid(3)?).await?;
-                let path = running_paths.get(&(check.text(4), check.text(5)));
+                let object = check.text("alter_object");
+                let name = check.text("name");
+                let definition = check.text("definition");
+                let uses = of_constraint(session, check.oid("oid")?).await?;
+                let path =
+                    running_paths.get(&(check.text("object_schema"), check.text("object_name")));
                 let lookup = to_json(&(path, uses))?;
                 let lookup = String::from_utf8_lossy(&lookup);
                 let validation = if definition.ends_with("NOT ENFORCED") {

@@ -23,20 +23,7 @@ const SCHEMAS: &str = "SELECT nspname, pg_catalog.pg_get_userbyid(nspowner), pg_
     FROM pg_catalog.pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'";
 
 /// Selects the statements that revoke and grant again what the role's new objects would get unasked.
-const DEFAULT_PRIVILEGES: &str = "SELECT
-        pg_catalog.format('%s REVOKE %s FROM %s;', scope, what, grantee),
-        pg_catalog.format('%s GRANT %s TO %s%s;', scope, what, grantee, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-    FROM (SELECT
-        pg_catalog.format('ALTER DEFAULT PRIVILEGES FOR ROLE %I', CURRENT_USER)
-            || COALESCE(' IN SCHEMA ' || NULLIF(d.defaclnamespace, 0)::pg_catalog.regnamespace::pg_catalog.text, '') AS scope,
-        x.privilege_type || ' ON ' || CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES'
-            WHEN 'f' THEN 'FUNCTIONS' WHEN 'T' THEN 'TYPES' ELSE 'SCHEMAS' END AS what,
-        CASE x.grantee WHEN 0 THEN 'PUBLIC' ELSE x.grantee::pg_catalog.regrole::pg_catalog.text END AS grantee,
-        x.is_grantable
-    FROM pg_catalog.pg_default_acl d, pg_catalog.aclexplode(d.defaclacl) x
-    WHERE pg_catalog.pg_get_userbyid(d.defaclrole) = CURRENT_USER AND d.defaclobjtype IN ('r', 'S', 'f', 'T', 'n')
-      AND (d.defaclnamespace <> 0 OR x.grantee <> d.defaclrole AND (x.grantee <> 0 OR d.defaclobjtype NOT IN ('f', 'T')))
-    ) AS granted";
+const DEFAULT_PRIVILEGES: &str = include_str!("default_privileges.sql");
 
 /// What a database had before a restore went into it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -78,8 +65,14 @@ impl PreparedDatabase {
             schemas: BTreeMap::new(),
             provider_schemas: BTreeSet::new(),
             publications: publications.iter().map(|row| row.text(0)).collect(),
-            revoke_defaults: defaults.iter().map(|row| row.text(0)).collect(),
-            grant_defaults: defaults.iter().map(|row| row.text(1)).collect(),
+            revoke_defaults: defaults
+                .iter()
+                .map(|row| row.text("revoke_statement"))
+                .collect(),
+            grant_defaults: defaults
+                .iter()
+                .map(|row| row.text("grant_statement"))
+                .collect(),
         };
         let profile = find_profile(session).await?;
         for row in query_rows(session, CONTEXT, SCHEMAS).await? {
@@ -108,28 +101,22 @@ impl PreparedDatabase {
         }
         // An object without an owner in `pg_shdepend` belongs to the first superuser, whose OID is 10.
         let sql = format!(
-            "SELECT i.type IN ('table', 'materialized view', 'large object'), i.schema, i.name, r.rolname, r.rolsuper
-             FROM ({}) AS o CROSS JOIN pg_catalog.pg_identify_object(o.class, o.oid, 0) AS i
-             JOIN pg_catalog.pg_roles AS r ON r.oid = COALESCE((SELECT s.refobjid FROM pg_catalog.pg_shdepend AS s
-               WHERE s.dbid = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())
-                 AND (s.classid, s.objid, s.deptype) = (o.class, o.oid, 'o')), 10)
-             WHERE i.type NOT IN ('extension', 'schema', 'publication') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS d
-               WHERE (d.classid, d.objid, d.objsubid) = (o.class, o.oid, 0) AND d.deptype IN ('a', 'i'))
-             LIMIT {MAX_PROVIDER_OBJECTS} + 1",
-            objects()
+            include_str!("object_owners.sql"),
+            objects = objects(),
+            limit = MAX_PROVIDER_OBJECTS
         );
         let rows = query_rows(session, CONTEXT, &sql).await?;
         let profile = find_profile(session).await?;
         let info = session.info();
         let is_providers = rows.iter().all(|row| {
-            let holds_rows = row.flag(0);
-            let schema = row.text(1);
-            let is_of_staff = is_staff(profile, &row.text(3));
+            let holds_rows = row.flag("holds_rows");
+            let schema = row.text("schema");
+            let is_of_staff = is_staff(profile, &row.text("owner"));
             if holds_rows {
-                let is_listed = profile.has_table(&info.database, &schema, &row.text(2));
+                let is_listed = profile.has_table(&info.database, &schema, &row.text("name"));
                 is_of_staff && (is_listed || self.provider_schemas.contains(&schema))
             } else {
-                is_of_staff || row.flag(4) && !info.superuser
+                is_of_staff || row.flag("is_of_superuser") && !info.superuser
             }
         });
         Ok(!is_providers || rows.len() > MAX_PROVIDER_OBJECTS)

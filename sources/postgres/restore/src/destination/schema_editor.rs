@@ -27,57 +27,17 @@ const CONTEXT: &str = "cannot prepare the definitions of the tables";
 ///
 /// Functions come first, because their references name types that move later. The functions that
 /// PostgreSQL creates for a range type do not move with the type, and neither does its multirange.
-const DEPENDENCIES_QUERY: &str = "SELECT o.kind, o.schema, o.reference, o.finder FROM ( \
-       SELECT CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, n.nspname AS schema, t.oid::pg_catalog.regtype::text AS reference, \
-         'to_regtype' AS finder, t.oid AS oid, 'pg_catalog.pg_type'::pg_catalog.regclass AS class \
-       FROM pg_catalog.pg_type AS t JOIN pg_catalog.pg_namespace AS n ON n.oid = t.typnamespace \
-       WHERE t.typtype IN ('e', 'd', 'r', 'm') OR t.typtype = 'c' AND EXISTS \
-         (SELECT FROM pg_catalog.pg_class AS c WHERE c.oid = t.typrelid AND c.relkind = 'c') \
-     UNION ALL SELECT CASE p.prokind WHEN 'p' THEN 'PROCEDURE' WHEN 'a' THEN 'AGGREGATE' ELSE 'FUNCTION' END, n.nspname, \
-         p.oid::pg_catalog.regprocedure::text, 'to_regprocedure', p.oid, 'pg_catalog.pg_proc'::pg_catalog.regclass \
-       FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
-     UNION ALL SELECT 'COLLATION', n.nspname, c.oid::pg_catalog.regcollation::text, 'to_regcollation', c.oid, \
-         'pg_catalog.pg_collation'::pg_catalog.regclass \
-       FROM pg_catalog.pg_collation AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.collnamespace \
-     UNION ALL SELECT 'SEQUENCE', n.nspname, c.oid::pg_catalog.regclass::text, 'to_regclass', c.oid, \
-         'pg_catalog.pg_class'::pg_catalog.regclass \
-       FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-       WHERE c.relkind = 'S' AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS d WHERE d.deptype IN ('a', 'i') \
-         AND d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid \
-         AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass)) AS o \
-     WHERE o.oid >= 16384 AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend AS e WHERE e.deptype = 'e' AND e.classid = o.class \
-       AND e.objid = o.oid) ORDER BY o.finder <> 'to_regprocedure', o.oid";
+const DEPENDENCIES_QUERY: &str = include_str!("dependencies.sql");
 
 /// Lists the columns and domains whose defaults use a sequence: schema and name of the table or
 /// domain, column, and schema and name of the sequence.
-const SEQUENCE_DEFAULTS_QUERY: &str = "SELECT b.schema, b.name, b.attribute, m.nspname, s.relname FROM ( \
-       SELECT n.nspname AS schema, c.relname AS name, a.attname AS attribute, 'pg_catalog.pg_attrdef'::pg_catalog.regclass AS class, f.oid \
-       FROM pg_catalog.pg_attrdef AS f JOIN pg_catalog.pg_class AS c ON c.oid = f.adrelid \
-       JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-       JOIN pg_catalog.pg_attribute AS a ON a.attrelid = f.adrelid AND a.attnum = f.adnum \
-     UNION ALL SELECT n.nspname, d.typname, NULL, 'pg_catalog.pg_type'::pg_catalog.regclass, d.oid \
-       FROM pg_catalog.pg_type AS d JOIN pg_catalog.pg_namespace AS n ON n.oid = d.typnamespace \
-       WHERE d.typtype = 'd' AND d.typdefault IS NOT NULL) AS b \
-     JOIN pg_catalog.pg_depend AS d ON d.classid = b.class AND d.objid = b.oid \
-       AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass \
-     JOIN pg_catalog.pg_class AS s ON s.oid = d.refobjid AND s.relkind = 'S' \
-     JOIN pg_catalog.pg_namespace AS m ON m.oid = s.relnamespace";
+const SEQUENCE_DEFAULTS_QUERY: &str = include_str!("sequence_defaults.sql");
 
 /// Returns a query for the kind, schema and name of a table's indexes, owned sequences and
 /// statistics objects.
 fn followers(table: &str) -> String {
     let table = format!("{}::pg_catalog.regclass", literal(table));
-    format!(
-        "SELECT 'INDEX', n.nspname, c.relname FROM pg_catalog.pg_index AS i JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid \
-         JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE i.indrelid = {table} \
-         UNION ALL SELECT 'SEQUENCE', n.nspname, c.relname FROM pg_catalog.pg_depend AS d \
-         JOIN pg_catalog.pg_class AS c ON c.oid = d.objid AND c.relkind = 'S' \
-         JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-         WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.deptype IN ('a', 'i') AND d.refobjid = {table} \
-           AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass \
-         UNION ALL SELECT 'STATISTICS', n.nspname, s.stxname FROM pg_catalog.pg_statistic_ext AS s \
-         JOIN pg_catalog.pg_namespace AS n ON n.oid = s.stxnamespace WHERE s.stxrelid = {table} ORDER BY 1, 2, 3"
-    )
+    format!(include_str!("table_parts.sql"), table = table)
 }
 
 impl TableRestore {
@@ -142,10 +102,10 @@ impl TableRestore {
         }
         // Stage the dependencies that the target lacks along with the tables.
         for row in query_rows(session, CONTEXT, DEPENDENCIES_QUERY).await? {
-            let kind = row.text(0);
-            let schema = row.text(1);
-            let reference = row.text(2);
-            let finder = row.text(3);
+            let kind = row.text("kind");
+            let schema = row.text("schema");
+            let reference = row.text("reference");
+            let finder = row.text("finder");
             if let Some(stage) = self.stages.get(&schema)
                 && !exists(outside, &finder, &reference).await?
             {
@@ -184,8 +144,11 @@ impl TableRestore {
                 qualified(&table.schema, &between),
                 quote(stage)
             );
-            for row in followers.iter().filter(|row| row.text(0) == "STATISTICS") {
-                let name = qualified(&row.text(1), &row.text(2));
+            for row in followers
+                .iter()
+                .filter(|row| row.text("kind") == "STATISTICS")
+            {
+                let name = qualified(&row.text("schema"), &row.text("name"));
                 sql += &format!("ALTER STATISTICS {name} SET SCHEMA {};", quote(stage));
             }
             sql += &format!(
@@ -215,9 +178,9 @@ impl TableRestore {
         taken: &mut BTreeSet<String>,
     ) -> Result<(), Fault> {
         for row in query_rows(session, CONTEXT, &followers(old)).await? {
-            let kind = row.text(0);
-            let schema = row.text(1);
-            let name = row.text(2);
+            let kind = row.text("kind");
+            let schema = row.text("schema");
+            let name = row.text("name");
             let new = free_name(&name, &table.name, &table.to_name, taken);
             taken.insert(new.clone());
             if new != name {
@@ -263,11 +226,11 @@ async fn drop_defaults(
         return Ok(());
     }
     for row in query_rows(session, CONTEXT, SEQUENCE_DEFAULTS_QUERY).await? {
-        if !sequences.contains(&(row.text(3), row.text(4))) {
+        if !sequences.contains(&(row.text("sequence_schema"), row.text("sequence_name"))) {
             continue;
         }
-        let object = qualified(&row.text(0), &row.text(1));
-        let alter = match row.maybe(2) {
+        let object = qualified(&row.text("schema"), &row.text("name"));
+        let alter = match row.maybe("attribute") {
             Some(column) => format!("ALTER TABLE {object} ALTER COLUMN {}", quote(column)),
             None => format!("ALTER DOMAIN {object}"),
         };

@@ -282,10 +282,10 @@ impl TableRestore {
         let mut owned = BTreeMap::new();
         let mut free = BTreeSet::new();
         for row in query_rows(&session, "cannot list sequences", &self.staged_sequences()).await? {
-            let schema = row.text(0);
-            let name = row.text(1);
-            if let Some(table) = row.maybe(2) {
-                owned.insert((schema, table.to_owned(), row.text(3)), name);
+            let schema = row.text("schema");
+            let name = row.text("name");
+            if let Some(table) = row.maybe("owning_table") {
+                owned.insert((schema, table.to_owned(), row.text("owning_column")), name);
             } else {
                 free.insert((schema, name));
             }
@@ -320,14 +320,8 @@ impl TableRestore {
     fn staged_sequences(&self) -> String {
         let stages: Vec<String> = self.stages.values().map(|stage| literal(stage)).collect();
         format!(
-            "SELECT n.nspname, c.relname, t.relname, a.attname FROM pg_catalog.pg_class AS c \
-             JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-             LEFT JOIN pg_catalog.pg_depend AS d ON d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid \
-                 AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.deptype IN ('a', 'i') \
-             LEFT JOIN pg_catalog.pg_class AS t ON t.oid = d.refobjid \
-             LEFT JOIN pg_catalog.pg_attribute AS a ON a.attrelid = t.oid AND a.attnum = d.refobjsubid \
-             WHERE c.relkind = 'S' AND n.nspname = ANY (ARRAY[{}]::pg_catalog.name[])",
-            stages.join(", ")
+            include_str!("staged_sequences.sql"),
+            stages = stages.join(", ")
         )
     }
 
@@ -413,8 +407,8 @@ impl TableRestore {
                 };
             }
             for row in list {
-                let place: u8 = row.number(2)?;
-                let object = format!("{} {}", row.text(0), row.text(1));
+                let place: u8 = row.number("place")?;
+                let object = format!("{} {}", row.text("kind"), row.text("reference"));
                 moves.push((
                     place,
                     format!("ALTER {object} SET SCHEMA {};\n", quote(schema)),
@@ -463,25 +457,5 @@ fn staged_objects(stage: &str) -> String {
         "(SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = {})",
         literal(stage)
     );
-    format!(
-        "SELECT x.kind, x.reference, x.place FROM ( \
-           SELECT 1 AS place, CASE t.typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END AS kind, \
-             t.oid::pg_catalog.regtype::text AS reference \
-           FROM pg_catalog.pg_type AS t WHERE t.typnamespace = {stage} AND (t.typtype IN ('e', 'd', 'r', 'm') OR t.typtype = 'c' \
-             AND EXISTS (SELECT FROM pg_catalog.pg_class AS c WHERE c.oid = t.typrelid AND c.relkind = 'c')) \
-         UNION ALL SELECT 2, 'COLLATION', c.oid::pg_catalog.regcollation::text \
-           FROM pg_catalog.pg_collation AS c WHERE c.collnamespace = {stage} \
-         UNION ALL SELECT 0, CASE p.prokind WHEN 'p' THEN 'PROCEDURE' WHEN 'a' THEN 'AGGREGATE' ELSE 'FUNCTION' END, \
-             p.oid::pg_catalog.regprocedure::text \
-           FROM pg_catalog.pg_proc AS p WHERE p.pronamespace = {stage} \
-         UNION ALL SELECT 4, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'f' THEN 'FOREIGN TABLE' ELSE 'TABLE' END, \
-             c.oid::pg_catalog.regclass::text \
-           FROM pg_catalog.pg_class AS c WHERE c.relnamespace = {stage} AND c.relkind IN ('r', 'p', 'f', 'S') \
-             AND NOT (c.relkind = 'S' AND EXISTS (SELECT FROM pg_catalog.pg_depend AS d WHERE d.deptype IN ('a', 'i') \
-               AND d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid \
-               AND d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass)) \
-         UNION ALL SELECT 5, 'STATISTICS', pg_catalog.format('%I.%I', n.nspname, s.stxname) \
-           FROM pg_catalog.pg_statistic_ext AS s JOIN pg_catalog.pg_namespace AS n ON n.oid = s.stxnamespace \
-           WHERE s.stxnamespace = {stage}) AS x ORDER BY x.place, x.reference"
-    )
+    format!(include_str!("staged_objects.sql"), stage = stage)
 }

@@ -294,20 +294,14 @@ pub(crate) async fn table_facts(
     let mut facts = BTreeMap::new();
     let names: Vec<String> = tables.iter().map(|name| literal(name)).collect();
     for batch in names.chunks(TABLES_PER_QUERY) {
-        let sql = format!(
-            "SELECT t.name, pg_catalog.pg_table_size(c.oid), c.relkind IN ('p', 'I'), \
-             NOT c.relispartition AND EXISTS (SELECT FROM pg_catalog.pg_inherits AS i WHERE i.inhrelid = c.oid) \
-             FROM pg_catalog.unnest(ARRAY[{}]::text[]) AS t(name) \
-             JOIN pg_catalog.pg_class AS c ON c.oid = pg_catalog.to_regclass(t.name)",
-            batch.join(", ")
-        );
+        let sql = format!(include_str!("table_facts.sql"), names = batch.join(", "));
         for row in query_rows(session, "cannot read sizes of tables", &sql).await? {
             let known = TableFacts {
-                bytes: row.number(1)?,
-                is_partitioned: row.flag(2),
-                is_heir: row.flag(3),
+                bytes: row.number("bytes")?,
+                is_partitioned: row.flag("is_partitioned"),
+                is_heir: row.flag("is_heir"),
             };
-            facts.insert(row.text(0), known);
+            facts.insert(row.text("name"), known);
         }
     }
     Ok(facts)

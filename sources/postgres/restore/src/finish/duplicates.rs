@@ -34,25 +34,22 @@ pub(crate) async fn count_shared_keys(
     index: &UniqueIndex,
 ) -> Result<u64, Fault> {
     let sql = format!(
-        "SELECT (SELECT pg_catalog.string_agg('(' || pg_catalog.pg_get_indexdef(i.indexrelid, k, false) || ')' \
-             || COALESCE(' COLLATE ' || pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.collname), ''), ', ') \
-           FROM pg_catalog.generate_series(1, i.indnkeyatts::integer) AS k \
-           LEFT JOIN pg_catalog.pg_collation AS c ON c.oid = i.indcollation[k - 1] \
-           LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = c.collnamespace), \
-         pg_catalog.pg_get_expr(i.indpred, i.indrelid), pg_catalog.to_jsonb(i) ->> 'indnullsnotdistinct' = 'true' \
-         FROM pg_catalog.pg_index AS i WHERE i.indexrelid = {}::pg_catalog.regclass",
-        literal(&index.index)
+        include_str!("index_keys.sql"),
+        index = literal(&index.index)
     );
     let rows = query_rows(session, context, &sql).await?;
     let Some(row) = rows.first() else {
         return Ok(0);
     };
-    let keys = row.text(0);
+    let keys = row.text("keys");
     let mut conditions = Vec::new();
-    if !row.flag(2) {
+    if !row.flag("are_nulls_equal") {
         conditions.push(format!("pg_catalog.num_nulls({keys}) = 0"));
     }
-    conditions.extend(row.maybe(1).map(|predicate| format!("({predicate})")));
+    conditions.extend(
+        row.maybe("predicate")
+            .map(|predicate| format!("({predicate})")),
+    );
     let conditions = if conditions.is_empty() {
         "true".to_owned()
     } else {

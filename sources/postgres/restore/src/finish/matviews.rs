@@ -26,26 +26,7 @@ const EDGES: &str = "SELECT DISTINCT r.ev_class, d.refobjid FROM pg_catalog.pg_r
 /// that this role may alter, including those of operators and aggregates.
 fn runs(view: &str) -> String {
     let view = format!("{}::pg_catalog.regclass", literal(view));
-    format!(
-        "WITH RECURSIVE used(class, id) AS ( \
-             SELECT 'pg_catalog.pg_rewrite'::pg_catalog.regclass::pg_catalog.oid, r.oid FROM pg_catalog.pg_rewrite AS r WHERE r.ev_class = {view} \
-           UNION SELECT x.class, x.id FROM used AS u JOIN pg_catalog.pg_depend AS d ON d.classid = u.class AND d.objid = u.id \
-             CROSS JOIN LATERAL (SELECT d.refclassid, d.refobjid \
-                 WHERE d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass, 'pg_catalog.pg_operator'::pg_catalog.regclass) \
-               UNION ALL SELECT 'pg_catalog.pg_rewrite'::pg_catalog.regclass, r.oid FROM pg_catalog.pg_rewrite AS r \
-                 JOIN pg_catalog.pg_class AS c ON c.oid = r.ev_class AND c.relkind = 'v' \
-                 WHERE d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND r.ev_class = d.refobjid) AS x(class, id) \
-             WHERE x.id >= 16384) \
-         SELECT n.nspname, c.relname, NULL, c.oid <> {view} AS is_other FROM used AS u \
-         JOIN pg_catalog.pg_rewrite AS r ON u.class = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND r.oid = u.id \
-         JOIN pg_catalog.pg_class AS c ON c.oid = r.ev_class JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-         UNION ALL SELECT NULL, NULL, i.identity, true FROM used AS u \
-         JOIN pg_catalog.pg_proc AS p ON u.class = 'pg_catalog.pg_proc'::pg_catalog.regclass AND p.oid = u.id \
-         CROSS JOIN LATERAL pg_catalog.pg_identify_object(u.class, u.id, 0) AS i \
-         WHERE p.prokind = 'f' AND pg_catalog.pg_has_role(p.proowner, 'USAGE') AND NOT EXISTS \
-           (SELECT FROM pg_catalog.unnest(p.proconfig) AS s(setting) WHERE pg_catalog.starts_with(s.setting, 'search_path=')) \
-         ORDER BY is_other"
-    )
+    format!(include_str!("view_calls.sql"), view = view)
 }
 
 /// Returns the mark that keeps a view from being refreshed again.
@@ -181,9 +162,13 @@ impl WorkDatabase {
         let mut functions = Vec::new();
         let context = "cannot read the functions that a materialized view calls";
         for row in query_rows(session, context, &runs(view)).await? {
-            match row.maybe(2) {
+            match row.maybe("function") {
                 Some(function) => functions.push(function.to_owned()),
-                None => paths.extend(plan.running_paths.get(&(row.text(0), row.text(1))).cloned()),
+                None => paths.extend(
+                    plan.running_paths
+                        .get(&(row.text("view_schema"), row.text("view_name")))
+                        .cloned(),
+                ),
             }
         }
         paths.extend(self.search_path.clone());

@@ -282,10 +282,10 @@ async fn next_steps(
     }
     // Format the names for people, with quotes only where necessary.
     let sql = format!(
-        "SELECT pg_catalog.format('%I.%I', {schema}, {name}), pg_catalog.format('%I.%I', {}, {}), pg_catalog.quote_ident({name}), pg_catalog.quote_ident({})",
-        literal(&table.to_schema),
-        literal(&table.to_name),
-        literal(&with_ending(&table.name, "_replaced")),
+        include_str!("readable_names.sql"),
+        to_schema = literal(&table.to_schema),
+        to_name = literal(&table.to_name),
+        replaced = literal(&with_ending(&table.name, "_replaced")),
         schema = literal(&table.schema),
         name = literal(&table.name)
     );
@@ -293,10 +293,10 @@ async fn next_steps(
     let Some(names) = names.first() else {
         return Ok(Vec::new());
     };
-    let old = names.text(0);
-    let new = names.text(1);
-    let name = names.text(2);
-    let aside = names.text(3);
+    let old = names.text("live_table");
+    let new = names.text("restored_table");
+    let name = names.text("name");
+    let aside = names.text("replaced_name");
     let class = |name: &str| format!("pg_catalog.to_regclass({})", literal(name));
     let living = class(&living);
     let restored = class(&qualified(&table.to_schema, &table.to_name));
@@ -363,14 +363,12 @@ async fn next_steps(
 /// so that no number is given out twice.
 async fn carry_sequences(session: &Session, living: &str, restored: &str) -> Result<String, Fault> {
     let sql = format!(
-        "SELECT pg_catalog.format(' SELECT setval(%L, last_value, is_called) FROM %s;', s.new, s.old) \
-         FROM pg_catalog.pg_attribute AS a JOIN pg_catalog.pg_attribute AS b ON b.attrelid = {restored} AND b.attname = a.attname, \
-         LATERAL (SELECT pg_catalog.pg_get_serial_sequence(a.attrelid::pg_catalog.regclass::text, a.attname) AS old, \
-             pg_catalog.pg_get_serial_sequence(b.attrelid::pg_catalog.regclass::text, b.attname) AS new OFFSET 0) AS s \
-         WHERE a.attrelid = {living} AND a.attnum > 0 AND NOT a.attisdropped AND s.old <> s.new ORDER BY a.attnum"
+        include_str!("carried_sequences.sql"),
+        restored = restored,
+        living = living
     );
     let rows = query_rows(session, CONTEXT, &sql).await?;
-    Ok(rows.iter().map(|row| row.text(0)).collect())
+    Ok(rows.iter().map(|row| row.text("statement")).collect())
 }
 
 /// The statements that bring restored rows into the live table.

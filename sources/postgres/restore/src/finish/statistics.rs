@@ -18,16 +18,7 @@ use crate::destination::work_database::WorkDatabase;
 /// has a foreign partition: the parent's statistics would need rows from another server. System
 /// catalogs are included only if they are large. The others were analysed when their template was
 /// created.
-const TABLES: &str = "WITH RECURSIVE mixed(oid) AS (SELECT i.inhparent FROM pg_catalog.pg_inherits AS i \
-         JOIN pg_catalog.pg_class AS f ON f.oid = i.inhrelid AND f.relkind = 'f' \
-       UNION SELECT i.inhparent FROM mixed JOIN pg_catalog.pg_inherits AS i ON i.inhrelid = mixed.oid) \
-     SELECT pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname), pg_catalog.pg_table_size(c.oid), n.nspname, c.relname \
-     FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
-     WHERE c.relkind IN ('r', 'p', 'm') AND c.oid NOT IN (SELECT oid FROM mixed) \
-       AND (NOT c.relispartition OR EXISTS (SELECT FROM pg_catalog.pg_inherits AS i JOIN mixed ON mixed.oid = i.inhparent WHERE i.inhrelid = c.oid)) \
-       AND c.relpersistence <> 't' AND n.nspname NOT IN ('information_schema', 'pg_toast') \
-       AND NOT (n.nspname = 'pg_catalog' AND (c.relisshared OR pg_catalog.pg_relation_size(c.oid) < 1048576)) \
-     ORDER BY c.relkind = 'p', 2, 1 DESC";
+const TABLES: &str = include_str!("tables_to_analyze.sql");
 
 impl WorkDatabase {
     /// Collects statistics. Analysing an expression index runs its function under the table's
@@ -42,9 +33,9 @@ impl WorkDatabase {
         let mut tables = Vec::new();
         let mut all = 0;
         for row in query_rows(session, "cannot list tables", TABLES).await? {
-            let bytes: u64 = row.number(1)?;
-            let path = running_paths.get(&(row.text(2), row.text(3)));
-            tables.push((row.text(0), bytes, path));
+            let bytes: u64 = row.number("bytes")?;
+            let path = running_paths.get(&(row.text("schema"), row.text("name")));
+            tables.push((row.text("reference"), bytes, path));
             all += bytes;
         }
         progress.phase("planner statistics", tables.len(), all);

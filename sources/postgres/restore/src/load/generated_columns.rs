@@ -21,20 +21,7 @@ const CONTEXT: &str = "cannot compute generated columns again";
 
 /// Selects the statement that replaces a table's rows with stale values, and counts them. An update would only compute
 /// the columns whose inputs it sets, and cannot set an identity.
-const REPLACE_STALE: &str = "SELECT pg_catalog.format(
-    'WITH stale AS (DELETE FROM ONLY %1$s WHERE ROW(%2$s)::pg_catalog.text <> ROW(%3$s)::pg_catalog.text RETURNING *),
-     fresh AS (INSERT INTO %1$s %4$s SELECT %5$s FROM stale) SELECT pg_catalog.count(*) FROM stale',
-    id, generated, expressions, '(' || others || ') OVERRIDING SYSTEM VALUE', others)
-FROM (
-    SELECT attrelid::pg_catalog.regclass AS id,
-        pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = 's') AS generated,
-        pg_catalog.string_agg(expression, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = 's') AS expressions,
-        pg_catalog.string_agg(name, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = '') AS others
-    FROM pg_catalog.pg_attribute LEFT JOIN pg_catalog.pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
-        pg_catalog.quote_ident(attname) AS name,
-        pg_catalog.format('(%s)::%s', pg_catalog.pg_get_expr(adbin, adrelid), pg_catalog.format_type(atttypid, atttypmod)) AS expression
-    WHERE attnum > 0 AND NOT attisdropped GROUP BY attrelid
-) AS tables";
+const REPLACE_STALE: &str = include_str!("replace_stale.sql");
 
 /// A table with such columns. It must not have foreign keys, triggers or rules yet.
 #[derive(Debug)]
@@ -60,7 +47,9 @@ impl<'a> ComputedTable<'a> {
             literal(&qualified(&self.layout.schema, &self.layout.name))
         );
         let statement = query_rows(session, CONTEXT, &sql).await?.pop();
-        let statement = statement.map(|row| row.text(0)).unwrap_or_default();
+        let statement = statement
+            .map(|row| row.text("statement"))
+            .unwrap_or_default();
         let counts = ask_within(LONG_DEADLINE, session, CONTEXT, &statement).await?;
         Ok(counts.iter().any(|row| row.text(0) != "0"))
     }

@@ -15,29 +15,7 @@ const CONTEXT: &str = "cannot read the privileges";
 
 /// Selects each object's kind, schema, name as pg_dump writes it, reference for SQL, owner, row security,
 /// grantees, their privileges, and whether row security is forced. The empty name is `PUBLIC`.
-const OBJECTS: &str = "SELECT o.kind, o.schema, o.name, o.reference, pg_get_userbyid(o.owner), o.has_row_security,
-        g.grantees, g.privileges, o.forces_row_security
-    FROM (
-        SELECT 'n'::text AS kind, ''::text AS schema, nspname::text AS name, oid::regnamespace::text AS reference,
-            nspowner AS owner, false AS has_row_security, false AS forces_row_security,
-            COALESCE(nspacl, acldefault('n', nspowner)) AS acl
-        FROM pg_namespace WHERE nspname !~ '^pg_'
-        UNION ALL
-        SELECT CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END, n.nspname, c.relname, c.oid::regclass::text,
-            c.relowner, c.relrowsecurity, c.relforcerowsecurity,
-            COALESCE(c.relacl, acldefault(CASE c.relkind WHEN 'S' THEN 's' ELSE 'r' END::\"char\", c.relowner))
-        FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-        WHERE c.oid >= 16384 AND c.relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND c.relpersistence <> 't'
-        UNION ALL
-        SELECT 'f', n.nspname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')', p.oid::regprocedure::text,
-            p.proowner, false, false, COALESCE(p.proacl, acldefault('f', p.proowner))
-        FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
-        WHERE p.oid >= 16384 AND p.prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
-    ) AS o, LATERAL (
-        SELECT json_agg(CASE x.grantee WHEN 0 THEN '' ELSE pg_get_userbyid(x.grantee) END) AS grantees,
-            json_agg(x.privilege_type) AS privileges
-        FROM aclexplode(o.acl) AS x
-    ) AS g";
+const OBJECTS: &str = include_str!("live_objects.sql");
 
 const EXPIRED_ROLES: &str = "SELECT rolname FROM pg_roles WHERE rolvaliduntil < now()";
 
@@ -74,7 +52,7 @@ impl LiveDatabase {
         // pg_dump names the argument types of a routine under this setting.
         run(session, CONTEXT, "SET quote_all_identifiers = on").await?;
         for row in query_rows(session, CONTEXT, OBJECTS).await? {
-            let kind = match row.text(0).as_str() {
+            let kind = match row.text("kind").as_str() {
                 "n" => ObjectKind::Schema,
                 "s" => ObjectKind::Sequence,
                 "f" => ObjectKind::Routine,
@@ -82,23 +60,27 @@ impl LiveDatabase {
             };
             let name = ObjectName {
                 kind,
-                schema: row.text(1),
-                name: row.text(2),
+                schema: row.text("schema"),
+                name: row.text("name"),
             };
             let mut rights = Rights {
-                owner: row.text(4),
+                owner: row.text("owner"),
                 grants: BTreeSet::new(),
-                has_row_security: row.flag(5),
-                forces_row_security: row.flag(8),
+                has_row_security: row.flag("has_row_security"),
+                forces_row_security: row.flag("forces_row_security"),
             };
-            for (grantee, word) in row.list(6)?.into_iter().zip(row.list(7)?) {
+            for (grantee, word) in row
+                .list("grantees")?
+                .into_iter()
+                .zip(row.list("privileges")?)
+            {
                 let grantee = Some(grantee).filter(|role| !role.is_empty());
                 rights.grants.extend(
                     kind.read_privileges(&word)
                         .map(|privilege| (grantee.clone(), privilege)),
                 );
             }
-            live.references.insert(name.clone(), row.text(3));
+            live.references.insert(name.clone(), row.text("reference"));
             live.access.objects.insert(name, rights);
         }
         run(session, CONTEXT, "RESET quote_all_identifiers").await?;

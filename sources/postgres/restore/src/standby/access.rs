@@ -18,15 +18,7 @@ const DEFINER_FUNCTIONS: &str = "SELECT p.oid::pg_catalog.regprocedure FROM pg_c
         WHERE d.classid = p.tableoid AND d.objid = p.oid AND d.deptype = 'e')";
 
 /// Selects the privileges of a reader. An extension's views may show more than the backup has.
-const READER_PRIVILEGES: &str = "WITH own AS (SELECT * FROM pg_catalog.pg_namespace
-        WHERE nspname !~ '^(pg_|information_schema$|holdfast_standby$)')
-    SELECT 'USAGE ON SCHEMA ' || pg_catalog.quote_ident(nspname) FROM own WHERE pg_catalog.pg_has_role(nspowner, 'USAGE')
-    UNION ALL
-    SELECT 'SELECT ON ' || c.oid::pg_catalog.regclass FROM pg_catalog.pg_class c JOIN own ON own.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'v', 'm') AND pg_catalog.pg_has_role(c.relowner, 'USAGE') AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
-        WHERE d.classid = c.tableoid AND d.objid = c.oid AND d.deptype = 'e')
-    UNION ALL
-    SELECT 'CONNECT ON DATABASE ' || pg_catalog.quote_ident(pg_catalog.current_database())";
+const READER_PRIVILEGES: &str = include_str!("reader_privileges.sql");
 
 /// Whether a database is a standby whose promotion has not begun.
 pub(crate) async fn is_standby(session: &Session, name: &str) -> Result<bool, Fault> {

@@ -10,10 +10,7 @@ use crate::{RestoreName, RestoreServer};
 
 /// Selects the server's time in seconds, its uptime in milliseconds, and whether two databases exist. One
 /// statement reads both, because a job renames one to the other.
-const STATE: &str = "SELECT extract(epoch FROM pg_catalog.now())::int8,
-        (1000 * extract(epoch FROM pg_catalog.now() - pg_catalog.pg_postmaster_start_time()))::int8,
-        EXISTS (SELECT FROM pg_catalog.pg_database WHERE datname = $1::text),
-        EXISTS (SELECT FROM pg_catalog.pg_database WHERE datname = $2::text)";
+const STATE: &str = include_str!("server_state.sql");
 
 const SYSTEM_ID: &str = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
 
@@ -35,8 +32,8 @@ pub(crate) async fn inspect_standby_server(
     let row = session
         .query_one(STATE, &[&name, &hidden.database()])
         .await?;
-    let read_count = |column: usize| u64::try_from(row.get::<_, i64>(column)).unwrap_or(0);
-    let name = if !row.get::<_, bool>(2) {
+    let read_count = |column: &str| u64::try_from(row.get::<_, i64>(column)).unwrap_or(0);
+    let name = if !row.get::<_, bool>("has_named_database") {
         StandbyName::Free
     } else if is_standby(&session, name).await? || is_in_use(server, name).await? {
         StandbyName::Taken
@@ -46,10 +43,12 @@ pub(crate) async fn inspect_standby_server(
     let id = read_system_id(&session).await?;
     Ok(StandbyServer {
         id,
-        age: id.map(|id| Duration::from_secs(read_count(0).saturating_sub(id >> CREATION_SHIFT))),
-        uptime: Duration::from_millis(read_count(1)),
+        age: id.map(|id| {
+            Duration::from_secs(read_count("now_seconds").saturating_sub(id >> CREATION_SHIFT))
+        }),
+        uptime: Duration::from_millis(read_count("uptime_millis")),
         name,
-        has_loaded_database: row.get(3),
+        has_loaded_database: row.get("has_loaded_database"),
     })
 }
 

@@ -93,17 +93,17 @@ async fn list_tables(session: &Session, database: &OldDatabase) -> Result<Guarde
     let mut tables = GuardedTables::default();
     for row in ask(session, TABLES).await? {
         let table = Table {
-            oid: row.oid(0)?,
-            name: row.text(1),
+            oid: row.oid("oid")?,
+            name: row.text("reference"),
         };
-        let schema = row.text(2);
-        let name = row.text(3);
-        let owner = row.text(4);
-        let is_of_extension = row.flag(7);
-        let is_configuration = row.flag(8);
+        let schema = row.text("schema");
+        let name = row.text("name");
+        let owner = row.text("owner");
+        let is_of_extension = row.flag("is_of_extension");
+        let is_configuration = row.flag("is_configuration");
         let traits = TableTraits {
-            may_lock: row.flag(5),
-            may_read: row.flag(6),
+            may_lock: row.flag("may_lock"),
+            may_read: row.flag("may_read"),
             has_customers_rows: !database.is_providers(&schema, &name)
                 && (!is_of_extension || is_configuration),
             is_given: is_of_extension || database.is_providers_role(&owner),

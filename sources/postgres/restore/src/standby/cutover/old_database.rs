@@ -113,19 +113,18 @@ impl OldDatabase {
     /// The scheduler of pg_cron stays too: it may serve other databases, and its jobs cannot enter a closed one.
     pub(super) async fn list_sessions(&self) -> Result<Vec<OldSession>, Fault> {
         let sql = format!(
-            "SELECT pid, r.rolname, {MAY_END}, r.rolsuper, application_name ~ '^holdfast' \
-             FROM pg_stat_activity a JOIN pg_roles r ON r.oid = usesysid WHERE datid = {} \
-             AND pid NOT IN (SELECT pid FROM pg_stat_replication) AND application_name <> 'pg_cron scheduler'",
-            self.oid
+            include_str!("old_sessions.sql"),
+            may_end = MAY_END,
+            database = self.oid
         );
         let mut sessions = Vec::new();
         for row in ask(&self.outside, &sql).await? {
             let session = OldSession {
-                pid: row.number(0)?,
-                role: row.text(1),
-                may_end: row.flag(2),
-                is_superuser: row.flag(3),
-                is_holdfast: row.flag(4),
+                pid: row.number("pid")?,
+                role: row.text("role"),
+                may_end: row.flag("may_end"),
+                is_superuser: row.flag("is_superuser"),
+                is_holdfast: row.flag("is_holdfast"),
             };
             if session.may_end || !(session.is_holdfast || self.is_providers_role(&session.role)) {
                 sessions.push(session);

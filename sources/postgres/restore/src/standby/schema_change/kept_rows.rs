@@ -15,11 +15,7 @@ use crate::standby::readers::OldSnapshots;
 use crate::standby::source_objects::{SourceObjects, SourceTable};
 
 /// Only the columns that this transaction has written can be new.
-const COLUMNS: &str = "SELECT nspname::text, relname::text, relfilenode, attname::text, attnum,
-    CASE WHEN pg_catalog.age(a.xmin) <= 0 AND t.typsend::oid <> 0 THEN pg_catalog.anyarray_send(attmissingval) END, atthasmissing
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
-JOIN pg_catalog.pg_attribute a ON attrelid = c.oid JOIN pg_catalog.pg_type t ON t.oid = atttypid
-WHERE relkind = 'r' AND c.oid >= 16384 AND attnum > 0";
+const COLUMNS: &str = include_str!("own_columns.sql");
 
 #[derive(Default)]
 struct OwnTable {
@@ -55,25 +51,25 @@ impl OwnTables {
         for row in session.query(COLUMNS, &[]).await? {
             let table = tables
                 .entry(QualifiedName::new(
-                    row.get::<_, &str>(0),
-                    row.get::<_, &str>(1),
+                    row.get::<_, &str>("schema"),
+                    row.get::<_, &str>("table_name"),
                 ))
                 .or_default();
-            table.file = FileNode(row.get(2));
+            table.file = FileNode(row.get("file"));
             let older_rows = match row
-                .get::<_, Option<&[u8]>>(5)
+                .get::<_, Option<&[u8]>>("older_value")
                 .and_then(|array| array.get(ARRAY_HEADER..))
             {
                 Some(value) if value.is_ascii() || !is_converted => {
                     OlderValue::Binary(value.to_vec())
                 }
-                _ if row.get(6) => OlderValue::Unknown,
+                _ if row.get("has_older_value") => OlderValue::Unknown,
                 _ => OlderValue::Null,
             };
             table.columns.insert(
-                row.get(3),
+                row.get("name"),
                 OwnColumn {
-                    attnum: row.get(4),
+                    attnum: row.get("attnum"),
                     older_rows,
                 },
             );

@@ -12,10 +12,7 @@ use crate::standby::schema_change::dumped_schema::DumpedObject;
 use crate::standby::schema_change::guess::KeptObject;
 use crate::standby::schema_change::table_change::TableChange;
 
-const COLUMNS: &str = "SELECT attname, format_type(atttypid, atttypmod), 'COLLATE ' || nullif(attcollation, 0)::regcollation,
-    'GENERATED ALWAYS AS (' || pg_get_expr(adbin, adrelid) || CASE attgenerated WHEN 's' THEN ') STORED' WHEN 'v' THEN ')' END,
-    attnotnull, attinhcount > 0
-FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) WHERE attnum > 0 AND NOT attisdropped";
+const COLUMNS: &str = include_str!("columns.sql");
 
 struct ColumnDefinition {
     name: String,
@@ -37,12 +34,12 @@ async fn read_columns(
     );
     let rows = read_catalog(session, &sql).await?;
     let columns = rows.iter().map(|row| ColumnDefinition {
-        name: row.text(0),
-        type_name: row.text(1),
-        collation: row.text(2),
-        generation: row.text(3),
-        not_null: row.flag(4),
-        is_inherited: row.flag(5),
+        name: row.text("name"),
+        type_name: row.text("type_name"),
+        collation: row.text("collation"),
+        generation: row.text("generation"),
+        not_null: row.flag("not_null"),
+        is_inherited: row.flag("is_inherited"),
     });
     Ok(columns.collect())
 }

@@ -11,9 +11,7 @@ use super::{Phase, Rehearsal, RehearsalError, Subject, index_owners, read_catalo
 use crate::standby::schema_change::guess::{KeptObject, PairId};
 
 /// From version 18, selects the name of each `NOT NULL`.
-const NOT_NULLS: &str = "SELECT nspname, relname, attname, conname FROM pg_constraint
-    JOIN pg_class c ON c.oid = conrelid JOIN pg_namespace n ON n.oid = relnamespace
-    JOIN pg_attribute ON (attrelid, attnum) = (conrelid, conkey[1]) WHERE contype = 'n' AND c.oid >= 16384";
+const NOT_NULLS: &str = include_str!("not_nulls.sql");
 
 fn name_aside(id: PairId) -> String {
     format!("holdfast_aside_{id}")
@@ -164,8 +162,11 @@ impl<'a> Rehearsal<'a> {
     pub(super) async fn rename_not_nulls(&mut self) -> Result<(), Fault> {
         let read = |row: &TextRow| {
             (
-                (QualifiedName::new(&row.text(0), &row.text(1)), row.text(2)),
-                row.text(3),
+                (
+                    QualifiedName::new(&row.text("schema"), &row.text("table_name")),
+                    row.text("column_name"),
+                ),
+                row.text("name"),
             )
         };
         let wanted = read_catalog(self.model, NOT_NULLS).await?;
