@@ -92,7 +92,7 @@ pub(crate) async fn begin_restore(
     // Only the first database uses this session, so that it is not left idle for long.
     let mut maintenance = Some(maintenance);
     let mut relations = Vec::new();
-    // The others can wait until these are open.
+    // Databases with first tables come first, so that the other databases do not delay their opening.
     plan.databases
         .sort_by_key(|planned| matches!(planned.selected.stage, SelectionStage::Only));
     for PlannedDatabase {

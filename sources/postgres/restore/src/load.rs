@@ -118,9 +118,9 @@ pub(crate) fn table_of(part: &str) -> Option<Oid> {
 /// What a load does if the server rejects rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnRejection {
-    /// It leaves their part to the end of the restore.
+    /// Leave the part with the rejected rows to the end of the restore.
     Postpone,
-    /// It loads all the rows that it can.
+    /// Load every row that the server accepts, and leave out the others.
     LeaveOut,
 }
 

@@ -196,7 +196,7 @@ async fn choose_site(
     let is_vacant = server.is_vacant(name).await?;
     let prepared = match server.find_prepared(name).await? {
         Some(prepared) => prepared,
-        // It has only the objects of the server's template.
+        // The database has only the objects of the server's template.
         None if is_vacant && !target.may_create_databases => {
             PreparedDatabase::read(&server.local_session(name).await?).await?
         }

@@ -48,10 +48,10 @@ pub(crate) use self::access::is_standby;
 
 /// A state that a standby may move to.
 struct NextState {
-    /// It has exactly one database.
+    /// The selection, which has exactly one database.
     selection: Selection,
     time: Timestamp,
-    /// Whether it is that of an LSN, and so later than `time`.
+    /// Whether the state was selected by an LSN. Its real time is then later than `time`.
     is_undated: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) async fn make_globals(
         }
     }
     create_tablespaces(session, &plan.statements, notes).await?;
-    // Whoever restores only the roles sets their passwords next.
+    // A user who restores only the roles sets the passwords next, so locked-out roles are not reported.
     if restore.job_options.globals == Globals::Only {
         return Ok(Vec::new());
     }

@@ -55,7 +55,7 @@ const PLACE: &str = "(SELECT n.nspname FROM pg_catalog.pg_namespace AS n WHERE n
 /// The checks that are removed after a violation.
 #[derive(Clone, Copy)]
 enum Removal {
-    /// Those that the server can validate again.
+    /// Only the checks that the server can validate again.
     AllButNested,
     All,
 }
@@ -217,7 +217,8 @@ impl WorkDatabase {
                     self.marks
                         .statement(&format!("check/{number:06}/validate"), Some(&validation)),
                 );
-                // One message is atomic, and may be a part of the caller's transaction.
+                // The statements go in one message, which is atomic and also works inside the caller's
+                // transaction.
                 run(session, context, &sql).await?;
                 number += 1;
             }

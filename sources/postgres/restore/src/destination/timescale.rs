@@ -61,7 +61,7 @@ impl WorkDatabase {
             ..Step::default()
         };
         self.marks.run_once(session, &step).await?;
-        // They would keep the previous mode.
+        // The spare sessions would keep the previous mode, so they are closed.
         self.spare_sessions().clear();
         Ok(())
     }

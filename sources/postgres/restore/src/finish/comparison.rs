@@ -216,7 +216,7 @@ async fn count(
     }
     let name = session.spelling().qualified(&target.schema, &target.table);
     let filter = layout.filter.as_deref().unwrap_or_default();
-    // One large table would leave the server's other cores idle.
+    // The count may use parallel workers. Otherwise one large table would leave the server's other cores idle.
     session
         .execute("RESET max_parallel_workers_per_gather")
         .await?;

@@ -196,7 +196,7 @@ pub(crate) async fn read_list(
 #[derive(Default)]
 pub(crate) struct LargeObjectRoles {
     pub(crate) owners: BTreeSet<String>,
-    /// Those that have a privilege on another role's object.
+    /// The roles that have a privilege on another role's object.
     pub(crate) grantees: BTreeSet<String>,
 }
 

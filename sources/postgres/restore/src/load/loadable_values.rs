@@ -16,11 +16,11 @@ const GEOMETRY: ValueShape = ValueShape::Scalar(ScalarKind::Geometry);
 /// How a column's values reach their table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Detour {
-    /// They are loaded as they are.
+    /// The values are loaded unchanged.
     None,
-    /// They are loaded as text, and cast.
+    /// The values are loaded as text, and then cast.
     Text,
-    /// They may have these placeholders, which are removed from their text.
+    /// The values may contain these placeholders, which are removed from their text.
     Placeholders(Vec<String>),
 }
 
@@ -49,7 +49,7 @@ impl Detour {
 /// Converts the rows of one table, so that the server accepts all their values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LoadableValues {
-    /// One for each column. Without any, rows stay as they are.
+    /// The shape of each column. If the list is empty, rows stay unchanged.
     shapes: Vec<ValueShape>,
 }
 

@@ -1,4 +1,4 @@
-//! Who may enter a standby, and what tells it from other databases.
+//! Controls which roles may use a standby, and tells a standby from other databases.
 
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;

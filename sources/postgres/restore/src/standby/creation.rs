@@ -95,7 +95,8 @@ async fn create_under(session: &Session, step: &SchemaStep, path: &str) -> Resul
     )))
 }
 
-/// Returns the ID of the current subtransaction. Only a row that it has written shows that.
+/// Returns the ID of the current subtransaction. The server shows that ID only in a row that the subtransaction
+/// has written.
 async fn read_subtransaction(session: &Session) -> Result<u32, Fault> {
     let table = Marks::of_standby().table();
     let sql = format!(

@@ -1,4 +1,5 @@
-//! The record of what a standby has. It is one of its marks, and changes with its rows.
+//! The position records which state a standby has. It is stored among the standby's marks, and changes in the
+//! same transaction as the rows.
 
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_log::commits::Commits;
@@ -30,7 +31,7 @@ const HASH_DIGITS: usize = 24;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StandbyPosition {
     version: u32,
-    /// The newest job that has kept it.
+    /// The newest job that has kept the standby current.
     pub(super) job: JobId,
     pub(super) is_delayed: bool,
     pub(super) reader: Option<String>,
@@ -44,33 +45,33 @@ pub(super) struct StandbyPosition {
     timeline: u32,
     pub(super) commits: Commits,
     pub(super) time: Timestamp,
-    /// The end of the last layer whose findings it has acted on.
+    /// The end of the last layer whose findings the standby has acted on.
     pub(super) layer_end: WalPosition,
     pub(super) tables: BTreeMap<Oid, TableRecord>,
-    /// Whose large objects it has, if it has any.
+    /// The state whose large objects the standby has, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) large_objects: Option<LargeObjectRecord>,
     pub(super) compared_at: Timestamp,
-    /// The last time that its job has tried to move it to.
+    /// The time of the last state to which the job has tried to move the standby.
     pub(super) offered: Option<Timestamp>,
 
-    /// The hash of its definitions.
+    /// The hash of the standby's definitions.
     pub(super) early_definitions: String,
-    /// The last object with a schema that was found to have them.
+    /// The name of the last stored schema that was found to have those definitions.
     pub(super) checked_schema: String,
     pub(super) is_outdated: bool,
     pub(super) blocker: Option<String>,
-    /// Which of the source's rows it lacks.
+    /// A sentence that says which of the source's rows the standby lacks.
     pub(super) shortfall: Option<String>,
 }
 
-/// Which of the source's tables a table of the standby has the rows of.
+/// Identifies the source's table whose rows a table of the standby has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TableRecord {
     /// The hash of its [`SourceTable`].
     pub(super) form: String,
     pub(super) file: FileNode,
-    /// Those of a complete point that has scanned it.
+    /// The table's copies, if a complete point has scanned the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) copies: Option<TableCopies>,
 }

@@ -137,7 +137,7 @@ impl<'a> StandbyPromotion<'a> {
             && let Ok(session) =
                 enter_standby(&self.resources.server, find_name(self.restore)?).await
         {
-            // The promotion's own error matters more.
+            // A failure to withdraw is ignored, so that the user sees the promotion's own error.
             let _ = promoters::withdraw(&session, self.restore.job).await;
         }
         promoted
@@ -222,7 +222,8 @@ impl<'a> StandbyPromotion<'a> {
             return self.take_last_step_alone(claimed).boxed().await;
         }
         match self.open_at_once(claimed).boxed().await {
-            // The last step may have brought many objects.
+            // The last step may have added too many objects to lock, so the step is repeated without the
+            // opening.
             Err(fault) if is_lock_table_full(&fault) => {}
             opened => return opened,
         }

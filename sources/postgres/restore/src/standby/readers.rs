@@ -20,7 +20,7 @@ const END_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const MAY_END: &str = "(pg_catalog.current_setting('is_superuser') = 'on' OR NOT r.rolsuper
     AND (pg_catalog.pg_has_role(r.oid, 'USAGE') OR pg_catalog.pg_has_role('pg_signal_backend', 'USAGE')))";
 
-/// It spares the launcher of pg_cron, which may not come back.
+/// Ends sessions, except for the launcher of pg_cron, which may not come back before the server restarts.
 const END_SESSIONS: &str = "SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a JOIN pg_catalog.pg_roles r ON r.oid = a.usesysid
     AND a.application_name <> 'pg_cron scheduler'";
 

@@ -60,7 +60,7 @@ impl RejectedRows {
         self.add_mixed(new.map(|(table, _)| *table).collect())
     }
 
-    /// Adds all mixed partitions to tables that include one.
+    /// Adds all mixed partitions to `tables`, if `tables` contains a mixed partition.
     pub(super) fn add_mixed(&self, mut tables: BTreeSet<Oid>) -> BTreeSet<Oid> {
         if !tables.is_disjoint(&self.mixed) {
             tables.extend(&self.mixed);

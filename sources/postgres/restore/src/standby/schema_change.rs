@@ -80,7 +80,7 @@ struct RehearsedChange {
     /// The statements that add labels to enums.
     labels: String,
     script: Script,
-    /// Those of the model.
+    /// The catalog facts of the model, which the changed standby must have too.
     facts: CatalogFacts,
     marks: Vec<(String, String)>,
 }
@@ -89,7 +89,7 @@ struct RehearsedChange {
 pub(super) struct SchemaChange<'a> {
     pub(super) resources: &'a Resources,
     pub(super) restore: &'a LoggedRestore,
-    /// It holds the position's lock.
+    /// The session that holds the position's lock.
     pub(super) session: &'a Session,
     pub(super) next: &'a NextState,
     pub(super) definitions: DatabaseSchema,
@@ -161,7 +161,8 @@ impl SchemaChange<'_> {
             .boxed()
             .await;
         scratch.drop_all().await?;
-        // Whoever ends this session to take the position also drops those databases. That needs no rebuild.
+        // A process that takes the position ends this session and drops the scratch databases. The empty
+        // statement reports the lost session first, so that such a failed rehearsal causes no rebuild.
         change(self.session, ";").await?;
         let rehearsed = rehearsed.map_err(demand_rebuild)?;
         self.commit_labels(&rehearsed.labels, position).await?;
@@ -277,8 +278,9 @@ impl SchemaChange<'_> {
         })
     }
 
-    /// No transaction can use a label that it has added. If the step then fails, the definitions are those of no
-    /// state, so that the next step changes them whatever its state is.
+    /// Commits new enum labels ahead of the step, because a transaction cannot use a label that it has added.
+    /// If the step then fails, the standby's definitions match no state. Their hash is therefore cleared, which
+    /// makes the next step change them in any case.
     async fn commit_labels(&self, sql: &str, position: &mut StandbyPosition) -> Result<(), Fault> {
         if sql.is_empty() {
             return Ok(());
@@ -317,7 +319,8 @@ impl SchemaChange<'_> {
         .map_err(demand_rebuild)
     }
 
-    /// An index over duplicates keeps its mark, because the model has no rows.
+    /// Replaces the marks that describe definitions with the model's marks. An index over duplicate keys keeps
+    /// its mark, because the model has no rows and cannot show that problem.
     async fn replace_marks(&self, new: &[(String, String)]) -> Result<(), Fault> {
         let marks = Marks::of_standby();
         let mut sql = format!(

@@ -1,7 +1,8 @@
 //! Moves a standby's rows to another state, in the caller's transaction.
 //!
-//! A table gets the increments that cover it. Any other is *unknown*: it is compared with the state, and gets
-//! the rows that differ. So a doubt costs time, and never leaves a wrong row.
+//! A table receives the increments that cover it. A table without such increments is *unknown*: the step compares
+//! that table with the state, and writes the rows that differ. The comparison is slow but always right, so the
+//! step falls back on it in every doubtful case.
 
 mod table_states;
 
@@ -32,7 +33,8 @@ use crate::resources::Resources;
 use crate::select::broken;
 use crate::{ComputedTable, Marks};
 
-/// Makes the server look up each staged key in its index. It has no statistics of them.
+/// Makes the server look up each staged key in the table's index. The planner has no statistics of the staged
+/// keys.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off";
 
 const USE_ANY_PLAN: &str = "SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on; SET LOCAL enable_mergejoin = on";
@@ -43,7 +45,8 @@ pub(super) struct Step<'a> {
     session: &'a Session,
     next: &'a NextState,
     layer_reader: &'a dyn LayerReader,
-    /// The same state with all of its log, once a table has needed that.
+    /// The state `next`, read again with its whole log. The step reads this only when a table needs the earlier
+    /// changes.
     whole: Option<NextState>,
     order: WriteOrder,
     tables: TableStates,
@@ -114,7 +117,8 @@ impl<'a> Step<'a> {
             self.distrust_mended(new_layers);
             Box::pin(self.apply_increments(position.known())).await?;
             Box::pin(self.apply_copies()).await?;
-            // The cause of a rejection may be gone.
+            // Tables that lack rejected rows are compared again, because the cause of the rejection may be
+            // gone.
             if self.is_promotion() || !new_layers.is_empty() {
                 for table in self.rejected.lacking.keys() {
                     self.tables.give_up(*table);
@@ -211,7 +215,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Gives each table the one of some increments that covers it.
+    /// Applies to each continued table the first of `increments` that covers the table.
     async fn apply(&mut self, increments: &[Increment]) -> Result<(), Fault> {
         for oid in self
             .order
@@ -318,7 +322,7 @@ impl<'a> Step<'a> {
             self.reload(&self.rejected.mixed.clone()).await?;
         }
         let snapshots = Box::pin(self.renew_rejecting(&known)).await?;
-        // A promotion reports all of them as problems.
+        // A promotion adds no notes here, because it later reports all missing rows as problems.
         for (table, note) in &self.rejected.lacking {
             if !known.contains_key(table) && !self.is_promotion() {
                 self.restore.notes.add(note.clone());
@@ -410,7 +414,8 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Acts on the checks of a table. A standby waits for an exact state, and a promotion names the table.
+    /// Acts on the result of a table's checks. A failed check fails an ordinary step, so the standby waits for
+    /// an exact state. A promotion goes on, and reports the table as a problem.
     fn judge(&self, checked: Result<(), Fault>) -> Result<(), Fault> {
         match checked {
             Err(fault) if self.is_promotion() => self

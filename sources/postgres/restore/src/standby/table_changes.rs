@@ -78,7 +78,7 @@ impl<'a> TableChanges<'a> {
         self.entry.net_rows
     }
 
-    /// Reading them blocks.
+    /// Returns the changes. The iterator blocks its thread.
     fn iterate(&self) -> impl Iterator<Item = Result<FoldEntry, Fault>> + Send + use<> {
         let (mut rows, count) = self.increment.rows_of(self.entry.layout.oid);
         let carrier = self.carrier.clone();
@@ -150,7 +150,7 @@ struct KeyConditions {
 }
 
 impl TableWriter<'_> {
-    /// After any other outcome, the table must be compared.
+    /// Writes a table's changes. Unless the outcome is `Applied`, the table must be compared afterwards.
     pub(super) async fn apply(self, changes: &TableChanges<'_>) -> Result<ApplyOutcome, Fault> {
         let written = self.attempt(Box::pin(self.write_changes(changes))).await?;
         let Some(net_rows) = written.flatten() else {

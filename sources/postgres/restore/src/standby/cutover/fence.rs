@@ -53,7 +53,7 @@ struct Table {
 struct TableTraits {
     may_lock: bool,
     may_read: bool,
-    /// Whether its rows move.
+    /// Whether the table's rows move to the new database.
     has_customers_rows: bool,
     /// Whether an extension or the provider has made it, so that the user cannot get more rights on it.
     is_given: bool,
@@ -257,7 +257,8 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    /// Checks that nothing has changed since it was raised. Its session would have ended with its locks.
+    /// Checks that nothing has changed since the fence was raised. The fence can lose its locks only with its
+    /// session.
     pub(super) async fn check_held(&self) -> Result<(), Fault> {
         self.check_quickly().await?;
         if sum_contents(&self.session).await? != self.contents {

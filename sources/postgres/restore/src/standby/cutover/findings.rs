@@ -11,7 +11,7 @@ pub struct Difference {
     /// What the user types to accept it, such as `password:app`. One cause may concern several roles.
     pub names: BTreeSet<String>,
     pub what: String,
-    /// The way to mend it. It may be empty.
+    /// The way to remove the difference. The text may be empty.
     pub remedy: String,
 }
 
@@ -57,7 +57,8 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Adds the findings that are new. Several databases of a server share those about its roles.
+    /// Adds the findings that are new. Findings about roles repeat, because the databases of a server share the
+    /// roles.
     pub fn merge(&mut self, other: Self) {
         for difference in other.differences {
             if !self.differences.contains(&difference) {

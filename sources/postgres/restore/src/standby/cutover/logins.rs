@@ -20,20 +20,20 @@ use crate::role_check::RoleForecast;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reception {
     Admitted,
-    /// It asks for a password, and the cutover has none.
+    /// The server asks for a password, and the cutover has none.
     Asked,
     WrongPassword,
-    /// It refuses the role for another reason, such as its rules for this machine.
+    /// The server refuses the role for another reason, such as its rules for connections from this machine.
     Refused,
 }
 
 /// What the catalogs show of a role's password on the new server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StoredPassword {
-    /// It has the hash that the old server has.
+    /// The password has the same hash as on the old server.
     Same,
     Missing,
-    /// It is hidden, or has another salt.
+    /// The hash is hidden or has another salt, so the passwords cannot be compared.
     Unknown,
 }
 
@@ -148,7 +148,7 @@ pub(super) async fn check(
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
         let (what, remedy) = match judge(presence, reception, stored) {
             LoginOutcome::Works => continue,
-            // It is tried once the role exists.
+            // The login is tried later, once the promotion has created the role.
             LoginOutcome::Unproved if login.is_some() && presence == Presence::WillBeCreated => {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! The database that a cutover leaves. Its name is that of today, whatever the backup calls it.
+//! The database that a cutover leaves. This module uses the database's present name, which may differ from the
+//! name in the backup.
 
 use holdfast_postgres_log::hold::PREFIX;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -21,7 +22,7 @@ const END_DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct OldDatabase {
     pub(super) server: RestoreServer,
-    /// It is in another database, because none can close itself.
+    /// A session in another database, because no session can close its own database.
     pub(super) outside: Session,
     pub(super) oid: Oid,
     pub(super) name: String,
@@ -78,7 +79,7 @@ impl OldDatabase {
         self.provider.profile().roles.has(role)
     }
 
-    /// Checks that the role can close it, and that its log is followed.
+    /// Checks that the role can close the database, and that a follower reads the database's log.
     pub(super) async fn check(&self) -> Result<(), Fault> {
         let role = quote(&self.outside.info().user);
         // A clone of the server has its identifier, but no follower.
@@ -175,8 +176,8 @@ impl OldDatabase {
         read_closing(&self.server.maintenance().await?, self.oid).await
     }
 
-    /// Closes it, and ends its sessions. The fence's session stays, and so do those of `spared_roles` that this role
-    /// may not end. Returns the transaction that has closed it.
+    /// Closes the database, and ends its sessions. The fence's session stays. A session of `spared_roles` stays
+    /// too, if this role may not end it. Returns the transaction that has closed the database.
     pub(super) async fn close(
         &self,
         new_place: &str,

@@ -25,12 +25,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval between two looks at whether the command still runs, while the job prepares.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// After so many states behind the standby, the collection is not the one that it follows.
+/// How often the collection may offer a state that the standby has passed. After that, the job concludes that
+/// the standby follows another collection.
 const MAX_STALE_STATES: u32 = 10;
 
 pub(crate) struct OrderedPromotion<'a> {
     resources: &'a Resources,
-    /// It is outside the transaction, and has the signal for the standby's job.
+    /// A session outside the promotion's transaction. This session holds the signal that stops the standby's
+    /// job.
     outside: Option<Session>,
     prepared: Option<PreparedPromotion>,
     progress: JobProgress,
@@ -82,7 +84,8 @@ fn explain_giving_up() -> Fault {
     .hint("run that command again, which also resumes the traffic that it may have paused")
 }
 
-/// Looks at the command first. If it has died, the order that is read afterwards is its last.
+/// Checks whether the command lives before reading the order. If the command has died, the order is then
+/// certainly its last.
 async fn read_order_and_react(
     session: &Session,
     job: JobId,
@@ -308,7 +311,7 @@ impl CutoverPromotion for OrderedPromotion<'_> {
             Err(fault) => fault,
         };
         self.prepared = None;
-        // The promotion's own error matters more.
+        // A failure to withdraw is ignored, so that the user sees the promotion's own error.
         let _ = promoters::withdraw(&outside, restore.job).await;
         if is_lock_table_full(&fault) {
             return Err(explain_locks(&outside, fault).await);

@@ -140,7 +140,7 @@ impl ServerPair {
             let Some(position) = position.filter(|position| position.system_id == system_id) else {
                 continue;
             };
-            // A delayed standby beside the other one is not meant for a move.
+            // If a database has two standbys, the cutover prefers the standby without a delay.
             if !position.is_delayed || !standbys.contains_key(&position.database) {
                 standbys.insert(position.database, database.name);
             }

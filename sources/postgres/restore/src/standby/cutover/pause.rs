@@ -53,7 +53,7 @@ pub(super) fn check_estimate(estimate: Duration, limit: Duration) -> Result<(), 
 #[derive(Debug)]
 pub(super) struct ArmedDatabase {
     posts: FencePosts,
-    /// It is in the old database, and keeps the follower hurrying.
+    /// A session in the old database, which keeps the follower hurrying.
     clock: Session,
     /// A data session in the old database.
     reader: Session,

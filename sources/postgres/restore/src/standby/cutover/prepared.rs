@@ -35,7 +35,7 @@ use crate::{Marks, RestoreReporter, TargetFacts};
 const VIEW_BUDGET: Duration = Duration::from_millis(200);
 
 pub(super) struct PreparedPromotion {
-    /// It is in the transaction.
+    /// The session with the promotion's open transaction.
     pub(super) session: Session,
     pub(super) position: StandbyPosition,
     late: LateDefinitions,
@@ -49,7 +49,7 @@ pub(super) struct PreparedPromotion {
     sequences: Vec<SequenceValue>,
     /// The notes so far. They only apply if the transaction commits.
     notes: Notes,
-    /// The texts of those that have been looked at.
+    /// The texts of the notes that [`Self::collect_notes`] has already handled.
     noted: Vec<String>,
     pub(super) findings: Findings,
     /// How long [`Self::finish`] has taken in a trial.
@@ -73,7 +73,8 @@ fn split_by_budget<T>(mut filled: Vec<(T, Duration)>, budget: Duration) -> (Vec<
     (quick, slow)
 }
 
-/// The marks of steps contain the numbers of their entries, so those count too.
+/// Hashes the definitions to create. The entries' numbers count too, because the marks of steps contain those
+/// numbers.
 fn hash_definitions(definitions: &DatabaseSchema) -> Result<String, Fault> {
     let entries = definitions.subset.entries.iter();
     let parts: Vec<_> = entries
@@ -208,7 +209,8 @@ impl PreparedPromotion {
         Ok(())
     }
 
-    /// Turns the new problems into differences. Those of the roles have been found more precisely.
+    /// Turns the new problems into differences. Problems of access are skipped, because the check of the roles
+    /// has already described them more precisely.
     fn collect_notes(&mut self) {
         for note in self.notes.take_all() {
             if self.noted.contains(&note.text) {
@@ -273,7 +275,7 @@ impl PreparedPromotion {
         Ok(())
     }
 
-    /// Adds what no step can follow. The rows must be those of `next`.
+    /// Adds the definitions after which no further step is possible. The rows must already be those of `next`.
     pub(super) async fn finish(
         &mut self,
         resources: &Resources,

@@ -1,4 +1,4 @@
-//! How far a cutover has come. It is one of the standby's marks.
+//! Records how far a cutover has come. The record is stored among the standby's marks.
 
 use holdfast_postgres_layer::catalog::{from_json, to_json};
 use holdfast_postgres_schema::sequences::SequenceValue;
@@ -18,11 +18,13 @@ pub(in crate::standby) enum CutoverRecord {
     /// The traffic may be paused. The old database may be closed, but its sessions may have gone on.
     Closing,
     Closed {
-        /// The state of this time has all its commits.
+        /// The state of this time has all commits of the old database.
         time: Timestamp,
-        /// The transaction that has closed it. After another, it may have been open again.
+        /// The transaction that has closed the old database. If another transaction has altered the database
+        /// since, the database may have been open again.
         version: String,
-        /// No lock stops a sequence, and an application may keep the numbers that it has drawn.
+        /// The last values of the sequences. The fence's locks do not stop a sequence, and an application may
+        /// keep the numbers that it has drawn.
         sequences: Vec<SequenceValue>,
     },
 }

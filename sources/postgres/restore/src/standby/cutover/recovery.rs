@@ -11,18 +11,18 @@ pub(super) enum StandbyStage {
     Closing,
     /// A cutover has closed the old database, when that had the state of this time.
     Closed(Timestamp),
-    /// Its promotion to that state has committed.
+    /// The standby's promotion to the state of this time has committed.
     Promoted(Timestamp),
-    /// It is promoted, and not by a cutover.
+    /// The standby was promoted without a cutover.
     PromotedAlone,
-    /// It is an ordinary database.
+    /// The former standby is an ordinary database.
     Finished,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OldStage {
     Open,
-    /// A cutover to this standby has closed it, and it has not been open since.
+    /// A cutover to this standby has closed the old database, which has not been open since.
     ClosedForMove,
     ClosedOtherwise,
 }
@@ -41,7 +41,7 @@ pub(super) enum Course {
     Start,
     /// Open the old database, resume the traffic, and then start.
     GoBack,
-    /// Promote the standby as of this time. Only one that has not committed could also go back.
+    /// Promote the standby as of this time. Going back is still possible until the promotion has committed.
     Promote {
         time: Timestamp,
         has_committed: bool,
@@ -77,11 +77,11 @@ pub(super) fn choose_course(standby: StandbyStage, old: OldStage) -> Course {
 /// What a cutover does first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
-    /// Nothing is left of an earlier one.
+    /// No earlier cutover has left anything.
     Start,
-    /// An earlier one may have paused the traffic, or closed some old databases.
+    /// An earlier cutover may have paused the traffic, or closed some old databases.
     GoBack,
-    /// An earlier one has closed all old databases with their last commits. What it has left must be completed.
+    /// An earlier cutover has closed all old databases with their last commits, and must be completed.
     Complete,
 }
 

@@ -15,7 +15,7 @@ use super::{Difference, Findings};
 use crate::role_check::RoleForecast;
 use crate::standby::promotion::late_definitions::stops_writes;
 
-/// With another value of one of these, the same statement reads or writes other data.
+/// The settings whose value changes which data a statement reads or writes.
 const VITAL: [&str; 13] = [
     "array_nulls",
     "bytea_output",
@@ -32,7 +32,7 @@ const VITAL: [&str; 13] = [
     "transform_null_equals",
 ];
 
-/// These only change formats, or end a statement that takes long.
+/// The settings that only change formats, or end a statement that takes long.
 const NOTABLE: [&str; 8] = [
     "extra_float_digits",
     "idle_in_transaction_session_timeout",

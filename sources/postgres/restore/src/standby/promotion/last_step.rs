@@ -26,7 +26,7 @@ use crate::standby::{
 pub(in crate::standby) struct ClaimedStandby {
     pub(in crate::standby) position: StandbyPosition,
     pub(in crate::standby) next: NextState,
-    /// It holds the position's lock, so that the standby does not move past that state.
+    /// The session that holds the position's lock, so that the standby does not move past `next`.
     guard: Option<Session>,
 }
 

@@ -51,7 +51,7 @@ pub(in crate::standby) struct LateDefinitions {
     pub(in crate::standby) reporter: RestoreReporter,
     target: TargetFacts,
     limits: IndexLimits,
-    /// It has the keys of the partitions instead of those in `keys`.
+    /// The steps to run. In place of each key in `keys`, the plan has the keys of the table's partitions.
     plan: Plan,
     keys: Vec<PartitionedKey>,
     /// The comments on indexes, constraints, triggers and the like, some of which only exist at the very end.

@@ -43,7 +43,7 @@ impl KeptObject<'_> {
 }
 
 pub(super) struct Guess<'a> {
-    /// Those with an old object come first, in its order.
+    /// The pairs with an old object come first, in the order of the old schema.
     pairs: Vec<Pair<'a>>,
     new_order: Vec<PairId>,
     replaced: BTreeSet<PairId>,

@@ -34,7 +34,7 @@ struct OwnColumn {
     older_rows: OlderValue,
 }
 
-/// A column's value in the rows that are older than it.
+/// A column's value in the rows that were written before the column was added.
 #[derive(PartialEq, Eq)]
 enum OlderValue {
     Null,
@@ -83,7 +83,7 @@ impl OwnTables {
 }
 
 pub(super) struct KeptRows<'a> {
-    /// Those before the change.
+    /// The source's objects before the change.
     pub(super) objects: &'a SourceObjects,
     pub(super) before: OwnTables,
     pub(super) after: OwnTables,

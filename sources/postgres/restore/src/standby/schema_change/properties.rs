@@ -26,13 +26,13 @@ fn is_tuning(undo: &str) -> bool {
 }
 
 pub(super) struct Property {
-    /// Its table, view or domain.
+    /// The table, view or domain that has the property.
     pub(super) owner: QualifiedName,
-    /// The statement that removes it.
+    /// The statement that removes the property.
     pub(super) undo: String,
-    /// Whether it may come with that of a parent table.
+    /// Whether the property may be inherited from a parent table.
     pub(super) is_inherited: bool,
-    /// Whether it may keep another object from being dropped.
+    /// Whether the property may keep another object from being dropped.
     pub(super) has_dependencies: bool,
 }
 
@@ -42,7 +42,7 @@ impl Property {
         is_tuning(&self.undo)
     }
 
-    /// Returns those of a whole database, by the statements that set them.
+    /// Returns all properties in a database, each under the statement that sets it.
     pub(super) async fn list(session: &Session) -> Result<BTreeMap<String, Self>, Fault> {
         let read = |row: &TextRow| Self {
             owner: QualifiedName::new(&row.text("schema"), &row.text("owner")),

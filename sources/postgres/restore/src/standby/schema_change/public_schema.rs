@@ -10,10 +10,11 @@ use crate::try_in_savepoint;
 
 const CONTEXT: &str = "cannot change the schema public";
 
-/// The first major version in which it belongs to the database's owner, and others cannot create objects in it.
+/// The first major version in which `public` belongs to the database's owner, and other roles cannot create
+/// objects there.
 const CLOSED_SINCE: u32 = 15;
 
-/// Makes it as it is in a restore. The database has no other objects.
+/// Gives the schema `public` the form that it has in a restore. The database must have no other objects.
 pub(super) async fn reset(session: &Session, facts: &DatabaseFacts) -> Result<(), Fault> {
     let sql = if !facts.has_public {
         "DROP SCHEMA IF EXISTS public"

@@ -33,7 +33,8 @@ async fn read_database_oid(session: &Session) -> Result<u32, Fault> {
     Ok(session.query_one(sql, &[]).await?.get(0))
 }
 
-/// It is one statement, because a promotion and the step that it has ended may both be doing this.
+/// Drops a database in a single statement, because a promotion and the step that it has ended may both be
+/// dropping the same database.
 async fn drop_database(session: &Session, name: &str) -> Result<(), Fault> {
     let sql = format!("DROP DATABASE IF EXISTS {} WITH (FORCE)", quote(name));
     run(session, "cannot drop the database of a rehearsal", &sql).await
@@ -99,7 +100,8 @@ impl<'a> ScratchDatabases<'a> {
         Ok(twin)
     }
 
-    /// The name is random, because a worker that has lost the position's lock may still be rehearsing.
+    /// Builds a scratch database. Its name is random, because a worker that has lost the position's lock may
+    /// still be rehearsing.
     async fn build(&mut self, plan: &Plan) -> Result<DatabaseRestore, Fault> {
         let SchemaChange {
             resources,

@@ -9,19 +9,19 @@ use crate::standby::table_writer::ApplyOutcome;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum TableState {
-    /// It has the rows of the next state, because no point has copied it since.
+    /// The table has the rows of the next state, because no point has copied the table since.
     Unchanged,
     /// All increments so far were exact.
     Continued,
-    /// The same, but changes were matched by their values. So an update may have left no trace.
+    /// All increments were applied, but rows were matched by their values. So an update may have left no trace.
     Matched,
-    /// A point has new copies of it. These are the old ones.
+    /// A point has new copies of the table. The variant holds the old copies.
     Scanned(TableCopies),
-    /// It has got the rows by which the copies differ, matched by their values.
+    /// The table has received the rows by which the copies differ, matched by their values.
     Copied,
-    /// It must be compared with the next state.
+    /// The table must be compared with the next state.
     Unknown,
-    /// The same, because it did not have the rows that it should have had.
+    /// The table must be compared, because it did not have the rows that it should have had.
     Drifted,
 }
 
@@ -100,7 +100,7 @@ impl TableStates {
         passing.map(|(table, _)| *table).collect()
     }
 
-    /// Has a table compared.
+    /// Marks a table for comparison with the next state.
     pub(super) fn give_up(&mut self, table: Oid) {
         if !self.get(table).is_unknown() {
             self.set(table, TableState::Unknown);

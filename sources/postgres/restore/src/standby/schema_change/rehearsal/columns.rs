@@ -17,7 +17,7 @@ const COLUMNS: &str = include_str!("columns.sql");
 struct ColumnDefinition {
     name: String,
     type_name: String,
-    /// These clauses are empty if it has none.
+    /// This clause and the next are empty if the column does not have them.
     collation: String,
     generation: String,
     not_null: bool,
