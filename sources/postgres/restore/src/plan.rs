@@ -54,7 +54,7 @@ pub use target_facts::{TargetFacts, may_create_databases};
 pub(crate) use target_facts::{roles, usable_tablespaces};
 
 /// The objects that a restore will create.
-pub struct ObjectPlan<'a> {
+pub(crate) struct ObjectPlan<'a> {
     /// The target server, including the roles that the restore will create.
     pub target: TargetFacts,
     /// The roles, memberships and tablespaces to create. They come first.
@@ -66,14 +66,14 @@ pub struct ObjectPlan<'a> {
 }
 
 /// A database to create or to add tables to.
-pub struct PlannedDatabase<'a> {
+pub(crate) struct PlannedDatabase<'a> {
     pub selected: &'a SelectedDatabase,
     pub definitions: DatabaseSchema,
     pub contents: PlannedContents,
 }
 
 /// The contents to create: a whole database, or tables in an existing one.
-pub enum PlannedContents {
+pub(crate) enum PlannedContents {
     Database(Box<DatabaseRestore>),
     Tables(Box<(TableRestore, TablePlan)>),
 }

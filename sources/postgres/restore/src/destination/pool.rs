@@ -35,7 +35,8 @@ pub(crate) fn run_on_sessions<'a, T, F>(
 where
     F: Future<Output = Result<(), Fault>> + Send + 'a,
 {
-    let mut items = items.into_iter().collect::<Vec<_>>().into_iter();
+    let items: Vec<_> = items.into_iter().collect();
+    let mut items = items.into_iter();
     let firsts: Vec<T> = items.by_ref().take(sessions.max(1)).collect();
     let shared = Arc::new(Mutex::new(items));
     let calls = firsts.into_iter().map(|first| {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// A database's definitions.
-pub struct DatabaseSchema {
+pub(crate) struct DatabaseSchema {
     /// All definitions, as in the backup.
     pub archive: Archive,
     /// The definitions to create, after adjustments.
@@ -29,7 +29,7 @@ pub struct DatabaseSchema {
 
 impl DatabaseSchema {
     /// Returns the steps that create the definitions.
-    pub fn steps(&self) -> Plan {
+    pub(crate) fn steps(&self) -> Plan {
         Plan::of(&self.subset, &self.options)
     }
 
