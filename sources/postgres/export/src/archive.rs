@@ -57,7 +57,7 @@ trait ArchiveFields: BufMut {
         self.put_number(
             bytes
                 .as_ref()
-                .map_or(-1, |it| i32::try_from(it.len()).unwrap_or(i32::MAX)),
+                .map_or(-1, |bytes| i32::try_from(bytes.len()).unwrap_or(i32::MAX)),
         );
         self.put_slice(&bytes.unwrap_or_default());
     }

@@ -97,7 +97,10 @@ impl Contents {
     /// Whether the database has an extension.
     #[must_use]
     pub fn has_extension(&self, name: &str) -> bool {
-        self.facts.extensions.iter().any(|it| it.name == name)
+        self.facts
+            .extensions
+            .iter()
+            .any(|extension| extension.name == name)
     }
 
     /// Whether the export is loaded with `standard_conforming_strings = off`, which functions may need.

@@ -19,7 +19,7 @@ fn write(bytes: &[u8], number: u64, offset: u64) -> Bytes {
     let mut frame = BytesMut::with_capacity(HEADER_BYTES + bytes.len());
     [bytes.len() as u64, number, offset]
         .into_iter()
-        .for_each(|it| frame.put_u64(it));
+        .for_each(|field| frame.put_u64(field));
     frame.put_slice(bytes);
     frame.freeze()
 }

@@ -65,7 +65,7 @@ impl TableData {
         let detours = values.list_detours(&layout.columns);
         let mut statement = String::new();
         let mut destination = name_destination(table, spelling);
-        if table.may_reject_binary || detours.iter().any(|it| *it != Detour::None) {
+        if table.may_reject_binary || detours.iter().any(|detour| *detour != Detour::None) {
             let halfway = format!("pg_temp.holdfast_rows_{}", layout.oid);
             statement = create_halfway(table, &detours, &halfway, spelling);
             destination = halfway;

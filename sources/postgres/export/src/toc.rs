@@ -184,10 +184,10 @@ impl<'a> TocBuilder<'a> {
                 EntryData::Rows(table),
             );
             (entry.oid, entry.schema) = (layout.oid, Some(layout.schema.clone()));
-            entry.owner = own.and_then(|it| it.owner.clone());
+            entry.owner = own.and_then(|relation| relation.owner.clone());
             // `pg_restore` takes the first one for the table.
             entry.needs = own
-                .map(|it| it.id)
+                .map(|relation| relation.id)
                 .into_iter()
                 .chain(last_of_extension)
                 .collect();
@@ -228,9 +228,9 @@ impl<'a> TocBuilder<'a> {
             );
             (entry.schema, entry.definition) =
                 (Some(sequence.schema.clone()), sequence.statements.clone());
-            entry.owner = own.and_then(|it| it.owner.clone());
+            entry.owner = own.and_then(|relation| relation.owner.clone());
             entry.needs = own
-                .map(|it| it.id)
+                .map(|relation| relation.id)
                 .into_iter()
                 .chain(load.copied())
                 .collect();
@@ -247,7 +247,7 @@ impl<'a> TocBuilder<'a> {
             .archive
             .entries
             .iter()
-            .filter(|it| matches!(it.kind(), Kind::View | Kind::MaterializedView))
+            .filter(|entry| matches!(entry.kind(), Kind::View | Kind::MaterializedView))
         {
             let mut needed: BTreeSet<_> = view
                 .needs

@@ -23,7 +23,7 @@ pub(crate) fn may_reject_binary(layout: &Layout, table: Option<&Entry>) -> bool 
     layout.generated.iter().any(|column| {
         let start = format!("\n    {} ", quote(column));
         // A table's definition leaves out the columns that it inherits.
-        let Some((_, rest)) = table.and_then(|it| it.definition.split_once(&start)) else {
+        let Some((_, rest)) = table.and_then(|entry| entry.definition.split_once(&start)) else {
             return true;
         };
         // Only built-in types have no schema.
@@ -58,15 +58,15 @@ fn find_named(name: &str, contents: &Contents) -> ValueShape {
             .as_deref()
             .and_then(|schema| name.strip_prefix(schema));
         matches!(entry.label.as_str(), "DOMAIN" | "TYPE")
-            && own.and_then(|it| it.strip_prefix('.')) == Some(&entry.name)
+            && own.and_then(|rest| rest.strip_prefix('.')) == Some(&entry.name)
     };
     if let Some(entry) = contents.archive.entries.iter().find(is_named) {
         return find_defined(entry, contents);
     }
     let mut extensions = contents.facts.extensions.iter();
-    let postgis = extensions.find(|it| it.name == "postgis");
+    let postgis = extensions.find(|extension| extension.name == "postgis");
     let kind = match name.rsplit_once('.') {
-        Some((schema, name)) if postgis.is_some_and(|it| it.schema == schema) => {
+        Some((schema, name)) if postgis.is_some_and(|postgis| postgis.schema == schema) => {
             ScalarKind::of_type(name)
         }
         Some(_) => None,
@@ -83,7 +83,10 @@ fn find_defined(entry: &Entry, contents: &Contents) -> ValueShape {
     if entry.label == "DOMAIN" {
         return find_shape(body, contents);
     }
-    let Some((fields, _)) = body.strip_prefix('(').and_then(|it| it.split_once("\n);")) else {
+    let Some((fields, _)) = body
+        .strip_prefix('(')
+        .and_then(|rest| rest.split_once("\n);"))
+    else {
         return ValueShape::Plain;
     };
     let fields = fields.split("\n\t").skip(1);

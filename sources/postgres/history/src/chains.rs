@@ -28,14 +28,14 @@ impl DatabaseHistory<'_> {
     fn kept_end(&self) -> WalPosition {
         self.windows
             .last()
-            .map_or(self.newest().end, |it| it.commits.end)
+            .map_or(self.newest().end, |window| window.commits.end)
     }
 
     /// Returns the last time whose changes it has.
     pub(crate) fn kept_until(&self) -> Timestamp {
         self.windows
             .last()
-            .map_or(self.newest().ended_at, |it| it.until)
+            .map_or(self.newest().ended_at, |window| window.until)
     }
 }
 
@@ -52,9 +52,10 @@ impl<'a> JoinedHistory<'a> {
         chosen: &'a DatabaseHistory<'a>,
         chains: &'a [Vec<DatabaseHistory<'a>>],
     ) -> Self {
-        let identify = |it: &DatabaseHistory<'_>| (it.newest().system_id, it.id);
+        let identify = |history: &DatabaseHistory<'_>| (history.newest().system_id, history.id);
         let all = chains.iter().flatten();
-        let mut histories = Vec::from_iter(all.filter(|it| identify(it) == identify(chosen)));
+        let mut histories =
+            Vec::from_iter(all.filter(|history| identify(history) == identify(chosen)));
         histories.dedup_by(|newer, older| {
             newer.kept_end() <= older.kept_end() && newer.kept_until() <= older.kept_until()
         });
@@ -63,8 +64,8 @@ impl<'a> JoinedHistory<'a> {
 
     /// Leaves out the chains before the newest one that has the changes at a time.
     pub(crate) fn starting_at(mut self, time: Timestamp) -> Self {
-        let has_time = |it: &&DatabaseHistory<'_>| {
-            (it.windows.iter()).any(|window| window.since <= time && time <= window.until)
+        let has_time = |history: &&DatabaseHistory<'_>| {
+            (history.windows.iter()).any(|window| window.since <= time && time <= window.until)
         };
         let first = self.histories.iter().rposition(has_time);
         self.histories.drain(..first.unwrap_or(0));
@@ -85,7 +86,10 @@ impl<'a> JoinedHistory<'a> {
 
     /// Returns the oldest chain that has the changes until a time, or else the last.
     pub(crate) fn reaching(&self, time: Timestamp) -> &'a DatabaseHistory<'a> {
-        let found = self.histories.iter().find(|it| time <= it.kept_until());
+        let found = self
+            .histories
+            .iter()
+            .find(|history| time <= history.kept_until());
         found.copied().unwrap_or_else(|| self.last())
     }
 
@@ -119,9 +123,12 @@ impl<'a> JoinedHistory<'a> {
 
     /// Lists each layer that a window follows.
     pub(crate) fn list_catalogs(&self) -> impl Iterator<Item = &'a DatabaseCatalog> {
-        self.histories
-            .iter()
-            .flat_map(|history| history.windows.iter().map(|it| history.catalog(it.place)))
+        self.histories.iter().flat_map(|history| {
+            history
+                .windows
+                .iter()
+                .map(|window| history.catalog(window.place))
+        })
     }
 
     /// See [`DatabaseHistory::list_layouts`].
@@ -143,7 +150,8 @@ impl<'a> JoinedHistory<'a> {
     /// Describes the parts of a period whose changes were not kept.
     pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
         let inside = self.histories.iter();
-        let mut holes = Vec::from_iter(inside.flat_map(|it| it.describe_holes(since, until)));
+        let mut holes =
+            Vec::from_iter(inside.flat_map(|history| history.describe_holes(since, until)));
         for (older, newer) in self.histories.iter().zip(&self.histories[1..]) {
             let full = newer.catalog(0);
             if older.kept_end() < full.end && since < full.ended_at && older.kept_until() < until {
@@ -175,7 +183,10 @@ impl Visitor for OwnCommits<'_> {
     }
 
     fn take(&mut self, transaction: TransactionSummary) {
-        if transaction.commit.is_none_or(|it| self.start.0 <= it) {
+        if transaction
+            .commit
+            .is_none_or(|commit| self.start.0 <= commit)
+        {
             self.visitor.take(transaction);
         }
     }

@@ -72,7 +72,7 @@ impl Projection {
             EarlierValue::Column(place) => row
                 .fields()
                 .nth(place)
-                .is_some_and(|it| it != Field::Unchanged),
+                .is_some_and(|field| field != Field::Unchanged),
             EarlierValue::Added(_) => true,
         })
     }
@@ -153,7 +153,9 @@ impl ColumnSet {
     const LAST: i16 = 60;
 
     pub(crate) fn of(attnums: impl IntoIterator<Item = i16>) -> Self {
-        let bits = attnums.into_iter().map(|it| 1 << it.clamp(0, Self::LAST));
+        let bits = attnums
+            .into_iter()
+            .map(|attnum| 1 << attnum.clamp(0, Self::LAST));
         Self(bits.fold(0, |all, bit| all | bit))
     }
 
@@ -224,7 +226,7 @@ impl TableDifference {
             std::ptr::addr_eq(chain.layer_reader, after.chain.layer_reader)
                 && earlier.has_base_of(&after.table)
         };
-        let on_same_base = after.filter(has_same_base).map(|it| &it.table);
+        let on_same_base = after.filter(has_same_base).map(|state| &state.table);
         let is_alike = |later: &&Arc<TableReader>| {
             earlier.layout.is_tracked()
                 && later.layout.is_tracked()
@@ -232,14 +234,14 @@ impl TableDifference {
                 && !projection.key.is_empty()
                 && !earlier.is_limited()
         };
-        builder.has_new_base = on_same_base.is_none_or(|it| it.base_objects() == 0);
+        builder.has_new_base = on_same_base.is_none_or(|later| later.base_objects() == 0);
         let scratch = builder.scratch.clone();
         let candidates = Candidates {
             builder,
             projection: projection.clone(),
             marker,
-            identities: [earlier, after.map_or(earlier, |it| &it.table)]
-                .map(|it| it.identity.clone()),
+            identities: [earlier, after.map_or(earlier, |state| &state.table)]
+                .map(|table| table.identity.clone()),
             side: Side::Before,
         };
         let filled = match on_same_base.filter(is_alike) {
@@ -255,7 +257,10 @@ impl TableDifference {
             },
         };
         match filled {
-            FilledSink::Exact(it) => scratch.blocking(move |_| it.builder.finish()).await.map(Ok),
+            FilledSink::Exact(candidates) => scratch
+                .blocking(move |_| candidates.builder.finish())
+                .await
+                .map(Ok),
             FilledSink::Inexact(mismatch) => Ok(Err(mismatch)),
         }
     }
@@ -411,7 +416,7 @@ async fn find_changed(
     mut candidates: Candidates,
 ) -> Result<FilledSink<Candidates>, Fault> {
     let own = scratch.clone();
-    let entries = states.map(|it| it.entries());
+    let entries = states.map(|state| state.entries());
     let comparing = move || {
         let mut needed = new_fold(&own, KeepVersions::Last, "needed")?;
         compare_changes(entries, &mut candidates, &mut needed)?;
@@ -577,7 +582,7 @@ impl Pairs {
             let fields = Vec::from_iter(
                 numbers
                     .iter()
-                    .map(|it| Field::Value(it))
+                    .map(|number| Field::Value(number))
                     .chain(row.fields()),
             );
             let op = Op::Put {

@@ -76,9 +76,10 @@ impl LabelChanges {
             written: written.iter().map(|row| row.get(2)).collect(),
         };
         let mut layers = history.layers.iter().filter(|_| is_exact);
-        let Some(layer) = layers.rfind(|it| {
-            it.relation(table)
-                .is_some_and(|it| it.standing.labels == *stamped)
+        let Some(layer) = layers.rfind(|layer| {
+            layer
+                .relation(table)
+                .is_some_and(|entry| entry.standing.labels == *stamped)
         }) else {
             return Ok(own);
         };
@@ -93,9 +94,9 @@ impl LabelChanges {
             let entry = archive
                 .entries
                 .iter()
-                .find(|it| it.oid == oid && it.label == "TYPE");
+                .find(|entry| entry.oid == oid && entry.label == "TYPE");
             let former = entry
-                .and_then(|it| parse_labels(&it.definition))
+                .and_then(|entry| parse_labels(&entry.definition))
                 .unwrap_or_default();
             let former = session.query(ENCODED, &[&former]).await?;
             let present = Vec::from_iter(rows.iter().filter(|row| find_xid(row).is_some()));
@@ -137,7 +138,7 @@ impl LabelChanges {
     pub(crate) fn is_taken(&self, field: Field<'_>) -> bool {
         match field {
             Field::Value(value) => {
-                (self.written.iter()).any(|it| memmem::find(value, it).is_some())
+                (self.written.iter()).any(|label| memmem::find(value, label).is_some())
             }
             Field::Null | Field::Unchanged => false,
         }

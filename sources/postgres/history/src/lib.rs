@@ -92,7 +92,7 @@ impl PostgresHistory {
             .server
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
-        let logs = Vec::from_iter(chains.iter().map(|it| it.whole_log()));
+        let logs = Vec::from_iter(chains.iter().map(|reader| reader.whole_log()));
         let began = self.env.clock.now();
         let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
         loop {
@@ -105,9 +105,10 @@ impl PostgresHistory {
             let until = undo.scope.until;
             let databases = || opened.iter().flatten();
             let is_reached = |own: &DatabaseHistory<'_>| {
-                databases().any(|it| it.id == own.id && until <= it.kept_until())
+                databases().any(|database| database.id == own.id && until <= database.kept_until())
             };
-            let is_awaited = databases().any(|it| it.will_reach(until) && !is_reached(it));
+            let is_awaited =
+                databases().any(|database| database.will_reach(until) && !is_reached(database));
             let is_behind = undo.commit.is_none() && is_awaited;
             let has_time = self.env.clock.monotonic() < deadline;
             if !(is_behind && has_time) {

@@ -120,7 +120,7 @@ impl DatabaseHistory<'_> {
         let passing = move || {
             events
                 .into_iter()
-                .try_for_each(|it| sink.take(it))
+                .try_for_each(|event| sink.take(event))
                 .map(|()| sink)
         };
         self.chain.scratch_dirs.env().blocking(passing).await
@@ -144,12 +144,12 @@ impl DatabaseHistory<'_> {
         };
         let scratch = self.chain.scratch_dirs.take().await?;
         let mut fold = scratch
-            .blocking(|it| new_fold(&it, KeepVersions::Last, "order"))
+            .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "order"))
             .await?;
         let mut truncations = Vec::new();
         for layout in &request.layouts {
             let entry = layer.relation(layout.oid);
-            if entry.is_none_or(|it| !it.layout.same_form(layout)) {
+            if entry.is_none_or(|entry| !entry.layout.same_form(layout)) {
                 continue;
             }
             let own = layer.catalog.truncations.iter();
@@ -162,11 +162,11 @@ impl DatabaseHistory<'_> {
             while let Some(batch) = batches.try_next().await? {
                 let entries = batch.iter().map(|row| read_version_row(row, layout));
                 let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
-                entries.retain(|it| is_wanted(it.version.position.commit));
+                entries.retain(|entry| is_wanted(entry.version.position.commit));
                 let adding = move |_| {
                     entries
                         .into_iter()
-                        .try_for_each(|it| fold.put(key_by_position(it)?))?;
+                        .try_for_each(|entry| fold.put(key_by_position(entry)?))?;
                     Ok(fold)
                 };
                 fold = scratch.blocking(adding).await?;
@@ -226,8 +226,9 @@ fn pass_versions<S: ChangeSink>(
     let mut read = || versions.next_entry()?.map(read_change).transpose();
     let mut next = read()?;
     loop {
-        let is_due =
-            |(_, at): &mut (_, ChangePosition)| next.as_ref().is_none_or(|it| *at < it.position);
+        let is_due = |(_, at): &mut (_, ChangePosition)| {
+            next.as_ref().is_none_or(|change| *at < change.position)
+        };
         if let Some((relation, position)) = truncations.pop_if(is_due) {
             sink.take(Event::Truncate(Truncation {
                 relations: vec![relation],
@@ -240,7 +241,7 @@ fn pass_versions<S: ChangeSink>(
         let Some(mut change) = std::mem::replace(&mut next, read()?) else {
             return Ok(sink);
         };
-        if let Some(moved) = next.take_if(|it| it.position == change.position) {
+        if let Some(moved) = next.take_if(|following| following.position == change.position) {
             change = RowChange {
                 old_key: Some(change.key),
                 ..moved

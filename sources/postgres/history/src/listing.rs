@@ -50,11 +50,10 @@ pub(crate) async fn list(
         }
         list.notes
             .extend(history.describe_holes(scope.since, scope.until));
-        let kept = history
-            .windows
-            .iter()
-            .filter(|it| it.since < it.until && it.overlaps(scope.since, scope.until));
-        list.kept_until = list.kept_until.max(kept.map(|it| it.until).max());
+        let kept = history.windows.iter().filter(|window| {
+            window.since < window.until && window.overlaps(scope.since, scope.until)
+        });
+        list.kept_until = list.kept_until.max(kept.map(|window| window.until).max());
     }
     if misfits.len() == databases.len() {
         list.notes.extend(misfits.pop());
@@ -82,7 +81,7 @@ impl Visitor for TransactionSelection<'_> {
             .test
             .ids
             .as_ref()
-            .is_some_and(|it| it.len() <= self.kept.len());
+            .is_some_and(|ids| ids.len() <= self.kept.len());
         self.test.may_be_in(part) && !has_all && !lowest.is_some_and(is_too_old)
     }
 
@@ -94,10 +93,13 @@ impl Visitor for TransactionSelection<'_> {
     ) -> bool {
         let filter = self.test.filter;
         // Among transactions of one size, any will do.
-        let weights = named.iter().filter_map(|it| self.test.weigh(it));
-        let weights = weights.chain(self.kept.iter().map(|it| it.weight));
+        let weights = named
+            .iter()
+            .filter_map(|transaction| self.test.weigh(transaction));
+        let weights = weights.chain(self.kept.iter().map(|listed| listed.weight));
         let is_outweighed = |most| {
-            filter.is_by_size && weights.filter(|it| *it >= most).count() >= filter.limit as usize
+            filter.is_by_size
+                && weights.filter(|weight| *weight >= most).count() >= filter.limit as usize
         };
         self.test
             .weigh_others(others, part)
@@ -114,7 +116,9 @@ impl Visitor for TransactionSelection<'_> {
             summary,
             weight: if filter.is_by_size { weight } else { 0 },
         };
-        let place = self.kept.partition_point(|it| it.rank() > listed.rank());
+        let place = self
+            .kept
+            .partition_point(|kept| kept.rank() > listed.rank());
         self.kept.insert(place, listed);
         self.kept.truncate(filter.limit as usize);
     }

@@ -22,19 +22,21 @@ impl TablePatterns {
             database: history.last().name.clone(),
             patterns: patterns
                 .iter()
-                .map(|it| it.parse())
+                .map(|pattern| pattern.parse())
                 .collect::<Result<_, _>>()?,
             others: BTreeSet::new(),
         };
         let catalogs = history.list_catalogs();
-        for catalog in catalogs.filter(|it| !patterns.is_empty() && !it.partitions.is_empty()) {
+        for catalog in
+            catalogs.filter(|catalog| !patterns.is_empty() && !catalog.partitions.is_empty())
+        {
             let partitions = Partitions::new(catalog);
             for layout in catalog.relations.iter().map(|entry| &entry.layout) {
                 if own.has(&layout.qualified_name()) {
                     let names = partitions
                         .of(layout.oid)
                         .into_iter()
-                        .map(|it| it.layout.qualified_name());
+                        .map(|partition| partition.layout.qualified_name());
                     own.others.extend(names);
                 }
             }
@@ -62,7 +64,7 @@ impl TablePatterns {
     /// Whether a pattern matches a table.
     pub(crate) fn has(&self, table: &QualifiedName) -> bool {
         let parts = [self.database.as_str(), &table.schema, &table.name];
-        self.others.contains(table) || self.patterns.iter().any(|it| it.matches(&parts))
+        self.others.contains(table) || self.patterns.iter().any(|pattern| pattern.matches(&parts))
     }
 
     /// Like [`Self::has`], but no pattern at all selects every table.
@@ -76,6 +78,7 @@ impl TablePatterns {
 
     /// Whether it selects any table that a summary may mean by a name.
     pub(crate) fn may_select(&self, printed: &str) -> bool {
-        self.patterns.is_empty() || QualifiedName::list_readings(printed).any(|it| self.has(&it))
+        self.patterns.is_empty()
+            || QualifiedName::list_readings(printed).any(|table| self.has(&table))
     }
 }

@@ -63,18 +63,18 @@ impl RowStep {
 fn find_columns(rows: &RowFilter, layout: &Layout) -> Vec<usize> {
     let places = 0..layout.columns.len();
     places
-        .filter(|it| rows.columns.contains(&layout.columns[*it].name))
+        .filter(|place| rows.columns.contains(&layout.columns[*place].name))
         .collect()
 }
 
 /// Gives the columns of a layout the names that they have in another one of its table.
 fn rename_columns(layout: &Layout, other: &Layout) -> Layout {
     let mut renamed = layout.clone();
-    let is_taken = |name: &String| layout.columns.iter().any(|it| it.name == *name);
+    let is_taken = |name: &String| layout.columns.iter().any(|column| column.name == *name);
     for column in &mut renamed.columns {
         if let Some((_, own)) = other
             .column(column.attnum)
-            .filter(|(_, it)| !is_taken(&it.name))
+            .filter(|(_, counterpart)| !is_taken(&counterpart.name))
         {
             column.name.clone_from(&own.name);
         }
@@ -91,10 +91,11 @@ pub(crate) async fn find_matches(
     let rows = &test.filter.rows;
     let mut ranges = ChangedRanges::default();
     let mut names = BTreeSet::new();
-    let mut note = |it: TransactionSummary| {
-        ranges.add(&it);
+    let mut note = |transaction: TransactionSummary| {
+        ranges.add(&transaction);
         names.extend(
-            it.tables
+            transaction
+                .tables
                 .into_keys()
                 .filter(|name| test.tables.may_select(name)),
         );
@@ -108,7 +109,7 @@ pub(crate) async fn find_matches(
     let mut tested = BTreeMap::new();
     for name in &names {
         let table = Box::pin(search.test_table(history, name, ranges.0.get(name))).await?;
-        tested.extend(table.map(|it| (name.clone(), it)));
+        tested.extend(table.map(|table| (name.clone(), table)));
     }
     let needs_update = !rows.columns.is_empty()
         || search
@@ -125,7 +126,7 @@ pub(crate) async fn find_matches(
                     || table
                         .commits
                         .iter()
-                        .any(|it| it.contains(&WalPosition(commit)))
+                        .any(|range| range.contains(&WalPosition(commit)))
             });
             let may_pass = !needs_update || counts.updated > 0 || transaction.commit.is_none();
             if may_pass && !is_read {
@@ -135,16 +136,18 @@ pub(crate) async fn find_matches(
     };
     test.pass_all(history, &mut count_unread).await?;
     let misfit = (tested.is_empty() && !names.is_empty()).then(|| {
-        let objection = search.condition.and_then(|it| it.objection);
+        let objection = search.condition.and_then(|condition| condition.objection);
         let lack = || {
             format!(
                 "no changed table has a column {}",
                 rows.columns.join(" or ")
             )
         };
-        objection.map_or_else(lack, |it| it.message)
+        objection.map_or_else(lack, |objection| objection.message)
     });
-    let unread = tested.into_iter().filter(|(_, it)| it.unread.count > 0);
+    let unread = tested
+        .into_iter()
+        .filter(|(_, table)| table.unread.count > 0);
     let unread = unread.map(|(name, table)| {
         let why = table
             .why
@@ -178,8 +181,8 @@ impl RowSearch<'_> {
     ) -> Result<Option<TestedTable>, Fault> {
         let named = history
             .list_layouts()
-            .filter(|it| it.display_name() == name);
-        let oids = BTreeSet::from_iter(named.map(|it| it.oid));
+            .filter(|layout| layout.display_name() == name);
+        let oids = BTreeSet::from_iter(named.map(|layout| layout.oid));
         let mut tested = TestedTable::default();
         let mut fits = oids.is_empty();
         for oid in oids {
@@ -187,10 +190,10 @@ impl RowSearch<'_> {
             if let Some(commits) = commits {
                 stretches = TableStretches::find(history, oid, commits).await?.0;
             }
-            let layouts = history.list_layouts().filter(|it| it.oid == oid);
+            let layouts = history.list_layouts().filter(|layout| layout.oid == oid);
             let mut layouts =
                 Vec::from_iter(layouts.chain(stretches.iter().map(TableStretch::layout)));
-            layouts.dedup_by_key(|it| &it.columns);
+            layouts.dedup_by_key(|layout| &layout.columns);
             let Some(fitting) = self.find_fitting(layouts).await? else {
                 continue;
             };
@@ -266,13 +269,13 @@ impl RowSearch<'_> {
         let mut kinds = Vec::from_iter(
             ChangeKind::ALL
                 .into_iter()
-                .filter(|it| self.test.counts(*it)),
+                .filter(|kind| self.test.counts(*kind)),
         );
         if layout.is_multiset() && self.test.counts(ChangeKind::Update) {
             kinds.push(ChangeKind::Insert);
         }
         // Only an update has an old row. Nulls in its place would meet some conditions.
-        kinds.retain(|it| !needs_old_row || *it == ChangeKind::Update);
+        kinds.retain(|kind| !needs_old_row || *kind == ChangeKind::Update);
         let named = match &self.condition {
             Some(condition) => Some(Box::pin(condition.choose_values(stretch, layout)).await?),
             None => None,
@@ -280,7 +283,9 @@ impl RowSearch<'_> {
         let scratch = stretch.history.chain.scratch_dirs.take().await?;
         let testing = move |scratch| {
             let mut commits = BTreeSet::new();
-            let mut rows = named.map(|it| StepRows::new(&scratch, it)).transpose()?;
+            let mut rows = named
+                .map(|values| StepRows::new(&scratch, values))
+                .transpose()?;
             trails.pass_steps(&mut |step| {
                 if kinds.contains(&step.kind())
                     && (columns.is_empty() || step.changes_any(&columns))

@@ -164,7 +164,7 @@ pub(crate) async fn find(
     for window in history
         .windows
         .iter()
-        .filter(|it| !it.commits.is_empty() && it.overlaps(scope.since, scope.until))
+        .filter(|window| !window.commits.is_empty() && window.overlaps(scope.since, scope.until))
     {
         let mut is_whole = true;
         for namesake in list_namesakes(history, table) {
@@ -252,7 +252,10 @@ fn find_table<'a, 'b>(
     let mut found = BTreeMap::new();
     for history in databases {
         let patterns = TablePatterns::new(&JoinedHistory::of(history), &query.scope.tables)?;
-        for layout in history.list_layouts().filter(|it| it.handling.has_rows()) {
+        for layout in history
+            .list_layouts()
+            .filter(|layout| layout.handling.has_rows())
+        {
             if patterns.has(&layout.qualified_name()) {
                 found.insert((&history.name, layout.qualified_name()), (history, layout));
             }
@@ -307,7 +310,8 @@ async fn read_key(
     search_path: &str,
 ) -> Result<(Key, bool), Fault> {
     let wrong_columns = || {
-        let columns = Vec::from_iter(layout.key_columns().map(|it| it.name.as_str())).join(", ");
+        let columns =
+            Vec::from_iter(layout.key_columns().map(|column| column.name.as_str())).join(", ");
         Fault::invalid(format!(
             "the key of {} is ({columns})",
             layout.display_name()
@@ -337,7 +341,9 @@ async fn read_key(
     for (column, text) in layout.key_columns().zip(texts) {
         parts.push(values.read(column, text).await?);
     }
-    let key = Key::join(&Vec::from_iter(parts.iter().map(|it| Some(it.as_slice()))))?;
+    let key = Key::join(&Vec::from_iter(
+        parts.iter().map(|part| Some(part.as_slice())),
+    ))?;
     Ok((key, !is_loose || stored.is_some()))
 }
 

@@ -21,7 +21,7 @@ impl SameValues {
     pub(crate) fn of(columns: &[Column], catalog: &DatabaseCatalog) -> Self {
         let find_shape = |column| ValueShape::of_column(column, catalog.shapes.as_ref());
         let mut shapes = Vec::from_iter(columns.iter().map(find_shape));
-        if shapes.iter().all(|it| *it == ValueShape::Plain) {
+        if shapes.iter().all(|shape| *shape == ValueShape::Plain) {
             shapes.clear();
         }
         Self { shapes }

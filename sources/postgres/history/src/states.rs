@@ -41,11 +41,12 @@ impl WholeState {
     /// Whether it includes a transaction.
     pub(crate) fn has(&self, transaction: &TransactionSummary) -> bool {
         let commit = transaction.commit.map(WalPosition);
-        commit.is_some_and(|it| self.has_commit(it, transaction.number))
+        commit.is_some_and(|commit| self.has_commit(commit, transaction.number))
     }
 
     pub(crate) fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
-        let is_seen = |(_, snapshot): &(_, SnapshotIds)| number.is_some_and(|it| snapshot.sees(it));
+        let is_seen =
+            |(_, snapshot): &(_, SnapshotIds)| number.is_some_and(|xid| snapshot.sees(xid));
         commit < self.end && self.point.as_ref().is_none_or(is_seen)
     }
 }
@@ -107,7 +108,7 @@ impl DatabaseHistory<'_> {
                 let taken_at = layer
                     .definitions
                     .as_ref()
-                    .map_or(layer.ended_at, |it| it.taken_at);
+                    .map_or(layer.ended_at, |definitions| definitions.taken_at);
                 (
                     Hlc::at(at).into(),
                     at == layer.ended_at,
@@ -158,7 +159,7 @@ impl DatabaseHistory<'_> {
         let segments = Vec::from_iter(
             self.windows
                 .iter()
-                .flat_map(|it| it.segments.iter().flatten())
+                .flat_map(|window| window.segments.iter().flatten())
                 .copied(),
         );
         let mut low = 0;
@@ -175,8 +176,8 @@ impl DatabaseHistory<'_> {
         }
         let (late, early): (Vec<_>, Vec<_>) = states.into_iter().partition(is_late);
         Ok([
-            early.into_iter().max_by_key(|it| it.time),
-            late.into_iter().min_by_key(|it| it.time),
+            early.into_iter().max_by_key(|state| state.time),
+            late.into_iter().min_by_key(|state| state.time),
         ])
     }
 
@@ -189,12 +190,12 @@ impl DatabaseHistory<'_> {
         let mut segments = self
             .windows
             .iter()
-            .flat_map(|it| it.segments.iter().flatten());
+            .flat_map(|window| window.segments.iter().flatten());
         let Some(segment) = segments.find(|id| id.until >= time) else {
             return Ok(state.time);
         };
         let period = QuietPeriod::read(self.chain.log, self.id, *segment).await?;
-        let is_same = period.is_some_and(|it| it.joins(state.time, time));
+        let is_same = period.is_some_and(|period| period.joins(state.time, time));
         Ok(if is_same { time } else { state.time })
     }
 
@@ -273,7 +274,7 @@ impl DatabaseHistory<'_> {
                     found[usize::from(is_late)] = entry.map(|entry| WholeTable { state, entry });
                     is_late
                 }
-                other => other.is_some_and(|it| it.place > place),
+                other => other.is_some_and(|state| state.place > place),
             };
             if is_late {
                 high = middle;
@@ -293,7 +294,7 @@ impl DatabaseHistory<'_> {
         let mut segments = self
             .windows
             .iter()
-            .flat_map(|it| it.segments.iter().flatten());
+            .flat_map(|window| window.segments.iter().flatten());
         let Some(last) = segments.rfind(|id| id.until < time) else {
             return Ok(None);
         };
@@ -303,7 +304,7 @@ impl DatabaseHistory<'_> {
             .schema
             .relations
             .remove(&table)
-            .and_then(|it| it.stamp))
+            .and_then(|relation| relation.stamp))
     }
 
     /// Opens a table for reading. The inner error says why the state lacks its rows.
@@ -321,7 +322,9 @@ impl DatabaseHistory<'_> {
         keys: Option<KeySet>,
     ) -> Result<Result<Arc<TableReader>, String>, Fault> {
         let oid = table.entry.layout.oid;
-        let mut states = self.select_whole(&table.state, &|it| it.oid == oid).await?;
+        let mut states = self
+            .select_whole(&table.state, &|layout| layout.oid == oid)
+            .await?;
         let Some(relation) = states.state.relation(oid) else {
             let why = states.gaps.pop_first().map(|(_, why)| why);
             return Ok(Err(
@@ -368,7 +371,10 @@ impl DatabaseHistory<'_> {
             (catalog.timeline, catalog.end) == (segment.timeline, details.base_end)
                 && catalog.ended_at < point.time
         };
-        let place = self.layers.iter().rposition(|it| is_base(&it.catalog));
+        let place = self
+            .layers
+            .iter()
+            .rposition(|layer| is_base(&layer.catalog));
         Ok(place.map(|place| WholeState {
             time: point.time,
             end: WalPosition(point.end),

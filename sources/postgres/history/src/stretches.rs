@@ -59,7 +59,9 @@ impl<'a> TableStretches<'a> {
             for next in found {
                 let layout = next.layout();
                 if !layout.is_tracked() && !layout.is_multiset()
-                    || mismatches.iter().any(|it| next.is_marked_by(it))
+                    || mismatches
+                        .iter()
+                        .any(|mismatch| next.is_marked_by(mismatch))
                 {
                     continue;
                 }
@@ -101,7 +103,7 @@ impl<'a> TableStretches<'a> {
     pub(crate) fn has(&self, commit: u64) -> bool {
         self.0
             .iter()
-            .any(|it| it.commits.contains(&WalPosition(commit)))
+            .any(|stretch| stretch.commits.contains(&WalPosition(commit)))
     }
 }
 
@@ -178,7 +180,7 @@ impl<'a> OwnWindow<'a> {
             let Some(id) = segments.get(last) else { break };
             let state = SegmentState::including(history.chain.log, history.id, *id, end).await?;
             let previous_end = WalPosition(id.start.min(end.0 - 1));
-            let Some(now) = state.map(|it| it.description) else {
+            let Some(now) = state.map(|state| state.description) else {
                 end = previous_end;
                 continue;
             };
@@ -190,8 +192,8 @@ impl<'a> OwnWindow<'a> {
                 end = previous_end;
                 continue;
             }
-            let fits = |it: &WholeTable| {
-                has_own_lines(&it.entry, it.state.end, history.catalog(place), &now)
+            let fits = |base: &WholeTable| {
+                has_own_lines(&base.entry, base.state.end, history.catalog(place), &now)
             };
             let mut base = history.find_in_layer(place, table).filter(fits);
             if base.is_none() {
@@ -200,7 +202,7 @@ impl<'a> OwnWindow<'a> {
                     .await?
                     .filter(fits);
             }
-            match base.filter(|it| it.state.end < end) {
+            match base.filter(|base| base.state.end < end) {
                 Some(base) => {
                     let start = base.state.end;
                     found.push(self.begin(base, end));
@@ -225,12 +227,13 @@ impl<'a> OwnWindow<'a> {
             .schema
             .relations
             .get(&table)
-            .and_then(|it| Some((it, it.stamp.as_ref()?)))
+            .and_then(|relation| Some((relation, relation.stamp.as_ref()?)))
         else {
             return Ok(None);
         };
         let is_as_now = |then: &RelationState| {
-            let continues = |it| stamp.has_definition_of(it) && stamp.is_in_log_since(it);
+            let continues =
+                |earlier| stamp.has_definition_of(earlier) && stamp.is_in_log_since(earlier);
             (&then.schema, &then.name) == (&now.schema, &now.name)
                 && then.stamp.as_ref().is_some_and(continues)
         };
@@ -310,7 +313,7 @@ impl TableStretch<'_> {
             && !mismatch.is_of_carried
             && mismatch
                 .equal
-                .is_none_or(|it| it.position < self.commits.end.0)
+                .is_none_or(|equal| equal.position < self.commits.end.0)
             && self.commits.start.0 < mismatch.mended.position
     }
 
@@ -333,7 +336,12 @@ impl TableStretch<'_> {
                 layouts,
                 bound,
                 commits: window.commits.start..window.commits.end.min(self.commits.end),
-                is_wanted: &|it| !self.base.state.has_commit(it.commit, Some(it.xid)),
+                is_wanted: &|transaction| {
+                    !self
+                        .base
+                        .state
+                        .has_commit(transaction.commit, Some(transaction.xid))
+                },
                 reshaped: Reshaped::Nothing,
             };
             trails = history.read_lines(window, &request, trails).await?;

@@ -327,7 +327,7 @@ impl RowTrails {
                 copies: 0,
                 position: ChangePosition::default(),
             };
-            while let Some(entry) = next.take_if(|it| it.version.key == trail.id) {
+            while let Some(entry) = next.take_if(|entry| entry.version.key == trail.id) {
                 self.truncate(&mut trail, Some(entry.version.position), take_step)?;
                 let step = self.apply(&mut trail, entry)?;
                 if step.position.commit != WalPosition::ZERO
@@ -352,11 +352,13 @@ impl RowTrails {
         before: Option<ChangePosition>,
         take: StepSink<'_>,
     ) -> Result<(), Fault> {
-        let next = self.truncations.partition_point(|it| *it <= trail.position);
+        let next = self
+            .truncations
+            .partition_point(|truncation| *truncation <= trail.position);
         let due = self
             .truncations
             .get(next)
-            .filter(|it| before.is_none_or(|before| **it < before));
+            .filter(|truncation| before.is_none_or(|before| **truncation < before));
         let Some(position) = due.copied() else {
             return Ok(());
         };

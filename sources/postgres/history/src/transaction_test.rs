@@ -51,7 +51,7 @@ impl<'a> TransactionTest<'a> {
         Ok(Self {
             filter,
             tables,
-            ids: Some(ids).filter(|it| !it.is_empty()),
+            ids: Some(ids).filter(|ids| !ids.is_empty()),
         })
     }
 
@@ -112,7 +112,7 @@ impl<'a> TransactionTest<'a> {
         let weight = self
             .weigh_rows(&summary.tables)
             .max(self.weigh_schema(&summary.schema));
-        weight.filter(|it| *it >= self.filter.min_rows)
+        weight.filter(|weight| *weight >= self.filter.min_rows)
     }
 
     /// Whether a part may have a transaction that passes, given the range of their numbers.

@@ -159,7 +159,7 @@ impl<'a> ValueConverter<'a> {
         let mut value = BytesMut::new();
         // Anything else may be a spelling that only the server knows, or lack the column's scale.
         let is_canonical = |value: &[u8]| {
-            show_value(column.type_oid, value, self.is_utf8).is_some_and(|it| it == *text)
+            show_value(column.type_oid, value, self.is_utf8).is_some_and(|shown| shown == *text)
         };
         let own = Scalar::of_type(column.type_oid)
             .put(text.as_bytes(), &mut value)
@@ -198,7 +198,7 @@ impl<'a> ValueConverter<'a> {
         search_path: &str,
     ) -> Option<Vec<String>> {
         let session = self.session().await?;
-        let names = Vec::from_iter(layout.key_columns().map(|it| quote(&it.name)));
+        let names = Vec::from_iter(layout.key_columns().map(|column| quote(&column.name)));
         let texts = Vec::from_iter(
             names
                 .iter()

@@ -63,7 +63,7 @@ impl HistoryPart {
         }
         if transaction
             .commit
-            .is_none_or(|it| self.commits.contains(&WalPosition(it)))
+            .is_none_or(|commit| self.commits.contains(&WalPosition(commit)))
         {
             visitor.take(transaction);
         }
@@ -170,8 +170,8 @@ impl DatabaseHistory<'_> {
                 // Its writer may have started later, or earlier than the window.
                 let rollup = details
                     .rollup
-                    .filter(|it| it.window == part.commits && it.since == part.since);
-                if !rollup.is_some_and(|it| part.pass_summary(&it.summary, visitor)) {
+                    .filter(|rollup| rollup.window == part.commits && rollup.since == part.since);
+                if !rollup.is_some_and(|rollup| part.pass_summary(&rollup.summary, visitor)) {
                     self.walk_segments(block, visitor).await?;
                 }
             }
@@ -196,7 +196,7 @@ impl DatabaseHistory<'_> {
                     || is_whole
                         && summary
                             .as_ref()
-                            .is_some_and(|it| part.pass_summary(it, visitor))
+                            .is_some_and(|summary| part.pass_summary(summary, visitor))
                 {
                     continue;
                 }
@@ -223,10 +223,10 @@ impl DatabaseHistory<'_> {
         let layer = self
             .layers
             .iter()
-            .rfind(|it| it.catalog.end <= part.commits.start);
+            .rfind(|layer| layer.catalog.end <= part.commits.start);
         let layouts = layer
             .into_iter()
-            .flat_map(|it| &it.catalog.relations)
+            .flat_map(|layer| &layer.catalog.relations)
             .map(|entry| &entry.layout);
         let mut counter = TransactionCounter::knowing(layouts);
         let stored = self.chain.log.changes(self.id, vec![id]);
@@ -258,7 +258,7 @@ impl DatabaseHistory<'_> {
                 let transactions = stored.read(layer.layer, self.chain.layer_reader).await?;
                 transactions
                     .into_iter()
-                    .for_each(|it| part.pass(it, visitor));
+                    .for_each(|transaction| part.pass(transaction, visitor));
             }
         }
         if !layer.catalog.transactions.is_empty() || layer.catalog.commit_times.is_empty() {
@@ -267,8 +267,8 @@ impl DatabaseHistory<'_> {
         for times in layer.catalog.commit_times.iter().rev() {
             let counted = self.count_versions(layer, times).await?.into_values();
             counted
-                .filter(|it| !it.tables.is_empty())
-                .for_each(|it| whole.pass(it, visitor));
+                .filter(|transaction| !transaction.tables.is_empty())
+                .for_each(|transaction| whole.pass(transaction, visitor));
         }
         Ok(Some(format!(
             "an earlier release wrote the backup of database {} that ends at {}: its insertions are counted as updates",

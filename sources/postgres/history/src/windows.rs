@@ -66,7 +66,7 @@ impl<'a> DatabaseHistory<'a> {
         let names = Vec::from_iter(all.values().filter_map(name));
         let mut databases = Vec::new();
         for layers in all.into_values() {
-            let Some(newest) = layers.last().map(|it| &it.catalog) else {
+            let Some(newest) = layers.last().map(|layer| &layer.catalog) else {
                 continue;
             };
             let id = newest.relation_id(Oid(0));
@@ -78,7 +78,11 @@ impl<'a> DatabaseHistory<'a> {
             {
                 continue;
             }
-            let others = names.iter().filter(|it| **it != name).cloned().collect();
+            let others = names
+                .iter()
+                .filter(|other| **other != name)
+                .cloned()
+                .collect();
             let mut database = Self {
                 chain,
                 id,
@@ -123,7 +127,10 @@ impl<'a> DatabaseHistory<'a> {
     /// Whether its log is about to reach a time.
     pub(crate) fn will_reach(&self, time: Timestamp) -> bool {
         self.windows.last().is_some_and(|last| {
-            let is_followed = last.segments.as_ref().is_some_and(|it| !it.is_empty());
+            let is_followed = last
+                .segments
+                .as_ref()
+                .is_some_and(|segments| !segments.is_empty());
             is_followed && last.until < time && time.since(last.until) < MAX_LAG
         })
     }
@@ -132,11 +139,11 @@ impl<'a> DatabaseHistory<'a> {
         let first = self
             .layers
             .iter()
-            .rposition(|it| it.catalog.ended_at <= since);
+            .rposition(|layer| layer.catalog.ended_at <= since);
         let mut run: Vec<SegmentId> = Vec::new();
         for place in first.unwrap_or_default()..self.layers.len() {
             let layer = self.catalog(place);
-            let next = self.layers.get(place + 1).map(|it| &it.catalog);
+            let next = self.layers.get(place + 1).map(|next| &next.catalog);
             let has_end =
                 |last: &SegmentId| last.timeline == layer.timeline && last.end >= layer.end.0;
             if !run.last().is_some_and(has_end) {

@@ -41,7 +41,8 @@ impl ScratchDatabase<'_> {
             )
         });
         let texts = Vec::from_iter(code.map(|entry| entry.definition.to_lowercase()));
-        let is_used = |word| statement.contains(word) || texts.iter().any(|it| it.contains(word));
+        let is_used =
+            |word| statement.contains(word) || texts.iter().any(|text| text.contains(word));
         if is_used("current_database") || is_used("current_catalog") {
             self.reporter
                 .warning("current_database() gives the name of the scratch database");

@@ -82,8 +82,16 @@ impl ScratchDatabase<'_> {
         let session = self.database.session().await?;
         prefer_fast_compression(&session).await?;
         let reads = TableReads::find(&session).await?;
-        tables.sort_by_cached_key(|it| (!it.layout.generated.is_empty(), reads.rank(&it.layout)));
-        if tables.iter().any(|it| reads.rank(&it.layout).is_dynamic) {
+        tables.sort_by_cached_key(|table| {
+            (
+                !table.layout.generated.is_empty(),
+                reads.rank(&table.layout),
+            )
+        });
+        if tables
+            .iter()
+            .any(|table| reads.rank(&table.layout).is_dynamic)
+        {
             Box::pin(self.load_large_objects()).await?;
         }
         let mut computed = Vec::new();

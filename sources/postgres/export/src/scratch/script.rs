@@ -58,8 +58,8 @@ impl ScratchDatabase<'_> {
         let triggers = BTreeSet::from_iter(
             entries
                 .iter()
-                .filter(|(it, _)| it.kind() == Kind::EventTrigger)
-                .map(|(it, _)| it.id),
+                .filter(|(entry, _)| entry.kind() == Kind::EventTrigger)
+                .map(|(entry, _)| entry.id),
         );
         entries.retain(|(entry, _)| entry.kind() != Kind::Database);
         // As in `pg_restore`, privileges come late, and whatever runs under them later still.
@@ -104,7 +104,7 @@ impl ScratchDatabase<'_> {
         for table in contents
             .tables
             .iter()
-            .filter(|it| it.layout.filter.is_none())
+            .filter(|table| table.layout.filter.is_none())
         {
             self.load_for(&session, &select_places(table, condition))
                 .await?;

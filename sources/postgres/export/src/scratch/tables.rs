@@ -38,8 +38,9 @@ impl ScratchDatabase<'_> {
     pub async fn list_tables(&self, is_for_copy: bool) -> Result<Vec<ScratchTable>, Fault> {
         let entries = self.archive.entries.iter();
         let own = entries.filter(|entry| entry.kind() == Kind::Table);
-        let own =
-            BTreeSet::from_iter(own.filter_map(|it| Some((it.schema.clone()?, it.name.clone()))));
+        let own = BTreeSet::from_iter(
+            own.filter_map(|entry| Some((entry.schema.clone()?, entry.name.clone()))),
+        );
         let mut tables = Vec::new();
         let mut left_out = Vec::new();
         for row in query_rows(&self.database.session().await?, CONTEXT, TABLES).await? {
@@ -54,12 +55,17 @@ impl ScratchDatabase<'_> {
                 columns.retain(|column| !generated.contains(column));
                 left_out.extend(generated.iter().map(|column| format!("{name}.{column}")));
                 // pg_dump may change the order of an inheritance child's columns.
-                if let Some(table) = self.contents.tables.iter().find(|it| name_of(it) == place) {
+                if let Some(table) = self
+                    .contents
+                    .tables
+                    .iter()
+                    .find(|table| name_of(table) == place)
+                {
                     columns = table
                         .layout
                         .columns
                         .iter()
-                        .map(|it| it.name.clone())
+                        .map(|column| column.name.clone())
                         .collect();
                 }
             }

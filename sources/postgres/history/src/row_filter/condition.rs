@@ -97,7 +97,7 @@ impl Condition {
         let text = self.text.to_lowercase().replace("\"\"", "\"");
         let places = 0..layout.columns.len();
         places
-            .filter(|it| text.contains(&layout.columns[*it].name.to_lowercase()))
+            .filter(|place| text.contains(&layout.columns[*place].name.to_lowercase()))
             .collect()
     }
 
@@ -145,12 +145,15 @@ impl Condition {
 
     /// Begins a transaction, and creates the table for the changes in it.
     async fn begin(&self, columns: &[Column]) -> Result<(), Fault> {
-        let define = |it: &Column| {
-            let collation = it.collation.as_ref().map(|it| format!(" COLLATE {it}"));
+        let define = |column: &Column| {
+            let collation = column
+                .collation
+                .as_ref()
+                .map(|collation| format!(" COLLATE {collation}"));
             format!(
                 "{} {}{}",
-                quote(&it.name),
-                it.type_name,
+                quote(&column.name),
+                column.type_name,
                 collation.unwrap_or_default()
             )
         };
@@ -166,7 +169,7 @@ impl Condition {
     pub(super) async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
         let columns = self.list_columns(layout).await?;
         self.begin(&columns).await?;
-        let has_old = columns.iter().any(|it| it.name == "old");
+        let has_old = columns.iter().any(|column| column.name == "old");
         let old = if has_old {
             ""
         } else {
@@ -230,7 +233,7 @@ impl Condition {
                 .within(LONG_DEADLINE, self.session.client().query(&query, &[]));
             let found = asking
                 .await
-                .map_err(|it| without_values(it.context(CONTEXT)))?;
+                .map_err(|fault| without_values(fault.context(CONTEXT)))?;
             commits.extend(found.iter().map(|row| row.get::<_, i64>(0).cast_unsigned()));
             run(&self.session, CONTEXT, "ROLLBACK").await?;
         }
@@ -245,7 +248,11 @@ fn select_old_fields(condition: &str) -> Option<String> {
     let meaningful = Vec::from_iter(meaningful);
     let mut has_old = false;
     for (number, place) in meaningful.iter().enumerate() {
-        let is_dot = |number: usize| meaningful.get(number).is_some_and(|it| tokens[*it] == ".");
+        let is_dot = |number: usize| {
+            meaningful
+                .get(number)
+                .is_some_and(|neighbour| tokens[*neighbour] == ".")
+        };
         let is_old = tokens[*place].eq_ignore_ascii_case("old") || tokens[*place] == r#""old""#;
         if is_old && is_dot(number + 1) && !number.checked_sub(1).is_some_and(is_dot) {
             tokens[*place] = "(old)";
@@ -302,7 +309,7 @@ impl StepRows {
             values.push((field, renamed));
         }
         let named = (values.iter()).map(|(field, new)| new.as_deref().map_or(*field, Field::Value));
-        let numbers = numbers.iter().map(|it| Field::Value(it));
+        let numbers = numbers.iter().map(|number| Field::Value(number));
         Tuple::build(Vec::from_iter(numbers.chain(named)).into_iter())
     }
 

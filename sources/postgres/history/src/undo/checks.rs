@@ -136,7 +136,8 @@ impl UndoTable {
     /// Lists the columns that can be written, and that the backup lacks.
     pub(super) fn newer_columns(&self) -> impl Iterator<Item = &LiveColumn> {
         let columns = self.live.columns.iter();
-        columns.filter(|it| !it.is_generated && self.columns.place_of(&it.column.name).is_none())
+        columns
+            .filter(|live| !live.is_generated && self.columns.place_of(&live.column.name).is_none())
     }
 
     /// Whether nobody else may write to the table, because the server ignores one of its constraints.
@@ -229,7 +230,7 @@ impl UndoTable {
                 None => format!("l.{quoted}"),
             };
         }
-        let is_set = if self.updated_names().any(|it| it == name) {
+        let is_set = if self.updated_names().any(|updated| updated == name) {
             format!(" OR {}", is_set_back(name, merges))
         } else {
             String::new()
@@ -260,7 +261,7 @@ impl UndoTable {
             self.live
                 .columns
                 .iter()
-                .map(|it| self.choose_value(it, merges)),
+                .map(|column| self.choose_value(column, merges)),
         );
         let live = self.text_of_live();
         let [before, after] = ["b.", "a."].map(|alias| text_of(alias, self.names()));
@@ -371,9 +372,9 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
         let either = self
             .names()
             .map(|name| format!("coalesce(b.{0}, a.{0}) AS {0}", quote(name)));
-        let values = self.live.columns.iter().map(|it| {
-            let name = quote(&it.column.name);
-            match (self.columns.place_of(&it.column.name), it.first_value()) {
+        let values = self.live.columns.iter().map(|live| {
+            let name = quote(&live.column.name);
+            match (self.columns.place_of(&live.column.name), live.first_value()) {
                 (Some(_), _) => format!("c.{name}"),
                 (None, Some(default)) => format!("{default} AS {name}"),
                 (None, None) => format!("(NULL::{table}).{name}"),

@@ -62,13 +62,13 @@ impl ColumnMatch {
         own.add_new_columns([before, after], live, added);
         if before
             .key_columns()
-            .map(|it| it.attnum)
-            .eq(after.key_columns().map(|it| it.attnum))
+            .map(|column| column.attnum)
+            .eq(after.key_columns().map(|column| column.attnum))
         {
             let key = before
                 .key
                 .iter()
-                .map(|column| places.iter().position(|it| it == column));
+                .map(|column| places.iter().position(|place| place == column));
             own.projection.key = key
                 .collect::<Option<_>>()
                 .ok_or("a column of its key was dropped")?;
@@ -84,10 +84,15 @@ impl ColumnMatch {
         live: &LiveTable,
     ) -> Result<Self, String> {
         let mut own = Self::default();
-        let keys = stored.key_columns().map(|it| (it, live.find_column(it)));
-        let find_namesake =
-            |old: &Column| live.columns.iter().find(|it| it.column.name == old.name);
-        for (old, now) in keys.chain(dropped.iter().map(|it| (it, find_namesake(it)))) {
+        let keys = stored
+            .key_columns()
+            .map(|column| (column, live.find_column(column)));
+        let find_namesake = |old: &Column| {
+            live.columns
+                .iter()
+                .find(|candidate| candidate.column.name == old.name)
+        };
+        for (old, now) in keys.chain(dropped.iter().map(|column| (column, find_namesake(column)))) {
             let (Some(now), Some((place, old))) = (now, stored.column(old.attnum)) else {
                 return Err("a column of its key was dropped".to_owned());
             };
@@ -116,8 +121,13 @@ impl ColumnMatch {
         [first, last]: [&Layout; 2],
         layout: &Layout,
     ) -> Option<Projection> {
-        let list_key =
-            |it: &Layout| Vec::from_iter(it.key_columns().map(|it| (it.attnum, it.type_oid)));
+        let list_key = |layout: &Layout| {
+            Vec::from_iter(
+                layout
+                    .key_columns()
+                    .map(|column| (column.attnum, column.type_oid)),
+            )
+        };
         let has_same_keys = if self.has_key() {
             layout.is_tracked() && list_key(layout) == list_key(first)
         } else {
@@ -129,11 +139,11 @@ impl ColumnMatch {
             let Some((place, own)) = layout.column(attnum) else {
                 continue;
             };
-            let has_type = |it: &&Layout| {
-                it.column(attnum)
-                    .is_some_and(|(_, it)| it.type_oid == own.type_oid)
+            let has_type = |end: &&Layout| {
+                end.column(attnum)
+                    .is_some_and(|(_, column)| column.type_oid == own.type_oid)
             };
-            [first, last].iter().find(|it| has_type(it))?;
+            [first, last].iter().find(|end| has_type(end))?;
             projected.earlier = EarlierValue::Column(place);
         }
         has_same_keys.then_some(projection)
@@ -154,7 +164,7 @@ impl ColumnMatch {
     ) -> Result<(), String> {
         let has_fitting_type = [old, new]
             .iter()
-            .all(|it| fits(it, &now.column, live.is_original));
+            .all(|stored| fits(stored, &now.column, live.is_original));
         if now.is_generated || old.as_text != new.as_text || !has_fitting_type {
             let present = if now.is_generated {
                 "generated"
@@ -186,7 +196,7 @@ impl ColumnMatch {
         added: Option<&[AddedValue]>,
     ) {
         let columns = after.columns.iter().enumerate();
-        for (later, new) in columns.filter(|(_, it)| before.column(it.attnum).is_none()) {
+        for (later, new) in columns.filter(|(_, new)| before.column(new.attnum).is_none()) {
             let Some(now) = live.find_column(new) else {
                 self.dropped.push(new.name.clone());
                 continue;
@@ -212,10 +222,9 @@ impl ColumnMatch {
     /// Finds the operators of a unique index on exactly the key.
     fn find_operators(&self, live: &LiveTable) -> Option<Vec<Operator>> {
         let key = &self.projection.key;
-        let mut indexes = live
-            .indexes
-            .iter()
-            .filter(|it| it.is_unique && it.predicate.is_none() && it.parts.len() == key.len());
+        let mut indexes = live.indexes.iter().filter(|index| {
+            index.is_unique && index.predicate.is_none() && index.parts.len() == key.len()
+        });
         let found = indexes.find_map(|index| {
             let part_of = |place: &usize| {
                 index
@@ -250,9 +259,10 @@ impl ColumnMatch {
         difference: &TableDifference,
     ) -> Result<bool, Fault> {
         let all = self.columns.iter().zip(&self.projection.columns);
-        let is_searched = Vec::from_iter(
-            all.map(|(it, projected)| labels.may_affect(it) && projected.labels.is_none()),
-        );
+        let is_searched =
+            Vec::from_iter(all.map(|(column, projected)| {
+                labels.may_affect(column) && projected.labels.is_none()
+            }));
         if !is_searched.contains(&true) {
             return Ok(false);
         }
@@ -260,7 +270,8 @@ impl ColumnMatch {
         let searching = move || {
             for (mut entries, rows) in sides {
                 for _ in 0..rows {
-                    let Some(Op::Put { row, .. }) = entries.next_entry()?.map(|it| it.op) else {
+                    let Some(Op::Put { row, .. }) = entries.next_entry()?.map(|entry| entry.op)
+                    else {
                         break;
                     };
                     let mut fields = row.fields().skip(LEADING_COLUMNS.len()).zip(&is_searched);
@@ -289,8 +300,12 @@ impl ColumnMatch {
 
     /// Whether the order of the key can depend on a collation or an extension.
     pub(super) fn may_misorder_keys(&self) -> bool {
-        let mut key = self.projection.key.iter().map(|it| &self.columns[*it]);
-        key.any(|it| integer_bytes(it).is_none() && it.type_oid.0 != Type::UUID.oid())
+        let mut key = self
+            .projection
+            .key
+            .iter()
+            .map(|place| &self.columns[*place]);
+        key.any(|column| integer_bytes(column).is_none() && column.type_oid.0 != Type::UUID.oid())
     }
 
     /// Returns the index of a live column, if the undo has its values.

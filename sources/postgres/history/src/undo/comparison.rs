@@ -107,9 +107,9 @@ impl TableChanges<'_> {
         fn find_labels(layers: &[LayerCatalog], table: Oid) -> Option<&StampedLabels> {
             let mut entries = layers
                 .iter()
-                .filter(|it| it.layer != POINT_LAYER)
-                .filter_map(|it| it.relation(table));
-            entries.next_back().map(|it| &it.standing.labels)
+                .filter(|layer| layer.layer != POINT_LAYER)
+                .filter_map(|layer| layer.relation(table));
+            entries.next_back().map(|entry| &entry.standing.labels)
         }
         Ok(match self {
             Self::States(pair) => {
@@ -117,14 +117,14 @@ impl TableChanges<'_> {
                 let [before, after] = pair
                     .states
                     .each_ref()
-                    .map(|it| find_labels(&it.state.layers, layout.oid));
+                    .map(|side| find_labels(&side.state.layers, layout.oid));
                 StoredTable {
                     history: pair.states[0].history,
                     layout,
                     labels: before,
-                    point_time: pair.states[0].state.point().map(|it| it.time),
+                    point_time: pair.states[0].state.point().map(|point| point.time),
                     has_one_stamp: before == after
-                        && pair.states.iter().all(|it| it.state.point().is_none()),
+                        && pair.states.iter().all(|side| side.state.point().is_none()),
                 }
             }
             Self::Steps(steps) => {
@@ -135,7 +135,7 @@ impl TableChanges<'_> {
                     layout: stretches[0].layout(),
                     labels: Some(labels),
                     point_time: None,
-                    has_one_stamp: stretches.iter().all(|it| it.labels == *labels),
+                    has_one_stamp: stretches.iter().all(|stretch| stretch.labels == *labels),
                 }
             }
             Self::Columns(dropped) => {
@@ -146,7 +146,7 @@ impl TableChanges<'_> {
                     layout,
                     labels: find_labels(&history.layers[..=dropped.base.state.place], layout.oid),
                     point_time: Some(dropped.base.state.time)
-                        .filter(|it| *it != history.catalog(dropped.base.state.place).ended_at),
+                        .filter(|time| *time != history.catalog(dropped.base.state.place).ended_at),
                     has_one_stamp: true,
                 }
             }
@@ -186,7 +186,7 @@ impl TableChanges<'_> {
     }
 
     pub(super) fn may_have_updates(&self) -> bool {
-        self.expected().is_none_or(|it| it.updated > 0)
+        self.expected().is_none_or(|counts| counts.updated > 0)
     }
 }
 
@@ -195,13 +195,15 @@ pub(super) fn list_moving(tables: &[TableChanges<'_>]) -> Result<BTreeSet<Oid>, 
     let has = |count: fn(RowCounts) -> u64| {
         tables
             .iter()
-            .any(|it| it.expected().is_none_or(|it| count(it) > 0))
+            .any(|table| table.expected().is_none_or(|counts| count(counts) > 0))
     };
-    let may_change_partitions = has(|it| it.deleted) && has(|it| it.inserted);
+    let may_change_partitions = has(|counts| counts.deleted) && has(|counts| counts.inserted);
     let moving = tables
         .iter()
-        .filter(|it| may_change_partitions || it.may_have_updates());
-    moving.map(|it| Ok(it.describe()?.layout.oid)).collect()
+        .filter(|table| may_change_partitions || table.may_have_updates());
+    moving
+        .map(|table| Ok(table.describe()?.layout.oid))
+        .collect()
 }
 
 /// Returns the tables whose counts may pass a test.
@@ -209,8 +211,12 @@ pub(super) fn list_having(
     tables: &[TableChanges<'_>],
     test: fn(RowCounts) -> bool,
 ) -> Result<BTreeSet<Oid>, Fault> {
-    let having = tables.iter().filter(|it| it.expected().is_none_or(test));
-    having.map(|it| Ok(it.describe()?.layout.oid)).collect()
+    let having = tables
+        .iter()
+        .filter(|table| table.expected().is_none_or(test));
+    having
+        .map(|table| Ok(table.describe()?.layout.oid))
+        .collect()
 }
 
 /// Returns the tables without a key, each with the end of its changes.
@@ -329,7 +335,7 @@ impl UndoComparison<'_> {
         if let Some(time) = stored.point_time {
             stamp = stored.history.find_stamp_before(time, layout.oid).await?;
         }
-        let stamped = stamp.as_ref().map(|it| &it.labels).or(stored.labels);
+        let stamped = stamp.as_ref().map(|stamp| &stamp.labels).or(stored.labels);
         if let Some(stamped) = stamped.filter(|_| live.is_original) {
             labels = LabelChanges::find(
                 self.session,
@@ -525,7 +531,7 @@ impl UndoComparison<'_> {
         let added = self.find_added_values(layouts, live).await?;
         let columns = ColumnMatch::find(layouts, live, added.as_deref())?;
         match columns.unknown.first() {
-            Some(name) if expected.is_none_or(|it| it.updated > 0) => Err(format!(
+            Some(name) if expected.is_none_or(|counts| counts.updated > 0) => Err(format!(
                 "its column {name} was added at about that time, and its first values are unknown"
             )
             .into()),
@@ -558,7 +564,7 @@ impl UndoComparison<'_> {
         let added = read_added_values(self.session, before, after).await?;
         let info = self.session.info();
         let is_unconverted = info.client_encoding == info.server_encoding
-            || added.iter().all(|it| it.value.is_ascii());
+            || added.iter().all(|column| column.value.is_ascii());
         Ok(is_unconverted.then_some(added))
     }
 
@@ -570,7 +576,11 @@ impl UndoComparison<'_> {
     ) -> Result<ComparedRows, Obstacle> {
         let relations = pair.relations()?;
         let mut columns = self
-            .match_columns(relations.map(|it| &it.layout), live, pair.expected)
+            .match_columns(
+                relations.map(|relation| &relation.layout),
+                live,
+                pair.expected,
+            )
             .await?;
         columns.follow_labels(self.session, labels).await?;
         let has_key = !columns.projection.key.is_empty();

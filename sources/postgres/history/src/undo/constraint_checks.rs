@@ -70,8 +70,9 @@ impl RuleIndex {
     /// Selects some columns and the parts of the index, from the rows that it covers.
     fn select(&self, columns: &str, rows: &str, condition: &str) -> String {
         let parts = self.parts.iter().enumerate();
-        let parts =
-            Vec::from_iter(parts.map(|(number, it)| format!("{} AS part_{number}", it.expression)));
+        let parts = Vec::from_iter(
+            parts.map(|(number, part)| format!("{} AS part_{number}", part.expression)),
+        );
         format!(
             "(SELECT {columns}, {} FROM {rows} WHERE {condition} AND ({}))",
             parts.join(", "),
@@ -101,8 +102,8 @@ impl ForeignKey {
             .iter()
             .zip(&self.child.columns)
             .zip(&self.operators);
-        join_all(columns.map(|((own, referring), it)| {
-            it.compare(
+        join_all(columns.map(|((own, referring), operator)| {
+            operator.compare(
                 &format!("{parent}.{}", quote(own)),
                 &format!("{child}.{}", quote(referring)),
             )
@@ -137,12 +138,11 @@ impl UndoTable {
     }
 
     fn check_identities(&self) -> Option<String> {
-        let fixed = self
-            .live
-            .columns
-            .iter()
-            .filter(|it| it.is_fixed && !self.key_names().any(|key| *key == it.column.name));
-        let fixed = Vec::from_iter(fixed.map(|it| it.column.name.clone()));
+        let fixed =
+            self.live.columns.iter().filter(|live| {
+                live.is_fixed && !self.key_names().any(|key| *key == live.column.name)
+            });
+        let fixed = Vec::from_iter(fixed.map(|live| live.column.name.clone()));
         let condition = format!(
             "t.holdfast_action = 'update' AND NOT {}",
             self.keeps(&fixed)
@@ -185,9 +185,14 @@ impl UndoTable {
     }
 
     fn generate_columns(&self) -> Option<String> {
-        let generated = self.live.columns.iter().filter(|it| it.is_generated);
-        let set = generated
-            .filter_map(|it| Some(format!("{} = {}", quote(&it.column.name), it.evaluate()?)));
+        let generated = self.live.columns.iter().filter(|live| live.is_generated);
+        let set = generated.filter_map(|live| {
+            Some(format!(
+                "{} = {}",
+                quote(&live.column.name),
+                live.evaluate()?
+            ))
+        });
         let set = Vec::from_iter(set).join(", ");
         (!set.is_empty()).then(|| format!("UPDATE {} SET {set} WHERE {WRITTEN};\n", self.target()))
     }
@@ -198,10 +203,11 @@ impl UndoTable {
         };
         let is_known = |name: &str| self.columns.place_of(name).is_some();
         let required = self.live.columns.iter();
-        let required = required
-            .filter(|it| it.column.not_null && (it.is_generated || is_known(&it.column.name)));
-        let nulls = required.map(|it| {
-            let name = &it.column.name;
+        let required = required.filter(|live| {
+            live.column.not_null && (live.is_generated || is_known(&live.column.name))
+        });
+        let nulls = required.map(|live| {
+            let name = &live.column.name;
             fails(
                 &format!("column {name} may not be null"),
                 &format!("num_nulls(t.{}) > 0", quote(name)),
@@ -210,14 +216,15 @@ impl UndoTable {
         // The write alone can judge a default that is not evaluated here.
         let unknown = self
             .newer_columns()
-            .filter(|it| it.has_default && it.expression.is_none());
-        let unknown = Vec::from_iter(unknown.map(|it| it.column.attnum));
+            .filter(|live| live.has_default && live.expression.is_none());
+        let unknown = Vec::from_iter(unknown.map(|live| live.column.attnum));
         let rules = self.live.row_rules.iter();
-        let rules = rules.filter(|it| !it.attnums.iter().any(|attnum| unknown.contains(attnum)));
-        let rules = rules.map(|it| {
+        let rules =
+            rules.filter(|rule| !rule.attnums.iter().any(|attnum| unknown.contains(attnum)));
+        let rules = rules.map(|rule| {
             fails(
-                &format!("it would break {}", it.name),
-                &format!("NOT ({})", it.condition),
+                &format!("it would break {}", rule.name),
+                &format!("NOT ({})", rule.condition),
             )
         });
         nulls.chain(rules).collect()
@@ -235,9 +242,10 @@ impl UndoTable {
     fn may_update(&self, index: &RuleIndex, work: &UndoWork) -> bool {
         let stays = |attnum: i16| {
             let mut columns = self.columns.columns.iter().enumerate();
-            columns.any(|(place, it)| it.attnum == attnum && !self.sets(place, work))
+            columns.any(|(place, column)| column.attnum == attnum && !self.sets(place, work))
         };
-        let is_fixed = index.predicate.is_none() && index.parts.iter().all(|it| stays(it.attnum));
+        let is_fixed =
+            index.predicate.is_none() && index.parts.iter().all(|part| stays(part.attnum));
         self.may(UndoAction::Update, work) && !is_fixed
     }
 
@@ -246,8 +254,12 @@ impl UndoTable {
         let method = index.exclusion_method.as_deref();
         let method = method.or(index.nulls_collide.then_some("btree"))?;
         let parts = index.parts.iter();
-        let parts =
-            parts.map(|it| format!("({}){} {}", it.expression, it.operator.collation, it.class));
+        let parts = parts.map(|part| {
+            format!(
+                "({}){} {}",
+                part.expression, part.operator.collation, part.class
+            )
+        });
         Some(format!(
             "CREATE INDEX ON {} USING {method} ({}) WHERE {WRITTEN} AND ({});\n",
             self.target(),
@@ -302,7 +314,8 @@ impl UndoTable {
                 index.collide()
             )
         });
-        let waits = Some(Vec::from_iter(waits).join("\nUNION ")).filter(|it| !it.is_empty())?;
+        let waits =
+            Some(Vec::from_iter(waits).join("\nUNION ")).filter(|waits| !waits.is_empty())?;
         let is_in_circle = format!(
             "t.holdfast_row IN (SELECT waiter FROM {WAITS}) AND t.holdfast_wave NOT BETWEEN 1 AND holdfast_count"
         );

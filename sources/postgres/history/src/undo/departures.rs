@@ -85,12 +85,12 @@ impl Departures {
         let scratch = history.last().chain.scratch_dirs.take().await?;
         let sink = DepartureSink {
             fold: scratch
-                .blocking(|it| new_fold(&it, KeepVersions::Last, "departures"))
+                .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "departures"))
                 .await?,
             tables: BTreeMap::new(),
         };
         let range = commits.range.start..WalPosition(u64::MAX);
-        let is_other = |it: &Transaction| !commits.has(it.commit);
+        let is_other = |transaction: &Transaction| !commits.has(transaction.commit);
         let sink = read_leavings(history, tables, &range, &is_other, sink).await?;
         let finishing = move |scratch| {
             Ok(Self {

@@ -63,8 +63,9 @@ pub(super) async fn describe_stale(
     };
     let dropped = &table.columns.columns[table.columns.projection.key.len()..];
     let live = table.live.columns.iter();
-    let columns = live.filter(|it| dropped.iter().any(|own| own.attnum == it.column.attnum));
-    let has_values = join_all(columns.map(|it| format!("({})", table.has_written_value(it))));
+    let columns = live.filter(|live| dropped.iter().any(|own| own.attnum == live.column.attnum));
+    let has_values =
+        join_all(columns.map(|column| format!("({})", table.has_written_value(column))));
     let sql = format!(
         "SELECT count(*) FROM ONLY {} l WHERE {} AND NOT ({has_values})",
         table.live.quoted,
@@ -85,13 +86,19 @@ impl<'a> UndoneChanges<'a> {
         let layouts = self
             .history
             .list_layouts()
-            .filter(|it| it.handling.has_rows());
-        let layouts = Vec::from_iter(layouts.filter(|it| self.included.has(&it.qualified_name())));
-        let chosen = self.choose(layouts.iter().map(|it| it.qualified_name()).collect());
+            .filter(|layout| layout.handling.has_rows());
+        let layouts =
+            Vec::from_iter(layouts.filter(|layout| self.included.has(&layout.qualified_name())));
+        let chosen = self.choose(
+            layouts
+                .iter()
+                .map(|layout| layout.qualified_name())
+                .collect(),
+        );
         let layouts = layouts
             .into_iter()
-            .filter(|it| chosen.contains(&it.qualified_name()));
-        let mut oids = Vec::from_iter(layouts.map(|it| it.oid));
+            .filter(|layout| chosen.contains(&layout.qualified_name()));
+        let mut oids = Vec::from_iter(layouts.map(|layout| layout.oid));
         oids.sort_unstable();
         oids.dedup();
         for name in names {
@@ -103,7 +110,11 @@ impl<'a> UndoneChanges<'a> {
                 }
             }
             if !is_found {
-                let since = self.history.list_catalogs().next().map(|it| it.ended_at);
+                let since = self
+                    .history
+                    .list_catalogs()
+                    .next()
+                    .map(|catalog| catalog.ended_at);
                 let message = format!(
                     "no backup since {} has a column {name} of such a table",
                     since.unwrap_or_default()
@@ -128,7 +139,7 @@ impl<'a> UndoneChanges<'a> {
             let time = found.base.state.time;
             self.notes.push(format!("each row of {table} gets the value that column {column} had under its key at {time}, because the collection has no later ones"));
         }
-        let same_table = self.tables.iter_mut().find_map(|it| match it {
+        let same_table = self.tables.iter_mut().find_map(|changes| match changes {
             TableChanges::Columns(known)
                 if known.base.entry.layout.oid == found.base.entry.layout.oid =>
             {
@@ -162,7 +173,8 @@ impl<'a> UndoneChanges<'a> {
         let mut later: Option<WholeTable> = None;
         let histories = self.history.histories().iter().copied();
         let mut windows = Vec::from_iter(
-            histories.flat_map(|it| it.windows.iter().map(move |window| (it, window))),
+            histories
+                .flat_map(|history| history.windows.iter().map(move |window| (history, window))),
         );
         // The last layer of a chain may be later than the next full.
         windows.sort_by_key(|(_, window)| window.since);
@@ -176,13 +188,17 @@ impl<'a> UndoneChanges<'a> {
                 .layout
                 .columns
                 .iter()
-                .find(|it| it.name == name)
+                .find(|column| column.name == name)
                 .cloned()
             else {
                 continue;
             };
             let lacks_it = |entry: &RelationEntry| entry.layout.column(column.attnum).is_none();
-            if newest.is_some() && !following.as_ref().is_some_and(|it| lacks_it(&it.entry)) {
+            if newest.is_some()
+                && !following
+                    .as_ref()
+                    .is_some_and(|following| lacks_it(&following.entry))
+            {
                 continue;
             }
             let segments = window.segments.as_deref().unwrap_or_default();
@@ -190,7 +206,7 @@ impl<'a> UndoneChanges<'a> {
             let [last, first] = history
                 .find_in_points(window.place, segments, table, &is_late)
                 .await?;
-            let next = first.or(following.filter(|it| lacks_it(&it.entry)));
+            let next = first.or(following.filter(|following| lacks_it(&following.entry)));
             let is_dropped = next.is_some();
             let stamp = layer.entry.standing.clone();
             let base = last.unwrap_or(layer);
@@ -229,14 +245,15 @@ async fn is_in_log(
         return Ok(false);
     };
     let state = SegmentState::including(history.chain.log, history.id, *last, end).await?;
-    let now = state.and_then(|mut it| {
-        it.description
+    let now = state.and_then(|mut state| {
+        state
+            .description
             .schema
             .relations
             .remove(&until.entry.layout.oid)?
             .stamp
     });
-    Ok(now.is_some_and(|it| it.is_in_log_since(stamp)))
+    Ok(now.is_some_and(|current| current.is_in_log_since(stamp)))
 }
 
 /// Whether the lines between two states have a key, and no other column in them has this name.
@@ -247,8 +264,12 @@ fn has_named_lines(base: &WholeTable, next: &WholeTable, column: &Column) -> boo
         && then
             .layout
             .column(column.attnum)
-            .is_some_and(|(_, it)| it.name == column.name)
-        && now.layout.columns.iter().all(|it| it.name != column.name)
+            .is_some_and(|(_, former)| former.name == column.name)
+        && now
+            .layout
+            .columns
+            .iter()
+            .all(|later| later.name != column.name)
 }
 
 impl DroppedColumns<'_> {
@@ -281,7 +302,10 @@ impl DroppedColumns<'_> {
         column: &Column,
     ) -> Result<String, Fault> {
         let root: String = session.query_one(ROOT, &[&table.0]).await?.get(0);
-        let collation = column.collation.as_ref().map(|it| format!(" COLLATE {it}"));
+        let collation = column
+            .collation
+            .as_ref()
+            .map(|collation| format!(" COLLATE {collation}"));
         Ok(format!(
             "ALTER TABLE {root} ADD COLUMN {} {}{};",
             quote(&column.name),
@@ -296,13 +320,18 @@ impl DroppedColumns<'_> {
         let base = &self.base.state;
         let trails = TrailBuilder::new(history.chain, self.layout(), Arc::new(|_| false)).await?;
         let mut trails = trails.with_all_rows();
-        let window = history.windows.iter().find(|it| it.place == base.place);
+        let window = history
+            .windows
+            .iter()
+            .find(|window| window.place == base.place);
         if let Some((next, window)) = self.next.as_ref().zip(window) {
             let request = LineRequest {
                 layouts: vec![Arc::new(self.layout().clone())],
                 bound: Vec::new(),
                 commits: window.commits.start..next.state.end,
-                is_wanted: &|it| !base.has_commit(it.commit, Some(it.xid)),
+                is_wanted: &|transaction| {
+                    !base.has_commit(transaction.commit, Some(transaction.xid))
+                },
                 reshaped: Reshaped::NamedColumns,
             };
             trails = history.read_lines(window, &request, trails).await?;

@@ -22,7 +22,7 @@ impl UndoWork {
     fn grouped_tables(&self) -> impl Iterator<Item = &UndoTable> + Clone {
         self.tables
             .iter()
-            .filter(|it| it.difference.has_groups && it.columns.has_key())
+            .filter(|table| table.difference.has_groups && table.columns.has_key())
     }
 }
 
@@ -36,11 +36,12 @@ pub(super) fn check_live_rows(work: &UndoWork) -> String {
     let mut sql = vec![format!(
         "CREATE TEMPORARY TABLE {GROUPS} (number int8) ON COMMIT DROP;\n"
     )];
-    sql.extend(
-        tables
-            .clone()
-            .map(|it| format!("INSERT INTO {GROUPS} {};\n", it.select_changed_groups(work))),
-    );
+    sql.extend(tables.clone().map(|table| {
+        format!(
+            "INSERT INTO {GROUPS} {};\n",
+            table.select_changed_groups(work)
+        )
+    }));
     sql.push(format!("ANALYZE {GROUPS};\n"));
     for table in tables {
         sql.push(format!(
@@ -56,10 +57,10 @@ pub(super) fn check_live_rows(work: &UndoWork) -> String {
 /// Builds the statements that leave a whole group alone if one of its rows is. Each ends with the
 /// update of one target table.
 pub(super) fn spread_conflicts(work: &UndoWork) -> Vec<String> {
-    let selects = work.grouped_tables().map(|it| {
+    let selects = work.grouped_tables().map(|table| {
         format!(
             "SELECT holdfast_group FROM {} WHERE holdfast_group > 0 AND NOT holdfast_applies",
-            it.target()
+            table.target()
         )
     });
     let selects = Vec::from_iter(selects).join("\nUNION ALL ");
@@ -83,10 +84,12 @@ impl UndoTable {
     fn select_changed_groups(&self, work: &UndoWork) -> String {
         let keys = work.foreign_keys.iter();
         let keys = keys.filter(|key| {
-            self.is_at(&key.parent) && key.parent.columns.iter().all(|it| self.is_key(it))
+            self.is_at(&key.parent) && key.parent.columns.iter().all(|name| self.is_key(name))
         });
         let has_new_child = keys.map(|key| {
-            let children = work.tables_at(&key.child).filter(|it| it.columns.has_key());
+            let children = work
+                .tables_at(&key.child)
+                .filter(|child| child.columns.has_key());
             let is_new = children.map(|child| {
                 format!(
                     "NOT (l.tableoid = {} AND EXISTS (SELECT FROM {} s WHERE {}))",
@@ -103,11 +106,11 @@ impl UndoTable {
         });
         let has_newer_value = self
             .newer_columns()
-            .map(|it| format!("({})", self.has_written_value(it)));
+            .map(|column| format!("({})", self.has_written_value(column)));
         let would_pass_on = String::from_iter(
             has_newer_value
                 .chain(has_new_child)
-                .map(|it| format!(" OR {it}")),
+                .map(|condition| format!(" OR {condition}")),
         );
         format!(
             "SELECT a.holdfast_group FROM {} a LEFT JOIN {} b USING (holdfast_row) LEFT JOIN ONLY {} l ON {}
@@ -126,10 +129,10 @@ impl UndoTable {
     /// its newer columns, or the rows that refer to its other columns.
     pub(super) fn pairs_keys(&self, work: &UndoWork) -> bool {
         let mut columns = self.live.columns.iter();
-        let has_fixed_key = columns.any(|it| it.is_fixed && self.is_key(&it.column.name));
+        let has_fixed_key = columns.any(|live| live.is_fixed && self.is_key(&live.column.name));
         let mut referred = work.foreign_keys.iter().map(|key| &key.parent);
-        let is_referred =
-            referred.any(|end| self.is_at(end) && !end.columns.iter().any(|it| self.is_key(it)));
+        let is_referred = referred
+            .any(|end| self.is_at(end) && !end.columns.iter().any(|name| self.is_key(name)));
         self.columns.has_key()
             && self.difference.has_groups
             && self.difference.counts.deleted > 0
@@ -142,7 +145,7 @@ impl UndoTable {
         let target = self.target();
         let newer = self
             .newer_columns()
-            .map(|it| format!(", {0} = r.{0}", quote(&it.column.name)));
+            .map(|live| format!(", {0} = r.{0}", quote(&live.column.name)));
         format!(
             "WITH pairs AS (SELECT min(holdfast_row) FILTER (WHERE holdfast_action = 'delete') AS gone, min(holdfast_row) FILTER (WHERE holdfast_action = 'insert') AS back
   FROM {target} WHERE holdfast_group > 0 GROUP BY holdfast_group

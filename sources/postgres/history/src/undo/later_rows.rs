@@ -52,7 +52,7 @@ impl ChangeSink for LaterRowSink {
             return Ok(());
         };
         let table = self.tables.get(&change.relation);
-        let table = table.filter(|it| it.start <= change.position.commit);
+        let table = table.filter(|table| table.start <= change.position.commit);
         let Some((table, row)) = table.zip(change.new) else {
             return Ok(());
         };
@@ -81,7 +81,7 @@ impl LaterRows {
         starts: &BTreeMap<Oid, WalPosition>,
     ) -> Result<Self, Fault> {
         let scratch = history.last().chain.scratch_dirs.take().await?;
-        let creating = scratch.blocking(|it| new_fold(&it, KeepVersions::Last, "later"));
+        let creating = scratch.blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "later"));
         let mut sink = LaterRowSink {
             tables: BTreeMap::new(),
             fold: creating.await?,
@@ -114,7 +114,9 @@ impl LaterRows {
                 continue;
             }
             let request = LineRequest {
-                layouts: Vec::from_iter(sink.tables.values().map(|it| Arc::clone(&it.layout))),
+                layouts: Vec::from_iter(
+                    sink.tables.values().map(|table| Arc::clone(&table.layout)),
+                ),
                 bound: Vec::new(),
                 commits: own.commits,
                 is_wanted: &|_| true,
@@ -154,7 +156,7 @@ impl LaterRows {
             return Ok(None);
         };
         let mut rows = self.rows.rows_from(range);
-        let attnums = BTreeSet::from_iter(columns.iter().map(|it| it.attnum));
+        let attnums = BTreeSet::from_iter(columns.iter().map(|column| column.attnum));
         let indexing = move |scratch| {
             let mut index = new_fold(&scratch, KeepVersions::Last, &format!("table-{table}"))?;
             for _ in 0..range.rows {
@@ -165,7 +167,8 @@ impl LaterRows {
                 else {
                     break;
                 };
-                version.key = make_key(decode_cells(&row).filter(|it| attnums.contains(&it.0)))?;
+                version.key =
+                    make_key(decode_cells(&row).filter(|cell| attnums.contains(&cell.0)))?;
                 let op = Op::Delete;
                 index.put(FoldEntry { version, op })?;
             }

@@ -34,8 +34,8 @@ async fn read_ancestors(
     session: &Session,
     tables: &[QualifiedName],
 ) -> Result<Vec<Descent>, Fault> {
-    let schemas = Vec::from_iter(tables.iter().map(|it| &it.schema));
-    let names = Vec::from_iter(tables.iter().map(|it| &it.name));
+    let schemas = Vec::from_iter(tables.iter().map(|table| &table.schema));
+    let names = Vec::from_iter(tables.iter().map(|table| &table.name));
     let rows = session.query(ANCESTORS, &[&schemas, &names]).await?;
     let descents = rows.iter().map(|row| Descent {
         table: QualifiedName::new(row.get(0), row.get(1)),
@@ -54,7 +54,7 @@ pub(super) fn check_patterns<'a>(
     for text in patterns {
         let pattern = TablePatterns::new(history, std::slice::from_ref(text))?;
         let mut known = changes.names.iter().chain(&changes.changed);
-        if !known.any(|it| pattern.has(it)) {
+        if !known.any(|table| pattern.has(table)) {
             let message = format!(
                 "no table of database {} matches {text}",
                 history.last().name
@@ -77,7 +77,7 @@ impl UndoTable {
             .filter_map(|name| self.columns.place_of(name));
         let has_deleted = self.difference.counts.deleted > 0;
         // A row whose key was changed looks like a deleted and an inserted one.
-        let has_updated = places.any(|it| self.difference.updated_columns.contains(&it))
+        let has_updated = places.any(|place| self.difference.updated_columns.contains(&place))
             || has_deleted && self.difference.counts.inserted > 0;
         self.is_at(&key.parent)
             && (key.cascades.on_delete && has_deleted || key.cascades.on_update && has_updated)
@@ -107,7 +107,11 @@ pub(super) async fn describe(
             .foreign_keys
             .iter()
             .filter(|key| key.child.oid == ancestor_oid);
-        if let Some(key) = keys.find(|key| work.tables.iter().any(|it| it.cascades_through(key))) {
+        if let Some(key) = keys.find(|key| {
+            work.tables
+                .iter()
+                .any(|parent| parent.cascades_through(key))
+        }) {
             reached.insert(
                 table,
                 format!("a cascade from {} may have changed it", key.parent.name),
@@ -119,7 +123,7 @@ pub(super) async fn describe(
     for table in changes
         .unlogged
         .iter()
-        .filter(|it| changes.included.selects(it))
+        .filter(|table| changes.included.selects(table))
     {
         let why =
             || "it is not in the change log, and may have changed at about that time".to_owned();
@@ -139,7 +143,7 @@ pub(super) async fn describe(
         changes
             .left_out
             .iter()
-            .filter(|it| !reached.contains_key(*it)),
+            .filter(|table| !reached.contains_key(*table)),
     );
     let has_triggers = work.tables.iter().any(|table| table.live.has_triggers());
     if !others.is_empty() && (has_triggers || !reached.is_empty() || changes.chosen.is_some()) {
@@ -165,14 +169,14 @@ pub(super) async fn describe_unread_heirs(
                 && !changes.included.selects(name)
                 && !changes.left_out.contains(name)
         }
-        UndoPart::DroppedColumns(_) => changes.tables.iter().all(|it| it.name() != name),
+        UndoPart::DroppedColumns(_) => changes.tables.iter().all(|table| table.name() != name),
     };
     let heirs = session
         .query(HEIRS, &[])
         .await?
         .into_iter()
         .map(|row| QualifiedName::new(row.get(0), row.get(1)));
-    let heirs = Vec::from_iter(heirs.filter(|it| is_unread(it) && !changes.excluded.has(it)));
+    let heirs = Vec::from_iter(heirs.filter(|heir| is_unread(heir) && !changes.excluded.has(heir)));
     let mut parents = BTreeMap::new();
     for descent in read_ancestors(session, &heirs).await? {
         if descent.table != descent.ancestor && changes.included.has(&descent.ancestor) {

@@ -56,8 +56,8 @@ impl Commits {
         });
         let mut range: Option<Range<WalPosition>> = None;
         let test = TransactionTest::new(history, &filter)?;
-        test.pass_all(history, &mut |it| {
-            if let Some(commit) = it.commit.map(WalPosition) {
+        test.pass_all(history, &mut |transaction| {
+            if let Some(commit) = transaction.commit.map(WalPosition) {
                 let known = range.take().unwrap_or(commit..commit);
                 range = Some(known.start.min(commit)..known.end.max(commit.plus(1)));
             }
@@ -67,7 +67,11 @@ impl Commits {
     }
 
     pub(super) fn has(&self, commit: WalPosition) -> bool {
-        self.range.contains(&commit) && self.only.as_ref().is_none_or(|it| it.contains(&commit.0))
+        self.range.contains(&commit)
+            && self
+                .only
+                .as_ref()
+                .is_none_or(|only| only.contains(&commit.0))
     }
 }
 
@@ -108,12 +112,13 @@ pub(super) async fn read_leavings<S: LeavingSink>(
         let catalog = own.history.catalog(own.window.place);
         let parents = BTreeMap::from_iter(catalog.partitions.iter().copied());
         let find_root = |table: Oid| {
-            let path = std::iter::successors(Some(table), |it| parents.get(it).copied());
+            let path = std::iter::successors(Some(table), |child| parents.get(child).copied());
             path.take(parents.len() + 1).last().unwrap_or(table)
         };
         let roots = BTreeSet::from_iter(tables.iter().copied().map(find_root));
         let layouts = own.history.list_window_layouts(own.window).into_iter();
-        let layouts = layouts.filter(|it| it.is_tracked() && roots.contains(&find_root(it.oid)));
+        let layouts =
+            layouts.filter(|layout| layout.is_tracked() && roots.contains(&find_root(layout.oid)));
         let request = LineRequest {
             layouts: layouts.map(Arc::new).collect(),
             bound: Vec::new(),
@@ -122,7 +127,10 @@ pub(super) async fn read_leavings<S: LeavingSink>(
             reshaped: Reshaped::Key,
         };
         let finder = LeavingFinder {
-            roots: parents.keys().map(|it| (*it, find_root(*it))).collect(),
+            roots: parents
+                .keys()
+                .map(|partition| (*partition, find_root(*partition)))
+                .collect(),
             last_deletion: None,
             sink,
         };
@@ -141,11 +149,11 @@ impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
         let deletion = self.last_deletion.take();
         let change = match event {
             Event::Row(change) => change,
-            Event::Truncate(it) => {
-                let mut tables = it.relations.into_iter();
+            Event::Truncate(truncation) => {
+                let mut tables = truncation.relations.into_iter();
                 return tables.try_for_each(|table| {
                     self.sink
-                        .take(Leaving::Truncation(table), it.position.commit)
+                        .take(Leaving::Truncation(table), truncation.position.commit)
                 });
             }
             _ => return Ok(()),
@@ -195,7 +203,7 @@ impl RowMoves {
         tables: &BTreeSet<Oid>,
         commits: &Commits,
     ) -> Result<Self, Fault> {
-        let is_own = |it: &Transaction| commits.has(it.commit);
+        let is_own = |transaction: &Transaction| commits.has(transaction.commit);
         let mut moves =
             read_leavings(history, tables, &commits.range, &is_own, Self::default()).await?;
         for number in 0..moves.leaders.len() {
@@ -222,7 +230,7 @@ impl RowMoves {
             return u64::from(self.has_any(table));
         }
         let number = self.numbers.get(&(table, key.clone()));
-        number.map_or(0, |it| self.leaders[*it] as u64 + 1)
+        number.map_or(0, |number| self.leaders[*number] as u64 + 1)
     }
 }
 
@@ -242,7 +250,7 @@ impl LeavingSink for RowMoves {
                 self.leaders.len() - 1
             })
         });
-        let [from, to] = numbers.map(|it| self.find_leader(it));
+        let [from, to] = numbers.map(|number| self.find_leader(number));
         self.leaders[to] = from;
         Ok(())
     }

@@ -102,8 +102,8 @@ impl NetSteps {
                 changes.push((new.key, [Some(old.row), Some(new.row)]))
             }
             (old, new) => {
-                changes.extend(old.map(|it| (it.key, [Some(it.row), None])));
-                changes.extend(new.map(|it| (it.key, [None, Some(it.row)])));
+                changes.extend(old.map(|old| (old.key, [Some(old.row), None])));
+                changes.extend(new.map(|new| (new.key, [None, Some(new.row)])));
             }
         }
         for (key, rows) in changes {
@@ -154,10 +154,10 @@ impl NetSteps {
         let history = self.fold.finish_history()?;
         let mut entries = history.versions();
         let mut next = entries.next_entry()?;
-        while let Some(key) = next.as_ref().map(|it| it.version.key.clone()) {
+        while let Some(key) = next.as_ref().map(|entry| entry.version.key.clone()) {
             let mut commits = None;
             let mut read = || -> Result<Option<(WalPosition, Op)>, Fault> {
-                let Some(entry) = next.take_if(|it| it.version.key == key) else {
+                let Some(entry) = next.take_if(|entry| entry.version.key == key) else {
                     return Ok(None);
                 };
                 next = entries.next_entry()?;
@@ -300,7 +300,7 @@ fn add_up_row(
         // Each stretch has the forms of its own base.
         if let Some(theirs) = &theirs {
             for row in [&mut sum.before, &mut sum.after] {
-                let respelt = row.take().map(|it| values.spell_like(it, theirs));
+                let respelt = row.take().map(|row| values.spell_like(row, theirs));
                 *row = respelt.transpose()?;
             }
         }
@@ -348,7 +348,7 @@ fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
     )) = read()?
     {
         let numbers = numbers.parts().filter_map(<[u8]>::first_chunk);
-        if let [old, new] = Vec::from_iter(numbers.map(|it| i64::from_be_bytes(*it)))[..] {
+        if let [old, new] = Vec::from_iter(numbers.map(|bytes| i64::from_be_bytes(*bytes)))[..] {
             added += new - old;
             after = new;
         }
@@ -395,7 +395,7 @@ mod tests {
         };
         let [before, after] = net
             .sides
-            .map(|it| it.map_or("-".to_owned(), |(row, _)| show(&row)));
+            .map(|side| side.map_or("-".to_owned(), |(row, _)| show(&row)));
         format!(
             "{before}>{after}{}",
             if net.was_changed_between { "!" } else { "" }
@@ -416,7 +416,11 @@ mod tests {
         ];
         for (changes, sums) in cases {
             let ways = [OnConflict::Merge, OnConflict::Skip, OnConflict::Overwrite];
-            assert_eq!(ways.map(|it| add_up(changes, it)), sums, "{changes}");
+            assert_eq!(
+                ways.map(|on_conflict| add_up(changes, on_conflict)),
+                sums,
+                "{changes}"
+            );
         }
     }
 }

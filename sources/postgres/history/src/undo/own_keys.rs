@@ -69,10 +69,10 @@ impl OwnKeys {
             return Ok(None);
         }
         let scratch = history.chain.scratch_dirs.take().await?;
-        let creating = |it| {
+        let creating = |scratch| {
             Ok([
-                new_fold(&it, KeepVersions::Last, "own")?,
-                new_fold(&it, KeepVersions::Last, "others")?,
+                new_fold(&scratch, KeepVersions::Last, "own")?,
+                new_fold(&scratch, KeepVersions::Last, "others")?,
             ])
         };
         let mut sets = KeySets {
@@ -81,14 +81,18 @@ impl OwnKeys {
             counts: [0; 2],
             is_whole: true,
         };
-        for window in history.windows.iter().filter(|it| it.place >= before.place) {
+        for window in history
+            .windows
+            .iter()
+            .filter(|window| window.place >= before.place)
+        {
             let request = LineRequest {
                 layouts: vec![Arc::new(layout.clone())],
                 bound: Vec::new(),
                 commits: window.commits.start..window.commits.end.min(after.end),
-                is_wanted: &|it| {
-                    !before.has_commit(it.commit, Some(it.xid))
-                        && after.has_commit(it.commit, Some(it.xid))
+                is_wanted: &|logged| {
+                    !before.has_commit(logged.commit, Some(logged.xid))
+                        && after.has_commit(logged.commit, Some(logged.xid))
                 },
                 reshaped: Reshaped::Key,
             };

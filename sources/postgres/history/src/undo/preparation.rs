@@ -214,7 +214,7 @@ fn begin_plan(database: &str, changes: &mut UndoneChanges<'_>, undo: &Undo) -> U
     let lacks = changes.lacks.iter();
     if undo.on_conflict == OnConflict::Stop {
         plan.blockers
-            .extend(lacks.map(|it| format!("{it}; to undo the rest, skip or merge conflicts")));
+            .extend(lacks.map(|lack| format!("{lack}; to undo the rest, skip or merge conflicts")));
     } else {
         plan.problems.extend(lacks.cloned());
     }

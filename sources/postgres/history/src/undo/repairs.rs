@@ -58,7 +58,7 @@ impl VersionSink {
             } else {
                 written.contains(&hash)
             };
-            self.written.take_if(|it| it.len() > MAX_KEYS);
+            self.written.take_if(|written| written.len() > MAX_KEYS);
             if !is_needed {
                 return Ok(());
             }
@@ -80,17 +80,17 @@ impl ChangeSink for VersionSink {
     fn take(&mut self, event: Event) -> Result<(), Fault> {
         let change = match event {
             Event::Row(change) => change,
-            Event::Truncate(it) => {
-                let commit = it.position.commit;
+            Event::Truncate(truncation) => {
+                let commit = truncation.position.commit;
                 self.written.take_if(|_| self.commits.has(commit));
-                let tables = it.relations.into_iter();
+                let tables = truncation.relations.into_iter();
                 self.truncated
-                    .extend(tables.map(|table| (table, it.position)));
+                    .extend(tables.map(|table| (table, truncation.position)));
                 return Ok(());
             }
             _ => return Ok(()),
         };
-        if let Some(old) = change.old_key.as_ref().filter(|it| **it != change.key) {
+        if let Some(old) = change.old_key.as_ref().filter(|old| **old != change.key) {
             self.put(&change, old, None)?;
         }
         self.put(&change, &change.key, change.new.as_ref())
@@ -123,7 +123,7 @@ impl RowCourse {
             if self
                 .left
                 .as_ref()
-                .is_none_or(|it| it.get(attnum) != Some(hash))
+                .is_none_or(|left| left.get(attnum) != Some(hash))
             {
                 let values = self.between.entry(*attnum).or_default();
                 if values.len() < MAX_VALUES {
@@ -165,13 +165,16 @@ impl Repairs {
             written: Some(BTreeSet::new()),
             truncated: BTreeMap::new(),
             fold: scratch
-                .blocking(|it| new_fold(&it, KeepVersions::All, "versions"))
+                .blocking(|scratch| new_fold(&scratch, KeepVersions::All, "versions"))
                 .await?,
         };
         for own in history.list_windows(&(commits.range.start..WalPosition(u64::MAX))) {
             let layouts = own.history.list_window_layouts(own.window).into_iter();
-            let layouts = layouts.filter(|it| it.is_tracked() && tables.contains(&it.oid));
-            sink.layouts = layouts.map(|it| (it.oid, Arc::new(it))).collect();
+            let layouts =
+                layouts.filter(|layout| layout.is_tracked() && tables.contains(&layout.oid));
+            sink.layouts = layouts
+                .map(|layout| (layout.oid, Arc::new(layout)))
+                .collect();
             if sink.layouts.is_empty() {
                 continue;
             }
@@ -195,9 +198,9 @@ impl Repairs {
         let history = sink.fold.finish_history()?;
         let mut versions = history.versions();
         let mut next = versions.next_entry()?;
-        while let Some(version) = next.as_ref().map(|it| it.version.clone()) {
-            let is_of_row = |it: &mut FoldEntry| {
-                it.version.relation == version.relation && it.version.key == version.key
+        while let Some(version) = next.as_ref().map(|entry| entry.version.clone()) {
+            let is_of_row = |entry: &mut FoldEntry| {
+                entry.version.relation == version.relation && entry.version.key == version.key
             };
             let mut course = RowCourse::default();
             let mut truncated = sink.truncated.get(&version.relation).copied();
@@ -205,7 +208,7 @@ impl Repairs {
                 course.add(None::<std::iter::Empty<Cell>>, sink.commits.has(at.commit));
             };
             while let Some(entry) = next.take_if(is_of_row) {
-                if let Some(at) = truncated.take_if(|it| *it < entry.version.position) {
+                if let Some(at) = truncated.take_if(|position| *position < entry.version.position) {
                     truncate(&mut course, at);
                 }
                 let cells = match &entry.op {
@@ -248,9 +251,11 @@ impl Repairs {
         let between = BTreeSet::from_iter(decode_cells(&row));
         let mut cells = list_cells(columns, before);
         if !between.contains(&GONE) {
-            let repaired = cells.filter(|it| between.contains(it));
+            let repaired = cells.filter(|cell| between.contains(cell));
             marks.repaired = ColumnSet::of(repaired.map(|(attnum, _)| attnum));
-        } else if marks.other_change == OtherChange::None && cells.all(|it| between.contains(&it)) {
+        } else if marks.other_change == OtherChange::None
+            && cells.all(|cell| between.contains(&cell))
+        {
             marks.other_change = OtherChange::DeletedSince;
         }
         Ok(())

@@ -115,7 +115,7 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
                 && index
                     .parts
                     .iter()
-                    .any(|it| [0, new.column.attnum].contains(&it.attnum))
+                    .any(|part| [0, new.column.attnum].contains(&part.attnum))
         };
         let needs_triggers = keys.any(|key| key.child.columns.contains(name))
             || table.live.indexes.iter().any(is_deferred);
@@ -161,8 +161,8 @@ pub(super) async fn count_rows(
 ) -> Result<Vec<TableUndo>, Fault> {
     let mut tables = Vec::new();
     for table in &work.tables {
-        let counts = ["insert", "update", "delete"].map(|it| {
-            format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{it}')")
+        let counts = ["insert", "update", "delete"].map(|action| {
+            format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{action}')")
         });
         let sql = format!(
             "SELECT {}, (SELECT count(*) FROM ({}) c) FROM {}",
@@ -334,7 +334,9 @@ impl UndoTable {
             Ok(RowDifference {
                 kind,
                 key: shorten(row.text(0)),
-                columns: columns.filter(|it| it.before != it.after).collect(),
+                columns: columns
+                    .filter(|change| change.before != change.after)
+                    .collect(),
             })
         };
         ask(session, &sql).await?.into_iter().map(read).collect()
@@ -456,7 +458,7 @@ impl AttemptPlan {
             .sum();
         let is_partly_done = tables
             .iter()
-            .map(|it| it.rows.weight() + it.conflicts)
+            .map(|table| table.rows.weight() + table.conflicts)
             .sum::<u64>()
             < changed;
         Ok(Self {
@@ -493,7 +495,9 @@ impl AttemptPlan {
 
     /// Reports what was committed, and returns the number of rows.
     pub(super) fn note(self, notes: &Notes) -> Result<RowCount, Fault> {
-        for TableUndo { table, rows, .. } in self.tables.iter().filter(|it| it.rows.weight() > 0) {
+        for TableUndo { table, rows, .. } in
+            self.tables.iter().filter(|table| table.rows.weight() > 0)
+        {
             let parts = [
                 (rows.inserted, "put back"),
                 (rows.updated, "set back"),
@@ -523,7 +527,7 @@ impl AttemptPlan {
             }
         }
         Ok(RowCount(
-            self.tables.iter().map(|it| it.rows.weight()).sum(),
+            self.tables.iter().map(|table| table.rows.weight()).sum(),
         ))
     }
 }

@@ -17,7 +17,7 @@ pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<V
         let is_needed = |name: &&String| {
             let mut actions = [UndoAction::Insert, UndoAction::Delete].into_iter();
             *name == UndoAction::Update.privilege()
-                || actions.any(|it| *name == it.privilege() && table.may(it, work))
+                || actions.any(|action| *name == action.privilege() && table.may(action, work))
         };
         let missing = table.live.missing_privileges.iter().filter(is_needed);
         let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");

@@ -63,7 +63,8 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
     let mut rows = Vec::new();
     for row in query_rows(session, CONTEXT, &sql).await? {
         let values: Vec<Option<String>> = from_json(row.text(1).as_bytes())?;
-        let values = Vec::from_iter(values.iter().map(|it| quote_value(it.as_deref()))).join(", ");
+        let values =
+            Vec::from_iter(values.iter().map(|value| quote_value(value.as_deref()))).join(", ");
         rows.push(format!("  ({}, {values})", row.text(0)));
     }
     let when = if side == Side::Before {
@@ -160,7 +161,7 @@ pub(super) async fn write(
             .map(|note| format!("-- Note: {}\n", printable(note))),
     );
     let problems = plan.problems.iter().chain(&plan.blockers);
-    script.extend(problems.map(|it| format!("-- Problem: {}\n", printable(it))));
+    script.extend(problems.map(|problem| format!("-- Problem: {}\n", printable(problem))));
     let settings = data_settings(session.info()).replace("SET ", "\nSET LOCAL ");
     script.push(format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED;{settings}\nSET LOCAL client_encoding = 'UTF8';\n{}\n{}",
@@ -199,7 +200,7 @@ pub(super) async fn write(
     script.extend(work.tables.iter().map(UndoTable::drop_staged));
     script.push("COMMIT;\n".to_owned());
     Some(script.concat())
-        .filter(|it| it.len() as u64 <= MAX_BYTES.0)
+        .filter(|script| script.len() as u64 <= MAX_BYTES.0)
         .ok_or_else(too_long)
 }
 

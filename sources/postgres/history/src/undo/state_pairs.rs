@@ -106,7 +106,10 @@ impl TablePair<'_> {
 
     /// Returns the table in both states.
     pub(super) fn relations(&self) -> Result<[&SelectedRelation; 2], Fault> {
-        let [before, after] = self.states.each_ref().map(|it| it.state.relation(self.oid));
+        let [before, after] = self
+            .states
+            .each_ref()
+            .map(|side| side.state.relation(self.oid));
         before
             .zip(after)
             .map(Into::into)
@@ -123,8 +126,12 @@ impl<'a> UndoneChanges<'a> {
         names: &BTreeSet<QualifiedName>,
     ) -> Vec<TablePair<'a>> {
         let find_oids = |states: &TableStates| {
-            let layouts = states.state.relations.iter().map(|it| &it.layout);
-            BTreeMap::from_iter(layouts.map(|it| (it.qualified_name(), it.oid)))
+            let layouts = states
+                .state
+                .relations
+                .iter()
+                .map(|relation| &relation.layout);
+            BTreeMap::from_iter(layouts.map(|layout| (layout.qualified_name(), layout.oid)))
         };
         let [earlier, later] = [&before, &after].map(find_oids);
         let mut gaps = after.gaps;
@@ -288,7 +295,7 @@ impl<'a> UndoneChanges<'a> {
             tables: self
                 .refused
                 .keys()
-                .map(|it| (it.to_string(), [RowCounts::default(); 2]))
+                .map(|name| (name.to_string(), [RowCounts::default(); 2]))
                 .collect(),
         };
         let is_known = history.walk(&mut others).await?.is_empty()
@@ -358,13 +365,13 @@ impl<'a> UndoneChanges<'a> {
         for catalog in self
             .history
             .list_catalogs()
-            .filter(|it| it.ended_at <= until)
+            .filter(|catalog| catalog.ended_at <= until)
         {
             let all = catalog
                 .relations
                 .iter()
                 .map(|entry| &entry.layout)
-                .filter(|it| !is_known && it.handling.has_rows());
+                .filter(|layout| !is_known && layout.handling.has_rows());
             names.extend(
                 all.chain(catalog.unlogged_tables())
                     .map(Layout::qualified_name),
@@ -440,7 +447,7 @@ async fn find_transaction(
         .transactions
         .pop();
     found
-        .map(|it| it.summary)
+        .map(|listed| listed.summary)
         .ok_or_else(|| Fault::not_found(format!("the chain has no transaction {id}")))
 }
 

@@ -40,7 +40,7 @@ impl TableNames {
 
     /// Returns the tables that a summary may mean by a name. There is at least one.
     pub(super) fn resolve(&self, printed: &str) -> Vec<QualifiedName> {
-        let known = QualifiedName::list_readings(printed).filter(|it| self.0.contains(it));
+        let known = QualifiedName::list_readings(printed).filter(|table| self.0.contains(table));
         let mut tables = Vec::from_iter(known);
         if tables.is_empty() {
             let (schema, name) = printed.split_once('.').unwrap_or(("?", printed));
@@ -55,7 +55,7 @@ impl TableNames {
     ) -> BTreeSet<QualifiedName> {
         printed
             .into_iter()
-            .flat_map(|it| self.resolve(it))
+            .flat_map(|name| self.resolve(name))
             .collect()
     }
 

@@ -51,7 +51,7 @@ impl<'a> TableSteps<'a> {
         for oid in oids {
             let mut stretches = TableStretches::find(history, oid, commits).await?;
             stretches.0.retain(|stretch| stretch.has_name(name));
-            found.extend(Some(stretches).filter(|it| !it.0.is_empty()));
+            found.extend(Some(stretches).filter(|stretches| !stretches.0.is_empty()));
         }
         Ok(match (found.pop(), found.is_empty()) {
             (None, _) => Err("the log lacks its rows of that time"),
@@ -98,7 +98,7 @@ impl<'a> TableSteps<'a> {
 /// Joins the changes that a table had under several names.
 pub(super) fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_>> {
     let identify = |steps: &TableSteps<'_>| steps.layout().oid;
-    tables.sort_by_key(|it| (identify(it), it.stretches.0[0].commits.start));
+    tables.sort_by_key(|steps| (identify(steps), steps.stretches.0[0].commits.start));
     tables.dedup_by(|later, first| {
         let is_same = identify(later) == identify(first);
         if is_same {
@@ -169,8 +169,8 @@ impl UndoneChanges<'_> {
         }
         let mut ranges = ChangedRanges::default();
         let mut count = 0;
-        let mut add = |it: TransactionSummary| {
-            ranges.add(&it);
+        let mut add = |transaction: TransactionSummary| {
+            ranges.add(&transaction);
             count += 1;
         };
         if choice.commits.is_empty() {
@@ -211,7 +211,7 @@ impl UndoneChanges<'_> {
         else {
             let advice = "exclude them, or undo each transaction by itself, the latest first";
             (self.refuse(&self.refused)).map_err(|fault| fault.hint(advice))?;
-            let lacks = String::from_iter(self.lacks.iter().map(|it| format!("; {it}")));
+            let lacks = String::from_iter(self.lacks.iter().map(|lack| format!("; {lack}")));
             return Err(Fault::not_found(format!(
                 "no transaction that changed the chosen tables matches{lacks}"
             ))
@@ -234,7 +234,8 @@ impl UndoneChanges<'_> {
         test: &TransactionTest<'_>,
         tables: &mut [TableSteps<'_>],
     ) -> Result<ChosenTransactions, Fault> {
-        let places = BTreeMap::from_iter(tables.iter().map(|it| it.name.to_string()).zip(0..));
+        let places =
+            BTreeMap::from_iter(tables.iter().map(|steps| steps.name.to_string()).zip(0..));
         let mut chosen = ChosenTransactions::default();
         let mut unknown: BTreeMap<usize, TransactionTally> = BTreeMap::new();
         let mut take = |transaction: TransactionSummary| {
@@ -261,7 +262,7 @@ impl UndoneChanges<'_> {
                 return;
             }
             own.into_iter()
-                .for_each(|it| tables[it].expect(&transaction));
+                .for_each(|place| tables[place].expect(&transaction));
             chosen.add(commit, transaction);
         };
         test.pass_all(&self.history, &mut take).await?;

@@ -155,17 +155,21 @@ impl<'a> UndoneChanges<'a> {
     ) -> BTreeSet<QualifiedName> {
         // The truncation of a partitioned table names it too, but only its partitions have rows.
         let layouts = self.history.list_layouts();
-        let (stored, empty): (Vec<_>, Vec<_>) = layouts.partition(|it| it.handling.has_rows());
+        let (stored, empty): (Vec<_>, Vec<_>) =
+            layouts.partition(|layout| layout.handling.has_rows());
         let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::qualified_name));
         for name in empty
             .into_iter()
             .map(Layout::qualified_name)
-            .filter(|it| !stored.contains(it))
+            .filter(|name| !stored.contains(name))
         {
             changed.remove(&name);
         }
-        let names = changed.iter().filter(|it| !self.excluded.has(it)).cloned();
-        let (chosen, left_out) = names.partition(|it| self.included.selects(it));
+        let names = changed
+            .iter()
+            .filter(|name| !self.excluded.has(name))
+            .cloned();
+        let (chosen, left_out) = names.partition(|name| self.included.selects(name));
         self.left_out = left_out;
         self.changed = changed;
         chosen
@@ -212,7 +216,11 @@ impl<'a> UndoneChanges<'a> {
         first: &TransactionSummary,
         last: &TransactionSummary,
     ) -> Result<(), Fault> {
-        let catalogs = self.history.histories().iter().map(|it| it.newest());
+        let catalogs = self
+            .history
+            .histories()
+            .iter()
+            .map(|history| history.newest());
         let unlogged = catalogs
             .flat_map(DatabaseCatalog::unlogged_tables)
             .map(Layout::qualified_name);
@@ -233,7 +241,8 @@ impl<'a> UndoneChanges<'a> {
         if self.unlogged.is_empty() {
             return Ok(());
         }
-        let [older, newer] = [first, last].map(|it| self.history.reaching(it.time));
+        let [older, newer] =
+            [first, last].map(|transaction| self.history.reaching(transaction.time));
         let [before, _] = older.find_whole_states(&|state| state.has(first)).await?;
         let [_, after] = newer.find_whole_states(&|state| state.has(last)).await?;
         let Some((before, after)) = before.zip(after) else {
@@ -259,7 +268,9 @@ impl<'a> UndoneChanges<'a> {
         let mut sums = BTreeMap::new();
         for relation in &state.relations {
             let table = history.open_table(&state, relation).await?;
-            let forms = RowForms::new(&relation.layout, |it| ValueShape::of_column(it, None));
+            let forms = RowForms::new(&relation.layout, |column| {
+                ValueShape::of_column(column, None)
+            });
             if let Ok(sum) = table.sum(forms, history.chain.layer_reader).await? {
                 sums.insert(relation.layout.qualified_name(), sum.stored);
             }
@@ -270,7 +281,7 @@ impl<'a> UndoneChanges<'a> {
 
 /// Joins the first items, and counts the others.
 pub(super) fn list(items: impl Iterator<Item = impl ToString>) -> String {
-    let mut items = Vec::from_iter(items.map(|it| it.to_string()));
+    let mut items = Vec::from_iter(items.map(|item| item.to_string()));
     if let Some(more @ 1..) = items.len().checked_sub(MAX_NAMED) {
         items.splice(MAX_NAMED.., [format!("and {more} more")]);
     }
@@ -286,7 +297,7 @@ pub(super) fn choose_database<'a>(
     let has_begun = |chain: &Vec<DatabaseHistory<'_>>| {
         chain
             .iter()
-            .any(|it| it.catalog(0).ended_at <= undo.scope.until)
+            .any(|database| database.catalog(0).ended_at <= undo.scope.until)
     };
     let chains = &chains[..chains
         .iter()
@@ -297,7 +308,8 @@ pub(super) fn choose_database<'a>(
     for history in chains.iter().flatten() {
         let patterns = TablePatterns::new(&JoinedHistory::of(history), &undo.scope.tables)?;
         let mut layouts = history.list_layouts();
-        if undo.scope.database.is_some() || layouts.any(|it| patterns.selects(&it.qualified_name()))
+        if undo.scope.database.is_some()
+            || layouts.any(|layout| patterns.selects(&layout.qualified_name()))
         {
             matching.insert(history.name.clone(), history);
         }

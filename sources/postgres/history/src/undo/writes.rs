@@ -91,7 +91,7 @@ impl UndoTable {
                     self.live
                         .columns
                         .iter()
-                        .any(|it| it.is_fixed && it.column.name == *name)
+                        .any(|live| live.is_fixed && live.column.name == *name)
                 };
                 let set = self
                     .names()
@@ -102,7 +102,7 @@ impl UndoTable {
                 if fail_point::is_active("undo-sets-one-column") {
                     set.truncate(1);
                 }
-                let set = Some(set.join(", ")).filter(|it| !it.is_empty())?;
+                let set = Some(set.join(", ")).filter(|set| !set.is_empty())?;
                 let order = if self.orders_updates(work) {
                     " ORDER BY holdfast_wave"
                 } else {
@@ -163,9 +163,12 @@ impl UndoTable {
             );
             checks.push(fail_on(&missing, &unplanned));
         }
-        let mut others = work.tables.iter().filter(|it| it.number != self.number);
-        if others.any(|it| {
-            work.fires_triggers() && it.live.has_triggers() || it.live.has_replica_triggers
+        let mut others = work
+            .tables
+            .iter()
+            .filter(|other| other.number != self.number);
+        if others.any(|other| {
+            work.fires_triggers() && other.live.has_triggers() || other.live.has_replica_triggers
         }) {
             let rewritten = format!(
                 "SELECT FROM {written} AND w.place IS NOT NULL AND NOT EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = w.place)",

@@ -38,11 +38,15 @@ impl UndoComparison<'_> {
                 && live
                     .columns
                     .iter()
-                    .any(|it| it.column.attnum == column.attnum)
+                    .any(|present| present.column.attnum == column.attnum)
             {
                 return Err(Obstacle::NotDropped(column.name.clone()));
             }
-            if live.columns.iter().all(|it| it.column.name != column.name) {
+            if live
+                .columns
+                .iter()
+                .all(|present| present.column.name != column.name)
+            {
                 additions
                     .push(DroppedColumns::write_addition(self.session, live.oid, column).await?);
             }
@@ -58,7 +62,7 @@ impl UndoComparison<'_> {
             ..layout.clone()
         };
         let mut new = columns.columns[layout.key.len()..].to_vec();
-        new.retain(|it| !it.as_text);
+        new.retain(|column| !column.as_text);
         let added = self
             .read_added_values(&with_columns(Vec::new()), &with_columns(new))
             .await?;
