@@ -100,7 +100,10 @@ pub(crate) fn write<'a>(
         .sum::<u64>()
         .max(1) as f64;
     let mut done = 0.0;
-    let with_data = Vec::from_iter(entries.into_iter().map(|(entry, data)| (entry.id, data)));
+    let with_data: Vec<_> = entries
+        .into_iter()
+        .map(|(entry, data)| (entry.id, data))
+        .collect();
     let data = stream::iter(with_data).flat_map(move |(id, data)| {
         let (steps, weight) = match data {
             EntryData::None => return stream::empty().boxed(),
@@ -283,8 +286,9 @@ impl<'a> ArchiveWriter<'a> {
             .into_iter()
             .chain([ArchiveStep::Begin(format!("{id}.dat"))])
             .map(Ok);
-        let first =
-            Vec::from_iter(first.chain([method.compress(copy.take()).map(ArchiveStep::Block)]));
+        let first: Vec<_> = first
+            .chain([method.compress(copy.take()).map(ArchiveStep::Block)])
+            .collect();
         let last = [
             method.compress(copy.finish()).map(ArchiveStep::Block),
             Ok(ArchiveStep::End),

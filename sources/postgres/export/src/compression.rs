@@ -133,7 +133,7 @@ mod tests {
     proptest! {
         #[test]
         fn joined_blocks_are_one_valid_stream(blocks in vec((vec(any::<u8>(), 0..40), 1usize..3000), 1..5), is_custom: bool) {
-            let blocks = Vec::from_iter(blocks.into_iter().map(|(bytes, times)| bytes.repeat(times)));
+            let blocks: Vec<_> = blocks.into_iter().map(|(bytes, times)| bytes.repeat(times)).collect();
             let method = Method::of(if is_custom { ArchiveFormat::Custom } else { ArchiveFormat::Directory }, 1);
             let (mut joiner, header) = Joiner::begin(method);
             let mut joined = header.to_vec();

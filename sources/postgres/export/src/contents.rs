@@ -249,7 +249,7 @@ fn find_unsafe_root(
     relations: &BTreeMap<Oid, &Entry>,
 ) -> Option<(String, String)> {
     let ancestors = std::iter::successors(parents.get(&layout.oid), |oid| parents.get(oid));
-    let ancestors = Vec::from_iter(ancestors.map_while(|oid| relations.get(oid)));
+    let ancestors: Vec<_> = ancestors.map_while(|oid| relations.get(oid)).collect();
     let is_hashed = ancestors
         .iter()
         .any(|entry| entry.definition.contains("\nPARTITION BY HASH "));

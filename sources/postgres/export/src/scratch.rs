@@ -351,13 +351,12 @@ fn choose_definitions(contents: &Contents, notes: &Notes) -> Archive {
         ) || ["USER MAPPING", "POLICY", "ROW SECURITY", "SECURITY LABEL"]
             .contains(&entry.label.as_str())
     };
-    let mut unwanted = BTreeSet::from_iter(
-        archive
-            .entries
-            .iter()
-            .filter(is_unwanted)
-            .map(|entry| entry.id),
-    );
+    let mut unwanted: BTreeSet<_> = archive
+        .entries
+        .iter()
+        .filter(is_unwanted)
+        .map(|entry| entry.id)
+        .collect();
     if contents.has_extension(PG_CRON) {
         notes.add(format!(
             "extension {PG_CRON} is left out, with its jobs and whatever depends on it"

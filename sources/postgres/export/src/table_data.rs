@@ -36,13 +36,12 @@ pub(crate) fn name_destination(table: &ExportedTable, spelling: Spelling) -> Str
 }
 
 pub(crate) fn name_columns(table: &ExportedTable, spelling: Spelling) -> String {
-    let names = Vec::from_iter(
-        table
-            .layout
-            .columns
-            .iter()
-            .map(|column| spelling.identifier(&column.name)),
-    );
+    let names: Vec<_> = table
+        .layout
+        .columns
+        .iter()
+        .map(|column| spelling.identifier(&column.name))
+        .collect();
     if names.is_empty() {
         String::new()
     } else {

@@ -114,11 +114,14 @@ impl<'a> TocBuilder<'a> {
     /// Adds the entries that follow the rows. A table is among them if its default calls a function
     /// that needs a constraint. Its data then moves behind it.
     fn add_after_rows(&mut self, after: &[Entry]) {
-        let mut missing = BTreeSet::from_iter(after.iter().map(|entry| entry.id));
-        let mut waiting = Vec::from_iter(self.entries.extract_if(.., |(entry, _)| {
-            let needs_missing = entry.needs.iter().any(|id| missing.contains(id));
-            entry.section == Section::Rows && needs_missing && missing.insert(entry.id)
-        }));
+        let mut missing: BTreeSet<_> = after.iter().map(|entry| entry.id).collect();
+        let mut waiting: Vec<_> = self
+            .entries
+            .extract_if(.., |(entry, _)| {
+                let needs_missing = entry.needs.iter().any(|id| missing.contains(id));
+                entry.section == Section::Rows && needs_missing && missing.insert(entry.id)
+            })
+            .collect();
         for entry in after {
             let mut next = Some((adapt(entry), EntryData::None));
             while let Some((mut entry, data)) = next {
@@ -240,7 +243,9 @@ impl<'a> TocBuilder<'a> {
     /// Adds the refresh of each materialised view that is populated, as are all that it reads.
     fn add_refreshes(&mut self, contents: &Contents) {
         let filled = contents.matviews.iter().filter(|view| view.is_filled);
-        let filled = BTreeSet::from_iter(filled.map(|view| (Some(&view.schema), &view.name)));
+        let filled: BTreeSet<_> = filled
+            .map(|view| (Some(&view.schema), &view.name))
+            .collect();
         // The refreshes that the readers of an entry wait for. `None` is one that does not happen.
         let mut awaited: BTreeMap<EntryId, BTreeSet<Option<EntryId>>> = BTreeMap::new();
         for view in contents

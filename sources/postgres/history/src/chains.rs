@@ -54,8 +54,9 @@ impl<'a> JoinedHistory<'a> {
     ) -> Self {
         let identify = |history: &DatabaseHistory<'_>| (history.newest().system_id, history.id);
         let all = chains.iter().flatten();
-        let mut histories =
-            Vec::from_iter(all.filter(|history| identify(history) == identify(chosen)));
+        let mut histories: Vec<_> = all
+            .filter(|history| identify(history) == identify(chosen))
+            .collect();
         histories.dedup_by(|newer, older| {
             newer.kept_end() <= older.kept_end() && newer.kept_until() <= older.kept_until()
         });
@@ -141,7 +142,7 @@ impl<'a> JoinedHistory<'a> {
     /// See [`DatabaseHistory::walk`]. A summary may repeat transactions of the chain before.
     pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
         let mut notes = Vec::new();
-        for (history, start) in Vec::from_iter(self.list_starts()).into_iter().rev() {
+        for (history, start) in self.list_starts().collect::<Vec<_>>().into_iter().rev() {
             notes.extend(history.walk(&mut OwnCommits { start, visitor }).await?);
         }
         Ok(notes)
@@ -150,8 +151,9 @@ impl<'a> JoinedHistory<'a> {
     /// Describes the parts of a period whose changes were not kept.
     pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
         let inside = self.histories.iter();
-        let mut holes =
-            Vec::from_iter(inside.flat_map(|history| history.describe_holes(since, until)));
+        let mut holes: Vec<_> = inside
+            .flat_map(|history| history.describe_holes(since, until))
+            .collect();
         for (older, newer) in self.histories.iter().zip(&self.histories[1..]) {
             let full = newer.catalog(0);
             if older.kept_end() < full.end && since < full.ended_at && older.kept_until() < until {

@@ -79,17 +79,21 @@ impl Projection {
 
     /// The result shares no memory with `row`, so it does not keep a block alive.
     pub(crate) fn apply(&self, side: Side, row: &Tuple) -> Result<Tuple, Fault> {
-        let fields = Vec::from_iter(row.fields());
-        let picked = Vec::from_iter(self.columns.iter().map(|column| {
-            let place = match (side, &column.earlier) {
-                (Side::After, _) => column.later,
-                (Side::Before, EarlierValue::Column(place)) => *place,
-                (Side::Before, EarlierValue::Added(value)) => {
-                    return value.as_deref().map_or(Field::Null, Field::Value);
-                }
-            };
-            fields.get(place).copied().unwrap_or(Field::Unchanged)
-        }));
+        let fields: Vec<_> = row.fields().collect();
+        let picked: Vec<_> = self
+            .columns
+            .iter()
+            .map(|column| {
+                let place = match (side, &column.earlier) {
+                    (Side::After, _) => column.later,
+                    (Side::Before, EarlierValue::Column(place)) => *place,
+                    (Side::Before, EarlierValue::Added(value)) => {
+                        return value.as_deref().map_or(Field::Null, Field::Value);
+                    }
+                };
+                fields.get(place).copied().unwrap_or(Field::Unchanged)
+            })
+            .collect();
         let convert = |(column, field): (&ProjectedColumn, &Field<'_>)| match *field {
             Field::Value(value @ [first, ..]) if value.len() < column.width => {
                 let sign = if *first < 0x80 { 0 } else { 0xff };
@@ -102,7 +106,7 @@ impl Projection {
             }
             _ => None,
         };
-        let converted = Vec::from_iter(self.columns.iter().zip(&picked).map(convert));
+        let converted: Vec<_> = self.columns.iter().zip(&picked).map(convert).collect();
         let columns = picked.iter().zip(&converted);
         let row =
             Tuple::build(columns.map(|(field, new)| new.as_deref().map_or(*field, Field::Value)))?;
@@ -579,12 +583,11 @@ impl Pairs {
             let Some((row, copies)) = rows else { continue };
             let numbers =
                 [self.count, copies, group, marks.ordinal, rewritten.0].map(u64::to_be_bytes);
-            let fields = Vec::from_iter(
-                numbers
-                    .iter()
-                    .map(|number| Field::Value(number))
-                    .chain(row.fields()),
-            );
+            let fields: Vec<_> = numbers
+                .iter()
+                .map(|number| Field::Value(number))
+                .chain(row.fields())
+                .collect();
             let op = Op::Put {
                 row: Tuple::build(fields.into_iter())?,
                 origin: None,

@@ -59,15 +59,14 @@ impl LabelChanges {
             return Ok(Self::default());
         }
         let labels = session
-            .query(LABELS, &[&Vec::from_iter(stamped.keys())])
+            .query(LABELS, &[&stamped.keys().collect::<Vec<_>>()])
             .await?;
         let find_xid =
             |row: &tokio_postgres::Row| stamped.get(row.get::<_, &str>(0)).map(String::as_str);
-        let written = Vec::from_iter(
-            labels
-                .iter()
-                .filter(|row| find_xid(row) != Some(row.get(1))),
-        );
+        let written: Vec<_> = labels
+            .iter()
+            .filter(|row| find_xid(row) != Some(row.get(1)))
+            .collect();
         if written.iter().all(|row| find_xid(row).is_none()) {
             return Ok(Self::default());
         }
@@ -99,7 +98,7 @@ impl LabelChanges {
                 .and_then(|entry| parse_labels(&entry.definition))
                 .unwrap_or_default();
             let former = session.query(ENCODED, &[&former]).await?;
-            let present = Vec::from_iter(rows.iter().filter(|row| find_xid(row).is_some()));
+            let present: Vec<_> = rows.iter().filter(|row| find_xid(row).is_some()).collect();
             if former.len() == present.len() {
                 let texts = former
                     .iter()

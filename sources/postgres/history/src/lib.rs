@@ -92,7 +92,7 @@ impl PostgresHistory {
             .server
             .as_ref()
             .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
-        let logs = Vec::from_iter(chains.iter().map(|reader| reader.whole_log()));
+        let logs: Vec<_> = chains.iter().map(|reader| reader.whole_log()).collect();
         let began = self.env.clock.now();
         let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
         loop {

@@ -54,7 +54,9 @@ impl TablePatterns {
                 .insert(layout.oid);
         }
         let matching = owners.iter().filter(|(name, _)| self.has(name));
-        let matching = BTreeSet::from_iter(matching.flat_map(|(_, oids)| oids.iter().copied()));
+        let matching: BTreeSet<_> = matching
+            .flat_map(|(_, oids)| oids.iter().copied())
+            .collect();
         let others = owners
             .into_iter()
             .filter(|(_, oids)| oids.len() == 1 && oids.is_subset(&matching));

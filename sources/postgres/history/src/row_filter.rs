@@ -182,7 +182,7 @@ impl RowSearch<'_> {
         let named = history
             .list_layouts()
             .filter(|layout| layout.display_name() == name);
-        let oids = BTreeSet::from_iter(named.map(|layout| layout.oid));
+        let oids: BTreeSet<_> = named.map(|layout| layout.oid).collect();
         let mut tested = TestedTable::default();
         let mut fits = oids.is_empty();
         for oid in oids {
@@ -191,8 +191,9 @@ impl RowSearch<'_> {
                 stretches = TableStretches::find(history, oid, commits).await?.0;
             }
             let layouts = history.list_layouts().filter(|layout| layout.oid == oid);
-            let mut layouts =
-                Vec::from_iter(layouts.chain(stretches.iter().map(TableStretch::layout)));
+            let mut layouts: Vec<_> = layouts
+                .chain(stretches.iter().map(TableStretch::layout))
+                .collect();
             layouts.dedup_by_key(|layout| &layout.columns);
             let Some(fitting) = self.find_fitting(layouts).await? else {
                 continue;
@@ -266,11 +267,10 @@ impl RowSearch<'_> {
             Ok(trails) => trails,
             Err(why) => return Ok(Err(why)),
         };
-        let mut kinds = Vec::from_iter(
-            ChangeKind::ALL
-                .into_iter()
-                .filter(|kind| self.test.counts(*kind)),
-        );
+        let mut kinds: Vec<_> = ChangeKind::ALL
+            .into_iter()
+            .filter(|kind| self.test.counts(*kind))
+            .collect();
         if layout.is_multiset() && self.test.counts(ChangeKind::Update) {
             kinds.push(ChangeKind::Insert);
         }

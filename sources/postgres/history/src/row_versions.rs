@@ -208,12 +208,11 @@ pub(crate) async fn find(
                 summary,
                 weight: 0,
             };
-            let key = Vec::from_iter(
-                query
-                    .key
-                    .iter()
-                    .map(|(name, value)| format!("{name}={value}")),
-            );
+            let key: Vec<_> = query
+                .key
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"))
+                .collect();
             found.versions.push((
                 listed,
                 RowDifference {
@@ -264,7 +263,7 @@ fn find_table<'a, 'b>(
     let names = found
         .keys()
         .map(|(database, table)| format!("{database}.{table}"));
-    let names = Vec::from_iter(names.take(10)).join(", ");
+    let names = names.take(10).collect::<Vec<_>>().join(", ");
     match (found.pop_first(), found.is_empty()) {
         (None, _) => Err(Fault::not_found(format!(
             "the backup has no table {}",
@@ -310,8 +309,11 @@ async fn read_key(
     search_path: &str,
 ) -> Result<(Key, bool), Fault> {
     let wrong_columns = || {
-        let columns =
-            Vec::from_iter(layout.key_columns().map(|column| column.name.as_str())).join(", ");
+        let columns = layout
+            .key_columns()
+            .map(|column| column.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         Fault::invalid(format!(
             "the key of {} is ({columns})",
             layout.display_name()
@@ -341,9 +343,12 @@ async fn read_key(
     for (column, text) in layout.key_columns().zip(texts) {
         parts.push(values.read(column, text).await?);
     }
-    let key = Key::join(&Vec::from_iter(
-        parts.iter().map(|part| Some(part.as_slice())),
-    ))?;
+    let key = Key::join(
+        &parts
+            .iter()
+            .map(|part| Some(part.as_slice()))
+            .collect::<Vec<_>>(),
+    )?;
     Ok((key, !is_loose || stored.is_some()))
 }
 
@@ -379,7 +384,7 @@ async fn compare(
         EarlierRow::Unknown | EarlierRow::Absent => None,
     };
     let [old, new] = [old_row, version.row.as_ref()]
-        .map(|row| Vec::from_iter(row.into_iter().flat_map(Tuple::fields)));
+        .map(|row| row.into_iter().flat_map(Tuple::fields).collect::<Vec<_>>());
     let mut columns = Vec::new();
     for (place, column) in layout.columns.iter().enumerate() {
         let fields = [old.get(place), new.get(place)];
@@ -629,9 +634,8 @@ impl DatabaseHistory<'_> {
             if own.peek().is_none() {
                 continue;
             }
-            let times = BTreeMap::from_iter(CommitTimes::decode(
-                &layer_reader.blob(layer.layer, &part.object).await?,
-            ));
+            let times: BTreeMap<_, _> =
+                CommitTimes::decode(&layer_reader.blob(layer.layer, &part.object).await?).collect();
             for (position, op) in own {
                 let begun = Transaction {
                     commit: position.commit,

@@ -20,7 +20,7 @@ pub(crate) struct SameValues {
 impl SameValues {
     pub(crate) fn of(columns: &[Column], catalog: &DatabaseCatalog) -> Self {
         let find_shape = |column| ValueShape::of_column(column, catalog.shapes.as_ref());
-        let mut shapes = Vec::from_iter(columns.iter().map(find_shape));
+        let mut shapes: Vec<_> = columns.iter().map(find_shape).collect();
         if shapes.iter().all(|shape| *shape == ValueShape::Plain) {
             shapes.clear();
         }
@@ -54,7 +54,7 @@ impl SameValues {
                 own
             }
         });
-        Tuple::build(Vec::from_iter(fields).into_iter())
+        Tuple::build(fields.collect::<Vec<_>>().into_iter())
     }
 }
 

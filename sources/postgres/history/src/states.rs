@@ -155,13 +155,15 @@ impl DatabaseHistory<'_> {
         &self,
         is_late: StateTest<'_>,
     ) -> Result<[Option<WholeState>; 2], Fault> {
-        let mut states = Vec::from_iter((0..self.layers.len()).map(|place| self.end_of(place)));
-        let segments = Vec::from_iter(
-            self.windows
-                .iter()
-                .flat_map(|window| window.segments.iter().flatten())
-                .copied(),
-        );
+        let mut states: Vec<_> = (0..self.layers.len())
+            .map(|place| self.end_of(place))
+            .collect();
+        let segments: Vec<_> = self
+            .windows
+            .iter()
+            .flat_map(|window| window.segments.iter().flatten())
+            .copied()
+            .collect();
         let mut low = 0;
         let mut high = segments.len();
         while low < high {

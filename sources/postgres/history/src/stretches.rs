@@ -52,7 +52,7 @@ impl<'a> TableStretches<'a> {
         for own in joined.list_windows(commits) {
             let found = match &own.window.segments {
                 Some(segments) => Box::pin(own.find_in_log(segments, table)).await?,
-                None => Vec::from_iter(own.find_layered(table)),
+                None => own.find_layered(table).into_iter().collect(),
             };
             let chain = own.history.chain;
             let mismatches = chain.layer_reader.mismatches(own.history.id).await?;

@@ -136,7 +136,7 @@ impl TrailBuilder {
             // The next row with the old key is another one. No key has this many parts.
             self.moves += 1;
             let number = self.moves.to_be_bytes();
-            let parts = Vec::from_iter(old.parts().chain([&number[..]]).map(Some));
+            let parts: Vec<_> = old.parts().chain([&number[..]]).map(Some).collect();
             let unused = Key::join(&parts)?;
             self.trails.insert(old, unused);
             self.trails.insert(change.key.clone(), trail.clone());

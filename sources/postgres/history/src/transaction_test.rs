@@ -39,13 +39,12 @@ impl<'a> TransactionTest<'a> {
         history: &JoinedHistory<'_>,
         filter: &'a ChangeFilter,
     ) -> Result<Self, Fault> {
-        let ids = BTreeSet::from_iter(
-            filter
-                .transactions
-                .iter()
-                .copied()
-                .chain(filter.transaction),
-        );
+        let ids: BTreeSet<_> = filter
+            .transactions
+            .iter()
+            .copied()
+            .chain(filter.transaction)
+            .collect();
         let mut tables = TablePatterns::new(history, &filter.scope.tables)?;
         tables.follow_renames(history);
         Ok(Self {

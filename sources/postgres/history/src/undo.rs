@@ -281,7 +281,12 @@ impl PreparedUndo {
         if backoff.pause().await {
             return Ok(());
         }
-        let tables = Vec::from_iter(self.work.tables.iter().map(|table| table.live.oid.0));
+        let tables: Vec<_> = self
+            .work
+            .tables
+            .iter()
+            .map(|table| table.live.oid.0)
+            .collect();
         Err(name_holders(&self.session, &tables, fault).await)
     }
 }

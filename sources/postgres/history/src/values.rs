@@ -198,12 +198,14 @@ impl<'a> ValueConverter<'a> {
         search_path: &str,
     ) -> Option<Vec<String>> {
         let session = self.session().await?;
-        let names = Vec::from_iter(layout.key_columns().map(|column| quote(&column.name)));
-        let texts = Vec::from_iter(
-            names
-                .iter()
-                .map(|name| format!("pg_catalog.format('%s', {name})")),
-        );
+        let names: Vec<_> = layout
+            .key_columns()
+            .map(|column| quote(&column.name))
+            .collect();
+        let texts: Vec<_> = names
+            .iter()
+            .map(|name| format!("pg_catalog.format('%s', {name})"))
+            .collect();
         let conditions = names
             .iter()
             .zip(values)
@@ -217,7 +219,7 @@ impl<'a> ValueConverter<'a> {
             "SELECT {} FROM ONLY {} WHERE {}",
             texts.join(", "),
             qualified(&layout.schema, &layout.name),
-            Vec::from_iter(conditions).join(" AND ")
+            conditions.collect::<Vec<_>>().join(" AND ")
         );
         session.execute(&begin).await.ok()?;
         let rows = query_rows(session, "cannot look up the key", &sql).await;
@@ -233,7 +235,12 @@ impl<'a> ValueConverter<'a> {
             Some(Err(fault)) => fault.message.clone(),
             Some(Ok(_)) => "this one cannot read them".to_owned(),
         };
-        let types = Vec::from_iter(self.unshown.iter().map(String::as_str)).join(", ");
+        let types = self
+            .unshown
+            .iter()
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         (!types.is_empty()).then(|| format!("some values of type {types} are shown as bytes, because their text takes a server: {why}"))
     }
 }

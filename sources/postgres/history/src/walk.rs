@@ -185,7 +185,10 @@ impl DatabaseHistory<'_> {
         visitor: &mut dyn Visitor,
     ) -> Result<(), Fault> {
         for batch in segments.rchunks(AT_ONCE) {
-            let batch = Vec::from_iter(batch.iter().filter(|(_, part)| visitor.needs(part)));
+            let batch: Vec<_> = batch
+                .iter()
+                .filter(|(_, part)| visitor.needs(part))
+                .collect();
             let details = self
                 .read_details(batch.iter().map(|(id, _)| *id).collect())
                 .await?;
@@ -308,7 +311,7 @@ impl DatabaseHistory<'_> {
                 },
             )
         };
-        let mut transactions = BTreeMap::from_iter(CommitTimes::decode(&entries).map(begin));
+        let mut transactions: BTreeMap<_, _> = CommitTimes::decode(&entries).map(begin).collect();
         for layout in catalog.relations.iter().map(|entry| &entry.layout) {
             let name = layout.display_name();
             let mut count = |commit: u64, counts: RowCounts| {

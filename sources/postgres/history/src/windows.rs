@@ -63,7 +63,7 @@ impl<'a> DatabaseHistory<'a> {
     ) -> Result<Vec<Self>, Fault> {
         let all = read_all(chain.layer_reader).await?;
         let name = |layers: &Vec<LayerCatalog>| Some(layers.last()?.catalog.facts.name.clone());
-        let names = Vec::from_iter(all.values().filter_map(name));
+        let names: Vec<_> = all.values().filter_map(name).collect();
         let mut databases = Vec::new();
         for layers in all.into_values() {
             let Some(newest) = layers.last().map(|layer| &layer.catalog) else {

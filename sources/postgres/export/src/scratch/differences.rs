@@ -40,7 +40,7 @@ impl ScratchDatabase<'_> {
                 Kind::View | Kind::MaterializedView | Kind::Function
             )
         });
-        let texts = Vec::from_iter(code.map(|entry| entry.definition.to_lowercase()));
+        let texts: Vec<_> = code.map(|entry| entry.definition.to_lowercase()).collect();
         let is_used =
             |word| statement.contains(word) || texts.iter().any(|text| text.contains(word));
         if is_used("current_database") || is_used("current_catalog") {
@@ -127,7 +127,9 @@ impl ScratchDatabase<'_> {
     /// Notes that a backup has no rows of materialised views.
     pub(super) fn note_refreshed(&self, views: &[MaterializedView]) {
         let filled = views.iter().filter(|view| view.is_filled);
-        let names = Vec::from_iter(filled.map(|view| format!("{}.{}", view.schema, view.name)));
+        let names: Vec<_> = filled
+            .map(|view| format!("{}.{}", view.schema, view.name))
+            .collect();
         if !names.is_empty() {
             self.reporter.warning(&format!(
                 "these materialized views are refreshed from the backup's tables, and may have been older at the source: {}",

@@ -75,7 +75,7 @@ impl ScratchDatabase<'_> {
             .tables
             .iter()
             .filter(|table| self.empty.contains(&name_of(table)) && is_wanted(table));
-        let mut tables = Vec::from_iter(tables);
+        let mut tables: Vec<_> = tables.collect();
         if tables.is_empty() {
             return Ok(());
         }

@@ -151,7 +151,7 @@ impl ScratchDatabase<'_> {
         let tables = entries
             .clone()
             .filter(|entry| entry.kind() == Kind::Table && may_name(statement, &entry.name));
-        let tables = BTreeSet::from_iter(tables.map(|entry| entry.id));
+        let tables: BTreeSet<_> = tables.map(|entry| entry.id).collect();
         let keys = entries.filter(|entry| {
             entry.kind() == Kind::Constraint && entry.definition.contains(" PRIMARY KEY ")
         });

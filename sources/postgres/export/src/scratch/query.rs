@@ -229,12 +229,14 @@ async fn fetch(
                     .replace('\t', "\\t")
                     .replace('\n', "\\n")
             };
-            let cells = Vec::from_iter((0..row.len()).map(|at| {
-                row.try_get(at)
-                    .ok()
-                    .flatten()
-                    .map_or("\\N".to_owned(), escape)
-            }));
+            let cells: Vec<_> = (0..row.len())
+                .map(|at| {
+                    row.try_get(at)
+                        .ok()
+                        .flatten()
+                        .map_or("\\N".to_owned(), escape)
+                })
+                .collect();
             result.write((cells.join("\t") + "\n").as_bytes())?;
         }
     }

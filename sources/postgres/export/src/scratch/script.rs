@@ -55,12 +55,11 @@ impl ScratchDatabase<'_> {
         }
         let session = self.open_for_text(TextStyle::Exact).await?;
         let mut entries = list_entries(self.contents);
-        let triggers = BTreeSet::from_iter(
-            entries
-                .iter()
-                .filter(|(entry, _)| entry.kind() == Kind::EventTrigger)
-                .map(|(entry, _)| entry.id),
-        );
+        let triggers: BTreeSet<_> = entries
+            .iter()
+            .filter(|(entry, _)| entry.kind() == Kind::EventTrigger)
+            .map(|(entry, _)| entry.id)
+            .collect();
         entries.retain(|(entry, _)| entry.kind() != Kind::Database);
         // As in `pg_restore`, privileges come late, and whatever runs under them later still.
         entries.sort_by_key(|(entry, _)| match entry.kind() {

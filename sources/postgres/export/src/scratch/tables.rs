@@ -38,9 +38,9 @@ impl ScratchDatabase<'_> {
     pub async fn list_tables(&self, is_for_copy: bool) -> Result<Vec<ScratchTable>, Fault> {
         let entries = self.archive.entries.iter();
         let own = entries.filter(|entry| entry.kind() == Kind::Table);
-        let own = BTreeSet::from_iter(
-            own.filter_map(|entry| Some((entry.schema.clone()?, entry.name.clone()))),
-        );
+        let own: BTreeSet<_> = own
+            .filter_map(|entry| Some((entry.schema.clone()?, entry.name.clone())))
+            .collect();
         let mut tables = Vec::new();
         let mut left_out = Vec::new();
         for row in query_rows(&self.database.session().await?, CONTEXT, TABLES).await? {
@@ -69,7 +69,11 @@ impl ScratchDatabase<'_> {
                         .collect();
                 }
             }
-            let columns = Vec::from_iter(columns.iter().map(|column| quote(column))).join(", ");
+            let columns = columns
+                .iter()
+                .map(|column| quote(column))
+                .collect::<Vec<_>>()
+                .join(", ");
             let only = if row.flag(2) { "" } else { "ONLY " };
             let select = format!(
                 "SELECT {columns} FROM {only}{}",

@@ -157,7 +157,7 @@ impl Condition {
                 collation.unwrap_or_default()
             )
         };
-        let columns = Vec::from_iter(columns.iter().map(define)).join(", ");
+        let columns = columns.iter().map(define).collect::<Vec<_>>().join(", ");
         let path = set_path(&application_path(&self.facts));
         let sql = format!(
             "BEGIN; {path}CREATE TEMPORARY TABLE holdfast_changes ({columns}) ON COMMIT DROP"
@@ -243,9 +243,9 @@ impl Condition {
 /// Turns `old.price` into `(old).price`, because an index has only one table. Returns `None` if the
 /// condition does not name the old row.
 fn select_old_fields(condition: &str) -> Option<String> {
-    let mut tokens = Vec::from_iter(split_tokens(condition));
+    let mut tokens: Vec<_> = split_tokens(condition).collect();
     let meaningful = (0..tokens.len()).filter(|place| !tokens[*place].trim().is_empty());
-    let meaningful = Vec::from_iter(meaningful);
+    let meaningful: Vec<_> = meaningful.collect();
     let mut has_old = false;
     for (number, place) in meaningful.iter().enumerate() {
         let is_dot = |number: usize| {
@@ -297,7 +297,7 @@ impl StepRows {
 
     /// Returns some numbers, followed by the named values of a row with their present labels.
     fn pick_values(&mut self, numbers: &[[u8; 8]], row: &Tuple) -> Result<Tuple, Fault> {
-        let all = Vec::from_iter(row.fields());
+        let all: Vec<_> = row.fields().collect();
         let mut values = Vec::new();
         for column in &self.named.columns {
             let field = all.get(column.place).copied().unwrap_or(Field::Unchanged);
@@ -310,7 +310,7 @@ impl StepRows {
         }
         let named = (values.iter()).map(|(field, new)| new.as_deref().map_or(*field, Field::Value));
         let numbers = numbers.iter().map(|number| Field::Value(number));
-        Tuple::build(Vec::from_iter(numbers.chain(named)).into_iter())
+        Tuple::build(numbers.chain(named).collect::<Vec<_>>().into_iter())
     }
 
     pub(super) fn add(&mut self, step: &RowStep) -> Result<(), Fault> {

@@ -97,7 +97,7 @@ pub(super) fn compare_rows(work: &UndoWork, locks: bool) -> String {
 }
 
 pub(super) fn join_all(conditions: impl IntoIterator<Item = String>) -> String {
-    Vec::from_iter(conditions).join("\n  AND ")
+    conditions.into_iter().collect::<Vec<_>>().join("\n  AND ")
 }
 
 /// Returns the condition that a staged row has such a mark.
@@ -214,7 +214,7 @@ impl UndoTable {
         });
         format!(
             "b.holdfast_copies IS NOT NULL AND (false{})",
-            String::from_iter(conditions)
+            conditions.collect::<String>()
         )
     }
 
@@ -257,12 +257,12 @@ impl UndoTable {
 
     fn compare_by_key(&self, on_conflict: OnConflict) -> String {
         let merges = on_conflict == OnConflict::Merge;
-        let values = Vec::from_iter(
-            self.live
-                .columns
-                .iter()
-                .map(|column| self.choose_value(column, merges)),
-        );
+        let values: Vec<_> = self
+            .live
+            .columns
+            .iter()
+            .map(|column| self.choose_value(column, merges))
+            .collect();
         let live = self.text_of_live();
         let [before, after] = ["b.", "a."].map(|alias| text_of(alias, self.names()));
         // For a row that the changes have updated: whether there is anything to do.
@@ -398,11 +398,11 @@ FROM counted c CROSS JOIN generate_series(least(holdfast_live, holdfast_before) 
 LEFT JOIN live l ON (l.holdfast_row, l.holdfast_copy) = (c.holdfast_row, holdfast_number)
 WHERE EXISTS (SELECT FROM counted WHERE holdfast_live <> holdfast_before)",
             has_other_change(OtherChange::ChangedBetween),
-            Vec::from_iter(either).join(", "),
+            either.collect::<Vec<_>>().join(", "),
             self.join_sides(),
             self.text_of_live(),
             text_of("s.", self.names()),
-            Vec::from_iter(values).join(", "),
+            values.collect::<Vec<_>>().join(", "),
         )
     }
 }

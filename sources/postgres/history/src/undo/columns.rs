@@ -122,11 +122,10 @@ impl ColumnMatch {
         layout: &Layout,
     ) -> Option<Projection> {
         let list_key = |layout: &Layout| {
-            Vec::from_iter(
-                layout
-                    .key_columns()
-                    .map(|column| (column.attnum, column.type_oid)),
-            )
+            layout
+                .key_columns()
+                .map(|column| (column.attnum, column.type_oid))
+                .collect::<Vec<_>>()
         };
         let has_same_keys = if self.has_key() {
             layout.is_tracked() && list_key(layout) == list_key(first)
@@ -259,10 +258,9 @@ impl ColumnMatch {
         difference: &TableDifference,
     ) -> Result<bool, Fault> {
         let all = self.columns.iter().zip(&self.projection.columns);
-        let is_searched =
-            Vec::from_iter(all.map(|(column, projected)| {
-                labels.may_affect(column) && projected.labels.is_none()
-            }));
+        let is_searched: Vec<_> = all
+            .map(|(column, projected)| labels.may_affect(column) && projected.labels.is_none())
+            .collect();
         if !is_searched.contains(&true) {
             return Ok(false);
         }

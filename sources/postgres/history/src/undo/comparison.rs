@@ -428,7 +428,7 @@ impl UndoComparison<'_> {
             types.push(column.type_name.clone());
             let sort =
                 |name| format!("SELECT k FROM (SELECT NULL::{name} LIMIT 0) t (k) ORDER BY k;");
-            let mut sql = String::from_iter(types.iter().map(sort));
+            let mut sql: String = types.iter().map(sort).collect();
             // The server sorts a domain over an enum type, but has no operator that takes one.
             let mut key = columns.projection.key.iter().zip(&columns.operators);
             if let Some((_, operator)) = key.find(|(own, _)| **own == place) {
@@ -467,7 +467,7 @@ impl UndoComparison<'_> {
             literal(type_name)
         );
         let rows = query_rows(self.session, "cannot read the type of a key", &sql).await?;
-        Ok(Vec::from_iter(rows.iter().map(|row| row.text(0))))
+        Ok(rows.iter().map(|row| row.text(0)).collect())
     }
 
     /// Returns `None` if no row has a mark, or is left out.

@@ -70,9 +70,9 @@ impl RuleIndex {
     /// Selects some columns and the parts of the index, from the rows that it covers.
     fn select(&self, columns: &str, rows: &str, condition: &str) -> String {
         let parts = self.parts.iter().enumerate();
-        let parts = Vec::from_iter(
-            parts.map(|(number, part)| format!("{} AS part_{number}", part.expression)),
-        );
+        let parts: Vec<_> = parts
+            .map(|(number, part)| format!("{} AS part_{number}", part.expression))
+            .collect();
         format!(
             "(SELECT {columns}, {} FROM {rows} WHERE {condition} AND ({}))",
             parts.join(", "),
@@ -142,7 +142,7 @@ impl UndoTable {
             self.live.columns.iter().filter(|live| {
                 live.is_fixed && !self.key_names().any(|key| *key == live.column.name)
             });
-        let fixed = Vec::from_iter(fixed.map(|live| live.column.name.clone()));
+        let fixed: Vec<_> = fixed.map(|live| live.column.name.clone()).collect();
         let condition = format!(
             "t.holdfast_action = 'update' AND NOT {}",
             self.keeps(&fixed)
@@ -152,10 +152,10 @@ impl UndoTable {
 
     /// Finds the rows that would be removed or replaced, with values that were written to newer columns.
     fn check_newer_columns(&self) -> Option<String> {
-        let has_value = Vec::from_iter(
-            self.newer_columns()
-                .map(|column| self.has_written_value(column)),
-        );
+        let has_value: Vec<_> = self
+            .newer_columns()
+            .map(|column| self.has_written_value(column))
+            .collect();
         let condition = format!(
             "(t.holdfast_action = 'delete' OR t.holdfast_conflict = '{KEY_TAKEN}' OR t.holdfast_group > 0)
   AND EXISTS (SELECT FROM ONLY {} l WHERE l.ctid = t.holdfast_place AND ({}))",
@@ -193,7 +193,7 @@ impl UndoTable {
                 live.evaluate()?
             ))
         });
-        let set = Vec::from_iter(set).join(", ");
+        let set = set.collect::<Vec<_>>().join(", ");
         (!set.is_empty()).then(|| format!("UPDATE {} SET {set} WHERE {WRITTEN};\n", self.target()))
     }
 
@@ -217,7 +217,7 @@ impl UndoTable {
         let unknown = self
             .newer_columns()
             .filter(|live| live.has_default && live.expression.is_none());
-        let unknown = Vec::from_iter(unknown.map(|live| live.column.attnum));
+        let unknown: Vec<_> = unknown.map(|live| live.column.attnum).collect();
         let rules = self.live.row_rules.iter();
         let rules =
             rules.filter(|rule| !rule.attnums.iter().any(|attnum| unknown.contains(attnum)));
@@ -263,7 +263,7 @@ impl UndoTable {
         Some(format!(
             "CREATE INDEX ON {} USING {method} ({}) WHERE {WRITTEN} AND ({});\n",
             self.target(),
-            Vec::from_iter(parts).join(", "),
+            parts.collect::<Vec<_>>().join(", "),
             index.predicate.as_deref().unwrap_or("true")
         ))
     }
@@ -315,7 +315,7 @@ impl UndoTable {
             )
         });
         let waits =
-            Some(Vec::from_iter(waits).join("\nUNION ")).filter(|waits| !waits.is_empty())?;
+            Some(waits.collect::<Vec<_>>().join("\nUNION ")).filter(|waits| !waits.is_empty())?;
         let is_in_circle = format!(
             "t.holdfast_row IN (SELECT waiter FROM {WAITS}) AND t.holdfast_wave NOT BETWEEN 1 AND holdfast_count"
         );

@@ -87,8 +87,9 @@ impl<'a> UndoneChanges<'a> {
             .history
             .list_layouts()
             .filter(|layout| layout.handling.has_rows());
-        let layouts =
-            Vec::from_iter(layouts.filter(|layout| self.included.has(&layout.qualified_name())));
+        let layouts: Vec<_> = layouts
+            .filter(|layout| self.included.has(&layout.qualified_name()))
+            .collect();
         let chosen = self.choose(
             layouts
                 .iter()
@@ -98,7 +99,7 @@ impl<'a> UndoneChanges<'a> {
         let layouts = layouts
             .into_iter()
             .filter(|layout| chosen.contains(&layout.qualified_name()));
-        let mut oids = Vec::from_iter(layouts.map(|layout| layout.oid));
+        let mut oids: Vec<_> = layouts.map(|layout| layout.oid).collect();
         oids.sort_unstable();
         oids.dedup();
         for name in names {
@@ -172,10 +173,9 @@ impl<'a> UndoneChanges<'a> {
         let mut newest = None;
         let mut later: Option<WholeTable> = None;
         let histories = self.history.histories().iter().copied();
-        let mut windows = Vec::from_iter(
-            histories
-                .flat_map(|history| history.windows.iter().map(move |window| (history, window))),
-        );
+        let mut windows: Vec<_> = histories
+            .flat_map(|history| history.windows.iter().map(move |window| (history, window)))
+            .collect();
         // The last layer of a chain may be later than the next full.
         windows.sort_by_key(|(_, window)| window.since);
         for (history, window) in windows.into_iter().rev() {

@@ -63,7 +63,7 @@ pub(super) fn spread_conflicts(work: &UndoWork) -> Vec<String> {
             table.target()
         )
     });
-    let selects = Vec::from_iter(selects).join("\nUNION ALL ");
+    let selects = selects.collect::<Vec<_>>().join("\nUNION ALL ");
     let mut filling = Some(format!(
         "TRUNCATE {GROUPS};\nINSERT INTO {GROUPS} {selects};\nANALYZE {GROUPS};\n"
     ));
@@ -107,11 +107,10 @@ impl UndoTable {
         let has_newer_value = self
             .newer_columns()
             .map(|column| format!("({})", self.has_written_value(column)));
-        let would_pass_on = String::from_iter(
-            has_newer_value
-                .chain(has_new_child)
-                .map(|condition| format!(" OR {condition}")),
-        );
+        let would_pass_on: String = has_newer_value
+            .chain(has_new_child)
+            .map(|condition| format!(" OR {condition}"))
+            .collect();
         format!(
             "SELECT a.holdfast_group FROM {} a LEFT JOIN {} b USING (holdfast_row) LEFT JOIN ONLY {} l ON {}
   WHERE a.holdfast_group > 0 AND (l.ctid IS NULL OR {} OR {} <> {} OR b.holdfast_copies IS NOT NULL AND (false{would_pass_on}))",
@@ -152,7 +151,7 @@ impl UndoTable {
   HAVING count(*) = 2 AND count(holdfast_conflict) = 0 AND count(DISTINCT nullif(holdfast_action, 'update')) = 2),
 removed AS (DELETE FROM {target} t USING pairs p WHERE t.holdfast_row = p.gone RETURNING p.back AS holdfast_back, t.*)
 UPDATE {target} t SET holdfast_action = 'update', holdfast_group = 0, holdfast_place = r.holdfast_place{} FROM removed r WHERE t.holdfast_row = r.holdfast_back;\n",
-            String::from_iter(newer)
+            newer.collect::<String>()
         )
     }
 }

@@ -57,7 +57,7 @@ impl ChangeSink for LaterRowSink {
             return Ok(());
         };
         let row = table.values.make_canonical(&row)?;
-        let cells = Vec::from_iter(list_cells(&table.layout.columns, &row));
+        let cells: Vec<_> = list_cells(&table.layout.columns, &row).collect();
         let version = Version {
             relation: change.relation,
             key: make_key(cells.iter().copied())?,
@@ -70,8 +70,8 @@ impl ChangeSink for LaterRowSink {
 
 /// Returns a key that the same cells have in any order.
 fn make_key(cells: impl Iterator<Item = Cell>) -> Result<Key, Fault> {
-    let hashes = BTreeMap::from_iter(cells).into_values();
-    content_key(&Vec::from_iter(hashes.flat_map(u64::to_be_bytes)))
+    let hashes = cells.collect::<BTreeMap<_, _>>().into_values();
+    content_key(&hashes.flat_map(u64::to_be_bytes).collect::<Vec<_>>())
 }
 
 impl LaterRows {
@@ -114,9 +114,11 @@ impl LaterRows {
                 continue;
             }
             let request = LineRequest {
-                layouts: Vec::from_iter(
-                    sink.tables.values().map(|table| Arc::clone(&table.layout)),
-                ),
+                layouts: sink
+                    .tables
+                    .values()
+                    .map(|table| Arc::clone(&table.layout))
+                    .collect(),
                 bound: Vec::new(),
                 commits: own.commits,
                 is_wanted: &|_| true,
@@ -156,7 +158,7 @@ impl LaterRows {
             return Ok(None);
         };
         let mut rows = self.rows.rows_from(range);
-        let attnums = BTreeSet::from_iter(columns.iter().map(|column| column.attnum));
+        let attnums: BTreeSet<_> = columns.iter().map(|column| column.attnum).collect();
         let indexing = move |scratch| {
             let mut index = new_fold(&scratch, KeepVersions::Last, &format!("table-{table}"))?;
             for _ in 0..range.rows {

@@ -34,8 +34,8 @@ async fn read_ancestors(
     session: &Session,
     tables: &[QualifiedName],
 ) -> Result<Vec<Descent>, Fault> {
-    let schemas = Vec::from_iter(tables.iter().map(|table| &table.schema));
-    let names = Vec::from_iter(tables.iter().map(|table| &table.name));
+    let schemas: Vec<_> = tables.iter().map(|table| &table.schema).collect();
+    let names: Vec<_> = tables.iter().map(|table| &table.name).collect();
     let rows = session.query(ANCESTORS, &[&schemas, &names]).await?;
     let descents = rows.iter().map(|row| Descent {
         table: QualifiedName::new(row.get(0), row.get(1)),
@@ -92,7 +92,12 @@ pub(super) async fn describe(
     work: &UndoWork,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
-    let names = Vec::from_iter(changes.left_out.iter().chain(&changes.unlogged).cloned());
+    let names: Vec<_> = changes
+        .left_out
+        .iter()
+        .chain(&changes.unlogged)
+        .cloned()
+        .collect();
     if names.is_empty() {
         return Ok(());
     }
@@ -176,7 +181,9 @@ pub(super) async fn describe_unread_heirs(
         .await?
         .into_iter()
         .map(|row| QualifiedName::new(row.get(0), row.get(1)));
-    let heirs = Vec::from_iter(heirs.filter(|heir| is_unread(heir) && !changes.excluded.has(heir)));
+    let heirs: Vec<_> = heirs
+        .filter(|heir| is_unread(heir) && !changes.excluded.has(heir))
+        .collect();
     let mut parents = BTreeMap::new();
     for descent in read_ancestors(session, &heirs).await? {
         if descent.table != descent.ancestor && changes.included.has(&descent.ancestor) {

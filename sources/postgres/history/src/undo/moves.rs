@@ -110,12 +110,12 @@ pub(super) async fn read_leavings<S: LeavingSink>(
     }
     for own in history.list_windows(range) {
         let catalog = own.history.catalog(own.window.place);
-        let parents = BTreeMap::from_iter(catalog.partitions.iter().copied());
+        let parents: BTreeMap<_, _> = catalog.partitions.iter().copied().collect();
         let find_root = |table: Oid| {
             let path = std::iter::successors(Some(table), |child| parents.get(child).copied());
             path.take(parents.len() + 1).last().unwrap_or(table)
         };
-        let roots = BTreeSet::from_iter(tables.iter().copied().map(find_root));
+        let roots: BTreeSet<_> = tables.iter().copied().map(find_root).collect();
         let layouts = own.history.list_window_layouts(own.window).into_iter();
         let layouts =
             layouts.filter(|layout| layout.is_tracked() && roots.contains(&find_root(layout.oid)));

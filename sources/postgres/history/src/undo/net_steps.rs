@@ -332,7 +332,7 @@ fn add_writes(
             theirs
         }
     });
-    Tuple::build(Vec::from_iter(chosen).into_iter())
+    Tuple::build(chosen.collect::<Vec<_>>().into_iter())
 }
 
 fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
@@ -348,7 +348,10 @@ fn add_up_copies(read: NextOp<'_>) -> Result<NetStep, Fault> {
     )) = read()?
     {
         let numbers = numbers.parts().filter_map(<[u8]>::first_chunk);
-        if let [old, new] = Vec::from_iter(numbers.map(|bytes| i64::from_be_bytes(*bytes)))[..] {
+        if let [old, new] = numbers
+            .map(|bytes| i64::from_be_bytes(*bytes))
+            .collect::<Vec<_>>()[..]
+        {
             added += new - old;
             after = new;
         }
@@ -388,10 +391,12 @@ mod tests {
         )
         .expect("a sum");
         let show = |row: &Tuple| {
-            String::from_iter(row.fields().map(|field| match field {
-                Field::Value(value) => char::from(value[0]),
-                _ => '?',
-            }))
+            row.fields()
+                .map(|field| match field {
+                    Field::Value(value) => char::from(value[0]),
+                    _ => '?',
+                })
+                .collect::<String>()
         };
         let [before, after] = net
             .sides

@@ -248,7 +248,7 @@ impl Repairs {
         let Some(Op::Put { row, .. }) = self.keys.find(table, key)? else {
             return Ok(());
         };
-        let between = BTreeSet::from_iter(decode_cells(&row));
+        let between: BTreeSet<_> = decode_cells(&row).collect();
         let mut cells = list_cells(columns, before);
         if !between.contains(&GONE) {
             let repaired = cells.filter(|cell| between.contains(cell));
@@ -289,7 +289,7 @@ mod tests {
                 GONE => "gone".to_owned(),
                 (attnum, value) => format!("{attnum}{}", char::from(value.to_le_bytes()[0])),
             };
-            let shown = Vec::from_iter(course.list_between().into_iter().map(show));
+            let shown: Vec<_> = course.list_between().into_iter().map(show).collect();
             assert_eq!(shown.join(" "), between, "{versions}");
         }
     }

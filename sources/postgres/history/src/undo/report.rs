@@ -283,7 +283,7 @@ impl UndoTable {
             .key_names()
             .map(|name| format!("format('%s=%s', {}, t.{})", literal(name), quote(name)));
         if self.columns.has_key() {
-            format!("concat_ws(', ', {})", Vec::from_iter(parts).join(", "))
+            format!("concat_ws(', ', {})", parts.collect::<Vec<_>>().join(", "))
         } else {
             text_of("t.", self.names())
         }
@@ -304,7 +304,10 @@ impl UndoTable {
             };
             format!(
                 "to_json(ARRAY[{}])",
-                Vec::from_iter(self.names().map(|name| spelling.spell(&value(name)))).join(", ")
+                self.names()
+                    .map(|name| spelling.spell(&value(name)))
+                    .collect::<Vec<_>>()
+                    .join(", ")
             )
         };
         let sql = format!(
@@ -475,13 +478,13 @@ impl AttemptPlan {
         if self.conflicts.is_empty() {
             return Ok(());
         }
-        let conflicts = Vec::from_iter(
-            self.conflicts
-                .iter()
-                .take(20)
-                .map(|(text, _)| text.as_str()),
-        )
-        .join(", ");
+        let conflicts = self
+            .conflicts
+            .iter()
+            .take(20)
+            .map(|(text, _)| text.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         let done = if self.is_partly_done {
             "; other rows were already as before, perhaps by an earlier attempt"
         } else {
@@ -507,7 +510,7 @@ impl AttemptPlan {
                 .into_iter()
                 .filter(|(count, _)| *count > 0)
                 .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
-            notes.add(format!("{table}: {}", Vec::from_iter(parts).join(", ")));
+            notes.add(format!("{table}: {}", parts.collect::<Vec<_>>().join(", ")));
         }
         self.kept.iter().for_each(|note| notes.add(note));
         if self.tables.is_empty() && self.kept.is_empty() {

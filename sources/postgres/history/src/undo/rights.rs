@@ -20,7 +20,7 @@ pub(super) async fn list_missing(session: &Session, work: &UndoWork) -> Result<V
                 || actions.any(|action| *name == action.privilege() && table.may(action, work))
         };
         let missing = table.live.missing_privileges.iter().filter(is_needed);
-        let missing = Vec::from_iter(missing.map(String::as_str)).join(", ");
+        let missing = missing.map(String::as_str).collect::<Vec<_>>().join(", ");
         if !missing.is_empty() {
             all.push(format!(
                 "role {role} lacks {missing} on {}: grant that, or use other credentials",

@@ -55,7 +55,7 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
         )
     };
     let staged = table.staged(side);
-    let values = Vec::from_iter(table.names().map(text)).join(", ");
+    let values = table.names().map(text).collect::<Vec<_>>().join(", ");
     let sql = format!(
         "SELECT concat_ws(', ', {}), to_json(ARRAY[{values}]) FROM {staged} ORDER BY holdfast_row",
         LEADING_COLUMNS.join(", ")
@@ -63,8 +63,11 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
     let mut rows = Vec::new();
     for row in query_rows(session, CONTEXT, &sql).await? {
         let values: Vec<Option<String>> = from_json(row.text(1).as_bytes())?;
-        let values =
-            Vec::from_iter(values.iter().map(|value| quote_value(value.as_deref()))).join(", ");
+        let values = values
+            .iter()
+            .map(|value| quote_value(value.as_deref()))
+            .collect::<Vec<_>>()
+            .join(", ");
         rows.push(format!("  ({}, {values})", row.text(0)));
     }
     let when = if side == Side::Before {
@@ -97,7 +100,11 @@ fn select_conflicts(work: &UndoWork) -> String {
             table.select_conflicts(work)
         )
     };
-    Vec::from_iter(work.tables.iter().map(select)).join("\nUNION ALL ")
+    work.tables
+        .iter()
+        .map(select)
+        .collect::<Vec<_>>()
+        .join("\nUNION ALL ")
 }
 
 /// Returns the checks that the writing statement makes itself, because psql may go on after an error.

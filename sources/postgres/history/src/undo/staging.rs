@@ -21,12 +21,11 @@ const BLOCK_BYTES: usize = 1 << 20;
 
 /// Qualifies columns: `l."id", l."name"`.
 pub(super) fn list_columns<'a>(alias: &str, names: impl IntoIterator<Item = &'a String>) -> String {
-    Vec::from_iter(
-        names
-            .into_iter()
-            .map(|name| format!("{alias}{}", quote(name))),
-    )
-    .join(", ")
+    names
+        .into_iter()
+        .map(|name| format!("{alias}{}", quote(name)))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Returns the text of some columns. It is equal only for equal values, and works for every type.
@@ -80,7 +79,12 @@ impl UndoTable {
         };
         format!(
             "ROW({})::text",
-            Vec::from_iter(self.columns.columns.iter().map(select)).join(", ")
+            self.columns
+                .columns
+                .iter()
+                .map(select)
+                .collect::<Vec<_>>()
+                .join(", ")
         )
     }
 
@@ -117,7 +121,7 @@ impl UndoTable {
             LEADING_COLUMNS
                 .map(|name| format!("0::int8 AS {name}"))
                 .join(", "),
-            Vec::from_iter(self.names().map(select)).join(", "),
+            self.names().map(select).collect::<Vec<_>>().join(", "),
             self.live.quoted
         )
     }

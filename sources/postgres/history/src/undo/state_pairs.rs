@@ -131,7 +131,9 @@ impl<'a> UndoneChanges<'a> {
                 .relations
                 .iter()
                 .map(|relation| &relation.layout);
-            BTreeMap::from_iter(layouts.map(|layout| (layout.qualified_name(), layout.oid)))
+            layouts
+                .map(|layout| (layout.qualified_name(), layout.oid))
+                .collect::<BTreeMap<_, _>>()
         };
         let [earlier, later] = [&before, &after].map(find_oids);
         let mut gaps = after.gaps;
@@ -194,7 +196,7 @@ impl<'a> UndoneChanges<'a> {
         histories: [&'a DatabaseHistory<'a>; 2],
         states: [&WholeState; 2],
     ) -> Result<Vec<TablePair<'a>>, Fault> {
-        let names = BTreeSet::from_iter(self.refused.keys().cloned());
+        let names: BTreeSet<_> = self.refused.keys().cloned().collect();
         let is_wanted = |layout: &Layout| names.contains(&layout.qualified_name());
         let before = histories[0].select_whole(states[0], &is_wanted).await?;
         let after = histories[1].select_whole(states[1], &is_wanted).await?;
@@ -232,7 +234,7 @@ impl<'a> UndoneChanges<'a> {
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         let mut found = Vec::new();
-        for name in Vec::from_iter(self.refused.keys().cloned()) {
+        for name in self.refused.keys().cloned().collect::<Vec<_>>() {
             let steps = self.find_steps(&name, &transaction).await?;
             found.extend(steps.filter(|steps| steps.layout().is_tracked()));
         }

@@ -29,7 +29,7 @@ impl TableNames {
         let live = live
             .iter()
             .map(|row| QualifiedName::new(row.get(0), row.get(1)));
-        let mut names = BTreeSet::from_iter(live);
+        let mut names: BTreeSet<_> = live.collect();
         names.extend(history.list_layouts().map(Layout::qualified_name));
         Ok(Self(names))
     }
@@ -41,7 +41,7 @@ impl TableNames {
     /// Returns the tables that a summary may mean by a name. There is at least one.
     pub(super) fn resolve(&self, printed: &str) -> Vec<QualifiedName> {
         let known = QualifiedName::list_readings(printed).filter(|table| self.0.contains(table));
-        let mut tables = Vec::from_iter(known);
+        let mut tables: Vec<_> = known.collect();
         if tables.is_empty() {
             let (schema, name) = printed.split_once('.').unwrap_or(("?", printed));
             tables.push(QualifiedName::new(schema, name));

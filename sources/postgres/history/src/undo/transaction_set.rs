@@ -211,7 +211,7 @@ impl UndoneChanges<'_> {
         else {
             let advice = "exclude them, or undo each transaction by itself, the latest first";
             (self.refuse(&self.refused)).map_err(|fault| fault.hint(advice))?;
-            let lacks = String::from_iter(self.lacks.iter().map(|lack| format!("; {lack}")));
+            let lacks: String = self.lacks.iter().map(|lack| format!("; {lack}")).collect();
             return Err(Fault::not_found(format!(
                 "no transaction that changed the chosen tables matches{lacks}"
             ))
@@ -234,17 +234,19 @@ impl UndoneChanges<'_> {
         test: &TransactionTest<'_>,
         tables: &mut [TableSteps<'_>],
     ) -> Result<ChosenTransactions, Fault> {
-        let places =
-            BTreeMap::from_iter(tables.iter().map(|steps| steps.name.to_string()).zip(0..));
+        let places: BTreeMap<_, _> = tables
+            .iter()
+            .map(|steps| steps.name.to_string())
+            .zip(0..)
+            .collect();
         let mut chosen = ChosenTransactions::default();
         let mut unknown: BTreeMap<usize, TransactionTally> = BTreeMap::new();
         let mut take = |transaction: TransactionSummary| {
-            let own = Vec::from_iter(
-                transaction
-                    .tables
-                    .keys()
-                    .filter_map(|name| places.get(name).copied()),
-            );
+            let own: Vec<_> = transaction
+                .tables
+                .keys()
+                .filter_map(|name| places.get(name).copied())
+                .collect();
             let Some(commit) = transaction.commit else {
                 return;
             };

@@ -157,7 +157,7 @@ impl<'a> UndoneChanges<'a> {
         let layouts = self.history.list_layouts();
         let (stored, empty): (Vec<_>, Vec<_>) =
             layouts.partition(|layout| layout.handling.has_rows());
-        let stored = BTreeSet::from_iter(stored.into_iter().map(Layout::qualified_name));
+        let stored: BTreeSet<_> = stored.into_iter().map(Layout::qualified_name).collect();
         for name in empty
             .into_iter()
             .map(Layout::qualified_name)
@@ -281,7 +281,7 @@ impl<'a> UndoneChanges<'a> {
 
 /// Joins the first items, and counts the others.
 pub(super) fn list(items: impl Iterator<Item = impl ToString>) -> String {
-    let mut items = Vec::from_iter(items.map(|item| item.to_string()));
+    let mut items: Vec<_> = items.map(|item| item.to_string()).collect();
     if let Some(more @ 1..) = items.len().checked_sub(MAX_NAMED) {
         items.splice(MAX_NAMED.., [format!("and {more} more")]);
     }
@@ -314,7 +314,7 @@ pub(super) fn choose_database<'a>(
             matching.insert(history.name.clone(), history);
         }
     }
-    match Vec::from_iter(matching.values()).as_slice() {
+    match matching.values().collect::<Vec<_>>().as_slice() {
         [only] => Ok(JoinedHistory::join(only, chains).starting_at(undo.scope.since)),
         [] => Err(Fault::not_found(format!(
             "the backup has no table {}",

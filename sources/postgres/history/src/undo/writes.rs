@@ -97,8 +97,9 @@ impl UndoTable {
                     .names()
                     .enumerate()
                     .filter(|(place, name)| self.sets(*place, work) && !is_fixed(name));
-                let mut set =
-                    Vec::from_iter(set.map(|(_, name)| format!("{0} = t.{0}", quote(name))));
+                let mut set: Vec<_> = set
+                    .map(|(_, name)| format!("{0} = t.{0}", quote(name)))
+                    .collect();
                 if fail_point::is_active("undo-sets-one-column") {
                     set.truncate(1);
                 }
@@ -218,7 +219,9 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
         .into_iter()
         .flat_map(|action| work.tables.iter().map(move |table| (action, table)));
     let writes = actions.filter(|(action, table)| table.may(*action, work));
-    let writes = Vec::from_iter(writes.filter_map(|(action, table)| table.write(action, work)));
+    let writes: Vec<_> = writes
+        .filter_map(|(action, table)| table.write(action, work))
+        .collect();
     if writes.is_empty() {
         return String::new();
     }
@@ -236,8 +239,8 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
     body.extend(set_joins("off"));
     body.push(format!(
         "CREATE TEMPORARY TABLE holdfast_written (relation oid, place tid) ON COMMIT DROP;\nWITH {}\nINSERT INTO pg_temp.holdfast_written {};\n",
-        Vec::from_iter(steps).join(",\n"),
-        Vec::from_iter(results).join(" UNION ALL ")
+        steps.collect::<Vec<_>>().join(",\n"),
+        results.collect::<Vec<_>>().join(" UNION ALL ")
     ));
     // A trigger may skip a row, or write it again.
     if !work.fires_triggers() {
@@ -250,7 +253,7 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
         body.push(format!(
             "GET DIAGNOSTICS holdfast_count = ROW_COUNT;\nIF holdfast_count <> {} THEN
   RAISE EXCEPTION USING ERRCODE = '40001', MESSAGE = 'some rows were changed during the undo';\nEND IF;\n",
-            Vec::from_iter(planned).join(" + ")
+            planned.collect::<Vec<_>>().join(" + ")
         ));
     }
     body.extend(set_joins("DEFAULT"));
