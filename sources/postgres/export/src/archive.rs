@@ -339,7 +339,7 @@ struct ObjectReader<'a> {
     next: Option<LargeObjectChunk>,
     /// The objects that have not ended.
     left: &'a [LargeObject],
-    /// The bytes that were read of the first one, if it has begun.
+    /// The number of bytes that were read of the first object in `left`, if it has begun.
     offset: Option<u64>,
 }
 

@@ -22,7 +22,7 @@ pub(crate) enum Method {
     None,
     /// Each block is a member of a gzip file.
     Gzip(Compression),
-    /// The blocks are parts of one zlib stream, because nothing may follow the end of one.
+    /// The blocks are parts of a single zlib stream, because no data may follow the end of a stream.
     Zlib(Compression),
 }
 
@@ -61,7 +61,7 @@ impl Method {
             Self::Zlib(level) => {
                 let mut encoder = ZlibEncoder::new(buffer(), level);
                 encoder.write_all(&plain)?;
-                // This ends the block on a byte.
+                // A flush ends the deflate block at a byte boundary, so that another block can follow.
                 encoder.flush()?;
                 let end = encoder.get_ref().len();
                 let all = Bytes::from(encoder.finish()?);

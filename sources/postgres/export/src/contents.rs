@@ -26,7 +26,8 @@ pub struct Contents {
     pub expressions: Option<Vec<Expression>>,
     /// When the newest layer or point that is read was made.
     pub time: Timestamp,
-    /// Those of extensions come first, because other rows may need theirs. Those that read tables come last.
+    /// The tables in the order of loading. The tables of extensions come first, because other rows may need
+    /// their rows. Tables whose expressions read other tables come last.
     pub tables: Vec<ExportedTable>,
     pub sequences: Vec<Sequence>,
     pub matviews: Vec<MaterializedView>,
@@ -45,7 +46,7 @@ pub struct Contents {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ExportedTable {
     pub layout: Layout,
-    /// Its share of the work.
+    /// The table's share of the export's progress.
     pub(crate) weight: u64,
     /// The search path of its functions, if it uses any.
     pub(crate) search_path: Option<String>,
@@ -72,7 +73,7 @@ pub struct Sequence {
     pub schema: String,
     pub name: String,
     pub(crate) statements: String,
-    /// The schema and name of the table whose rows those may read.
+    /// The schema and name of the table whose rows the statements may read.
     pub table: Option<(String, String)>,
 }
 

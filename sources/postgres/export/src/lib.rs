@@ -1,8 +1,8 @@
-//! Takes a database out of a backup, without a restore's destination.
+//! Exports a database from a backup, without restoring it to a server.
 //!
-//! A worker computes the state with the restore's own selection and merge, and streams it in parts:
-//! `contents` is all but the rows, `rows` are those, and `archive` joins both for `pg_restore`.
-//! Whatever needs values as text goes through a `scratch` database in the client's process.
+//! A worker selects and merges the rows as a restore does, and streams the result in parts. `contents` has
+//! the definitions, `rows` has the rows of a table, and `archive` joins both for `pg_restore`. For values as
+//! text, the client loads the parts into a `scratch` database.
 
 mod archive;
 mod compression;
@@ -106,7 +106,7 @@ impl PostgresExporter {
             ExportPart::Roles => whole(self.write_roles(database, contents).await?),
             ExportPart::Definitions => whole(to_json(contents)?),
             ExportPart::Rows(table) => {
-                // Bytes that are no key match no row.
+                // The keys need no check, because a malformed key matches no row.
                 let keys =
                     (!keys.is_empty()).then(|| keys.into_iter().map(Key::from_own).collect());
                 let rows = rows::read(self, database, Oid(table), keys, |block| {

@@ -89,19 +89,20 @@ pub struct ScratchDatabase<'a> {
     contents: &'a Contents,
     target: RestoreServer,
     database: DatabaseRestore,
-    /// It holds the lock that tells others that the database is in use.
+    /// The session whose advisory lock tells other processes that the database is in use.
     maintenance: Session,
     reporter: ScratchReporter<'a>,
-    /// The definitions that it gets.
+    /// The definitions that the scratch database gets.
     archive: Archive,
     options: PlanOptions,
     /// The tables that lack their rows.
     empty: BTreeSet<Name>,
     /// The tables that get only the rows with some keys, for the present statement.
     key_needs: KeyNeeds,
-    /// The number of times that such tables were emptied. A mark lets each load happen only once.
+    /// The number of times that such tables were emptied. It is a part of each load's name, because a load
+    /// with a known name is skipped.
     round: u32,
-    /// Whether it has all that a restore would give it.
+    /// Whether the database has everything that a restore would give it.
     is_complete: bool,
 }
 
@@ -208,7 +209,7 @@ impl<'a> ScratchDatabase<'a> {
             )
             .await
             {
-                // It exists, or its name is reserved.
+                // The role exists already, or its name is reserved.
                 Err(fault) if !fault.is_retryable() => {}
                 other => other?,
             }
@@ -268,7 +269,7 @@ impl<'a> ScratchDatabase<'a> {
         work_db
             .indexes(&plan.indexes, INDEX_LIMITS, &self.reporter)
             .await?;
-        // The deferred checks stay away, because rows may still follow.
+        // The deferred checks are not added yet, because more rows may be loaded.
         work_db
             .after(&plan.after, INDEX_LIMITS, &self.reporter)
             .await
@@ -311,7 +312,7 @@ impl<'a> ScratchDatabase<'a> {
         let facts = &self.contents.facts;
         let alter = format!("ALTER DATABASE {} SET", quote(self.database.hidden()));
         for setting in facts.result_settings().for_tables() {
-            // A value that the server lacks was noted.
+            // A failure is ignored, because `note_differences` has reported the values that the server lacks.
             drop(
                 run(
                     &session,
@@ -396,7 +397,7 @@ async fn remove_abandoned(target: &RestoreServer, session: &Session) -> Result<(
         .iter()
         .map(|row| row.text(0))
     {
-        // One without its mark belongs to somebody else.
+        // A database without a mark in its name is not Holdfast's.
         if mark_in(&name).is_some()
             && let Err(fault) = target.drop_test_database(session, &name).await
             && fault.is_retryable()

@@ -1,7 +1,7 @@
 //! The statement with which `pg_restore` loads a table's binary rows.
 //!
-//! It sends that text as one query, and expects the `COPY` to come last. Values that take a
-//! detour therefore go into a temporary table, whose trigger moves them on.
+//! `pg_restore` sends the statement as one query, and expects the `COPY` to come last. So values that need a
+//! conversion are copied into a temporary table, whose trigger inserts them into the real table.
 
 use holdfast_postgres_restore::{Detour, LoadableValues, RowBlock};
 use holdfast_postgres_server::identifier::{Spelling, literal, quote};

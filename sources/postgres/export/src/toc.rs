@@ -30,7 +30,7 @@ struct TocBuilder<'a> {
 /// Lists the entries in the order in which they are restored, except that privileges come in place.
 pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, EntryData<'_>)> {
     let own = &contents.archive.entries;
-    // An entry may need one that is not dumped.
+    // New IDs must also exceed those in `needs`, which may name entries that were not dumped.
     let ids = own
         .iter()
         .flat_map(|entry| entry.needs.iter().chain([&entry.id]));
@@ -167,7 +167,7 @@ impl<'a> TocBuilder<'a> {
     }
 
     fn add_data(&mut self, contents: &'a Contents) {
-        // A table's rows may need them.
+        // Large objects come first, because a table's rows may need them.
         if !contents.large_objects.is_empty() {
             self.add("BLOBS", Section::Rows, "BLOBS", EntryData::LargeObjects);
         }
@@ -188,7 +188,7 @@ impl<'a> TocBuilder<'a> {
             );
             (entry.oid, entry.schema) = (layout.oid, Some(layout.schema.clone()));
             entry.owner = own.and_then(|relation| relation.owner.clone());
-            // `pg_restore` takes the first one for the table.
+            // `pg_restore` takes the first dependency of a data entry for its table.
             entry.needs = own
                 .map(|relation| relation.id)
                 .into_iter()

@@ -75,7 +75,7 @@ fn find_named(name: &str, contents: &Contents) -> ValueShape {
     kind.map_or(ValueShape::Plain, ValueShape::Scalar)
 }
 
-/// A type cannot contain itself, so this ends.
+/// Returns the shape of a domain or a composite type. The recursion ends, because no type can contain itself.
 fn find_defined(entry: &Entry, contents: &Contents) -> ValueShape {
     let Some((_, body)) = entry.definition.split_once("\" AS ") else {
         return ValueShape::Plain;

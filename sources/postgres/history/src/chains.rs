@@ -10,13 +10,14 @@ use std::ops::Range;
 use crate::walk::{HistoryPart, Visitor};
 use crate::windows::{DatabaseHistory, HistoryWindow};
 
-/// A database in one or more chains, oldest first. A commit that two of them have counts for the older.
+/// The history of a database in one or more chains, oldest first. If two chains have the same commit, the
+/// commit is read from the older chain.
 #[derive(Clone)]
 pub(crate) struct JoinedHistory<'a> {
     histories: Vec<&'a DatabaseHistory<'a>>,
 }
 
-/// A window, and those of its commits that count for it.
+/// A window, and the range of its commits that no older chain has.
 pub(crate) struct OwnWindow<'a> {
     pub(crate) history: &'a DatabaseHistory<'a>,
     pub(crate) window: &'a HistoryWindow,
@@ -24,14 +25,14 @@ pub(crate) struct OwnWindow<'a> {
 }
 
 impl DatabaseHistory<'_> {
-    /// Returns the end of the commits that it has.
+    /// Returns the position after the last commit that this chain has kept.
     fn kept_end(&self) -> WalPosition {
         self.windows
             .last()
             .map_or(self.newest().end, |window| window.commits.end)
     }
 
-    /// Returns the last time whose changes it has.
+    /// Returns the time until which this chain has kept the changes.
     pub(crate) fn kept_until(&self) -> Timestamp {
         self.windows
             .last()
@@ -46,8 +47,8 @@ impl<'a> JoinedHistory<'a> {
         }
     }
 
-    /// Joins the database that `chosen` is in the chains that have it. It leaves out a chain that has
-    /// nothing new, such as a plain full beside a followed chain.
+    /// Joins the histories of the database `chosen` in all `chains`. A chain that adds no later changes is
+    /// left out, such as a plain full backup beside a followed chain.
     pub(crate) fn join(
         chosen: &'a DatabaseHistory<'a>,
         chains: &'a [Vec<DatabaseHistory<'a>>],
@@ -94,7 +95,7 @@ impl<'a> JoinedHistory<'a> {
         found.copied().unwrap_or_else(|| self.last())
     }
 
-    /// Lists the chains, each with the first commit that counts for it.
+    /// Lists the chains, each with the position at which the commits of the older chains end.
     fn list_starts(&self) -> impl Iterator<Item = (&'a DatabaseHistory<'a>, WalPosition)> {
         self.histories
             .iter()
@@ -164,7 +165,7 @@ impl<'a> JoinedHistory<'a> {
     }
 }
 
-/// Passes on the transactions from a commit on.
+/// A visitor that skips the transactions before `start`, because an older chain has them.
 struct OwnCommits<'a> {
     start: WalPosition,
     visitor: &'a mut dyn Visitor,

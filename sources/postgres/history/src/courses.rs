@@ -1,7 +1,8 @@
 //! Follows a table through the DDL in a window of the log.
 //!
-//! Its [course](holdfast_postgres_layer::course) starts at the window's layer, or at its creation. After a
-//! break, the next one starts at the first complete point that has the table as it became.
+//! A [course](holdfast_postgres_layer::course) says which names and columns a table had at each commit. The
+//! first course starts at the window's layer, or where the table was created. DDL that a course cannot follow
+//! is a *break*. After a break, the next course starts at the first complete point that includes the DDL.
 
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_layer::course::{Break, CourseStart, TableCourse};
@@ -15,7 +16,7 @@ use crate::labels::StampedLabels;
 use crate::states::{WholeState, WholeTable};
 use crate::windows::{DatabaseHistory, HistoryWindow};
 
-/// The rows from which a table's lines continue.
+/// The stored rows to which a table's logged changes are applied.
 #[derive(Debug, Clone)]
 pub(crate) struct RowBase {
     pub(crate) state: WholeState,
@@ -78,7 +79,7 @@ impl DatabaseHistory<'_> {
         end: WalPosition,
     ) -> Option<BasedCourse> {
         let entry = self.layers[window.place].relation(table);
-        // The lines after such a layer may have earlier names than the layer itself.
+        // With a lag, the changes after the layer may use older names than the layer has.
         if entry.is_some_and(|entry| entry.standing.lag.is_some()) {
             return None;
         }
@@ -143,7 +144,7 @@ impl DatabaseHistory<'_> {
         };
         let finding = self.find_in_points(window.place, later, table, &is_late);
         let [_, mut first] = finding.await?;
-        // A point has no stamps.
+        // A complete point stores no stamps, so the stamp comes from the DDL's revision.
         if let Some((point, definition)) = first.as_mut().zip(ddl.revision.definition()) {
             point.entry.standing = definition.stamp.clone();
         }

@@ -50,7 +50,7 @@ pub(crate) struct Projection {
 pub(crate) enum EarlierValue {
     /// At this index.
     Column(usize),
-    /// Nowhere. It was added with this value.
+    /// The earlier state lacks the column, which was added later with this value.
     Added(Option<Bytes>),
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct ProjectedColumn {
 }
 
 impl Projection {
-    /// Whether an earlier row has all values that it takes.
+    /// Whether a row of the earlier state has a value for each projected column.
     pub(crate) fn has_values(&self, row: &Tuple) -> bool {
         self.columns.iter().all(|column| match column.earlier {
             EarlierValue::Column(place) => row
@@ -77,7 +77,8 @@ impl Projection {
         })
     }
 
-    /// The result shares no memory with `row`, so it does not keep a block alive.
+    /// Picks and converts the columns of a row. The result shares no memory with `row`, so that the row's
+    /// block can be freed.
     pub(crate) fn apply(&self, side: Side, row: &Tuple) -> Result<Tuple, Fault> {
         let fields: Vec<_> = row.fields().collect();
         let picked: Vec<_> = self
@@ -133,11 +134,11 @@ pub(crate) const LEADING_COLUMNS: [&str; 5] = [
 pub(crate) enum OtherChange {
     #[default]
     None,
-    /// Other transactions changed it between two of them.
+    /// Other transactions changed the row between two of the undone changes.
     ChangedBetween,
-    /// It was deleted after them. Another row may have its key.
+    /// The row was deleted after the undone changes. Another row may have its key.
     DeletedSince,
-    /// It got another key or partition after one of them.
+    /// The row got another key or partition after one of the undone changes.
     MovedSince,
 }
 
@@ -148,12 +149,12 @@ pub(crate) const OTHER_CHANGE_BITS: u32 = 2;
 /// The bit of `holdfast_other_change` that says that a table without a key has gained an equal row since.
 pub(crate) const ADDED_SINCE: u64 = 1 << OTHER_CHANGE_BITS;
 
-/// Columns, as a bit for each number. All from [`Self::LAST`] on share one.
+/// A set of columns, with one bit for each column number. All numbers from [`Self::LAST`] on share one bit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ColumnSet(pub(crate) u64);
 
 impl ColumnSet {
-    /// It leaves room for an [`OtherChange`] and a sign.
+    /// The highest bit. An `int8` must also have room for an [`OtherChange`] and a sign.
     const LAST: i16 = 60;
 
     pub(crate) fn of(attnums: impl IntoIterator<Item = i16>) -> Self {
@@ -169,15 +170,17 @@ impl ColumnSet {
     }
 }
 
-/// What the two states alone do not show of a row.
+/// The facts about a row that only the log shows, and not the two states.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct RowMarks {
-    /// Not zero if a row has left or taken its key. All keys that such moves connect have the same.
+    /// The number that all keys share between which rows have moved. It is zero if no row has moved from or
+    /// to this key.
     pub(crate) group: u64,
     pub(crate) other_change: OtherChange,
-    /// The columns that got their earlier value back, and then that of the changes again.
+    /// The columns that were set back to their earlier value, and later got the wrong value again.
     pub(crate) repaired: ColumnSet,
-    /// The places of the columns that others wrote between two of the changes, over a value of theirs.
+    /// The indexes of the columns in which another transaction overwrote a wrong value between two of the
+    /// undone changes.
     pub(crate) rewritten: ColumnSet,
 }
 
@@ -201,7 +204,7 @@ pub(crate) struct TableDifference {
     /// Each side is a relation. A row starts with the [`LEADING_COLUMNS`].
     rows: NetChanges,
     ranges: BTreeMap<Oid, RelationRange>,
-    /// What leads from the earlier state to the later one.
+    /// The changes that lead from the earlier state to the later one.
     pub(crate) counts: RowCounts,
     /// The indexes of the columns that differ in any updated row.
     pub(crate) updated_columns: BTreeSet<usize>,
@@ -215,8 +218,7 @@ pub(crate) struct TableDifference {
 }
 
 impl TableDifference {
-    /// Compares two states. Without `after`, the table became empty. The inner error says why a
-    /// state's rows are not exact.
+    /// Compares two states. Without `after`, the table became empty.
     pub(crate) async fn find(
         before: &TableState<'_>,
         after: Option<&TableState<'_>>,
@@ -337,7 +339,7 @@ impl DifferenceBuilder {
         chain.scratch_dirs.take().await?.blocking(creating).await
     }
 
-    /// Blocking.
+    /// Adds a projected row of one state. Blocking.
     pub(crate) fn add(&mut self, side: Side, row: Tuple, marks: RowMarks) -> Result<(), Fault> {
         let canonical = self.values.make_canonical(&row)?;
         let identity = match self.key.as_slice() {
@@ -357,7 +359,7 @@ impl DifferenceBuilder {
         self.fold.put(entry)
     }
 
-    /// Blocking.
+    /// Pairs the rows of both states, and keeps the pairs that differ. Blocking.
     pub(crate) fn finish(self) -> Result<TableDifference, Fault> {
         let mut pairs = Pairs {
             fold: new_fold(&self.scratch, KeepVersions::Last, "pairs")?,
@@ -412,7 +414,7 @@ impl RowSink for Candidates {
     }
 }
 
-/// Finds the candidates of two states with one base.
+/// Finds the rows that may differ between two states that continue the same stored rows.
 async fn find_changed(
     chain: ChainReader<'_>,
     scratch: &ScratchDir,
@@ -486,12 +488,12 @@ fn compare_changes(
     }
 }
 
-/// The rows with one identity.
+/// The rows of both states with the same key, or with the same values if there is no key.
 #[derive(Default)]
 struct RowPair {
-    /// On each side, one of them and their number.
+    /// For each side, the row and the number of its copies.
     sides: [Option<(Tuple, u64)>; 2],
-    /// Their encoded marks together.
+    /// The marks of both sides, encoded as in [`DifferenceBuilder::add`].
     marks: ChangePosition,
     rewritten: ColumnSet,
 }
@@ -553,7 +555,8 @@ impl Pairs {
         if self.has_key && before.max(after) > 1 {
             return Err(Fault::corrupted("two rows of the backup have the same key"));
         }
-        // Another row may have taken the key, and have the same values.
+        // A pair in a group is kept even if its sides are equal, because another row with the same values may
+        // have taken the key.
         let group = marks.commit.0;
         let is_equal = sides[0] == sides[1] && rewritten.0 == 0 && !self.has_lost_columns;
         if is_equal && group == 0 || self.only_deleted && before < after {

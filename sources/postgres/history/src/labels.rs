@@ -1,8 +1,10 @@
 //! Follows the labels of enum types that were renamed since rows were stored.
 //!
-//! A stored value is the text of its label. A table's stamp has the OIDs of its labels, and a layer's
-//! schema has their texts in the same order. Where that does not suffice, and another label has taken
-//! a text, the table is refused: the server would accept the value as that other one.
+//! A stored enum value is the text of its label. A table's stamp has the OIDs of the labels, and a layer's
+//! schema has their texts in the same order. Together they map each former text to the present one.
+//!
+//! If no such map can be built and another label has taken a stored text, the table is refused, because the
+//! server would read the value as the wrong label.
 
 use holdfast_postgres_schema::Archive;
 use holdfast_postgres_server::layout::{Column, FIRST_USER_OID, Oid};
@@ -20,7 +22,7 @@ use crate::windows::DatabaseHistory;
 pub(crate) const UNFOLLOWED: &str =
     "a label of its enum type was renamed since, and cannot be followed in all its rows";
 
-/// All labels of the types that have one of some labels, in their order.
+/// Selects all labels of the enum types to which the labels `$1` belong, in their order.
 const LABELS: &str = "SELECT oid::text, xmin::text, convert_to(enumlabel::text, getdatabaseencoding()), enumtypid FROM pg_enum
     WHERE enumtypid IN (SELECT enumtypid FROM pg_enum WHERE oid::text = ANY ($1)) ORDER BY enumtypid, enumsortorder";
 
@@ -47,7 +49,8 @@ pub(crate) struct LabelChanges {
 }
 
 impl LabelChanges {
-    /// `stamped` is from a layer before the stored rows. If `is_exact`, it is also true of all of them.
+    /// Compares the live labels with `stamped`, which comes from a layer before the stored rows. `is_exact`
+    /// says that no label changed while those rows were written.
     pub(crate) async fn find(
         session: &Session,
         history: &DatabaseHistory<'_>,

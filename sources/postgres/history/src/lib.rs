@@ -1,12 +1,22 @@
-//! Looks into the changes that a chain has kept, and undoes them.
+//! Lists the changes that a chain has kept, and undoes them.
 //!
-//! * `windows` finds what has a database's changes: the collected log, or layers with history. `chains`
-//!   joins those of several chains.
-//! * `walk` passes their summaries to a `listing`, and `row_versions` follows one key through them.
+//! * `windows` finds where a database's changes are stored: in the collected log, or in layers with history.
+//!   `chains` joins the windows of several chains.
+//! * `walk` visits the summaries of transactions, from which `listing` selects. `row_versions` follows one key.
 //! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
-//! * In a table's `stretches`, its `lines` become `trails`, which have each change with its old row. A
-//!   `row_filter` tests those.
-//! * `undo` turns a difference around, and writes it to the live database.
+//! * `stretches` finds the ranges of commits in which all rows of a table are known. `lines` reads the changes
+//!   there, `trails` adds the old row to each change, and `row_filter` tests the result.
+//! * `undo` reverses a difference, and writes it to the live database.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | whole state | a state of which the chain has every table: the end of a layer, or a complete point |
+//! | base | the stored rows of a table, to which its later changes are applied |
+//! | line | one logged change of one row |
+//! | stamp | the catalog facts that show whether a table's definition or file has changed |
+//! | stand-in | a summary of changes whose transaction is unknown; it has a period instead of a commit |
+//! | fold | a sorter of rows that spills to a scratch directory |
+//! | "Blocking." | the function uses the disk, and must run off the event loop |
 
 mod chains;
 mod courses;

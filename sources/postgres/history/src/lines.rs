@@ -1,4 +1,6 @@
-//! Passes the changes of some tables to a sink in their order, from the log or from a layer's history.
+//! Reads the changes of some tables in commit order, from the log or from a layer's history.
+//!
+//! A *line* is one change of one row, as logical decoding has printed it.
 
 use futures::TryStreamExt;
 use holdfast_postgres_layer::rows::{read_version_row, relation_range};
@@ -26,12 +28,12 @@ pub(crate) trait ChangeSink: Send + 'static {
     fn take(&mut self, event: Event) -> Result<(), Fault>;
 }
 
-/// What is read of a change that does not have the columns of its layout.
+/// Which values are read from a change whose columns differ from the table's layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reshaped {
     Nothing,
     Key,
-    /// Also the columns that have kept their names.
+    /// The key, and the columns that have kept their names.
     NamedColumns,
 }
 
@@ -41,7 +43,8 @@ pub(crate) type CommitTest<'a> = &'a (dyn Fn(&Transaction) -> bool + Sync);
 /// The changes to read in a window.
 pub(crate) struct LineRequest<'a> {
     pub(crate) layouts: Vec<Arc<Layout>>,
-    /// Further tables, whose lines DDL has changed. Only the log has those.
+    /// Further tables, whose names or columns DDL has changed within the window. Only the log can be read for
+    /// these tables.
     pub(crate) bound: Vec<BoundTable>,
     pub(crate) commits: Range<WalPosition>,
     pub(crate) is_wanted: CommitTest<'a>,
@@ -126,7 +129,8 @@ impl DatabaseHistory<'_> {
         self.chain.scratch_dirs.env().blocking(passing).await
     }
 
-    /// A layer has the versions by their keys, so they are sorted again.
+    /// Reads the changes in a layer's history. The layer stores them by key, so they must first be sorted by
+    /// position.
     async fn read_versions<S: ChangeSink>(
         &self,
         place: usize,
@@ -215,7 +219,7 @@ fn read_change(FoldEntry { version, op }: FoldEntry) -> Result<RowChange, Fault>
     })
 }
 
-/// Blocking.
+/// Passes the sorted versions and the truncations to the sink, in commit order. Blocking.
 fn pass_versions<S: ChangeSink>(
     fold: Fold,
     mut truncations: Vec<(Oid, ChangePosition)>,

@@ -62,7 +62,7 @@ pub(crate) async fn list(
     Ok(list)
 }
 
-/// The best transactions so far.
+/// Keeps the transactions with the highest ranks, up to the filter's limit.
 struct TransactionSelection<'a> {
     test: TransactionTest<'a>,
     database: &'a str,
@@ -92,7 +92,8 @@ impl Visitor for TransactionSelection<'_> {
         part: &HistoryPart,
     ) -> bool {
         let filter = self.test.filter;
-        // Among transactions of one size, any will do.
+        // Ties may be broken in any way, so the unnamed transactions need not be read if enough known ones
+        // are at least as large.
         let weights = named
             .iter()
             .filter_map(|transaction| self.test.weigh(transaction));
@@ -148,7 +149,8 @@ impl Visitor for Timeline<'_> {
         part.overlaps(self.scope.since, self.scope.until)
     }
 
-    /// They count for the middle of their part, if that is no longer than a bucket or a segment.
+    /// Counts the unnamed transactions at the middle of their part, if the part is no longer than a bucket or
+    /// a segment.
     fn take_others(
         &mut self,
         others: &OtherTransactions,

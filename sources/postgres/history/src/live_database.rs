@@ -1,4 +1,4 @@
-//! The live database that answers questions about a history.
+//! Identifies the live database, and gives a session the settings of the database that was backed up.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_schema::globals::DatabaseFacts;

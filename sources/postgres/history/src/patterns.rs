@@ -78,7 +78,7 @@ impl TablePatterns {
         self.patterns.is_empty()
     }
 
-    /// Whether it selects any table that a summary may mean by a name.
+    /// Whether the patterns select any table whose name a summary prints as `printed`.
     pub(crate) fn may_select(&self, printed: &str) -> bool {
         self.patterns.is_empty()
             || QualifiedName::list_readings(printed).any(|table| self.has(&table))

@@ -17,13 +17,13 @@ use crate::stretches::{TableStretch, TableStretches};
 use crate::trails::RowStep;
 use crate::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
 
-/// The answer for one database.
+/// The transactions of one database whose rows pass a filter.
 #[derive(Debug, Default)]
 pub(crate) struct RowMatches {
     pub(crate) commits: BTreeSet<u64>,
-    /// For each table, the transactions that may pass too.
+    /// A note for each table in which some transactions could not be tested.
     pub(crate) unread: Vec<String>,
-    /// Says so if the filter fits none of the changed tables.
+    /// A message, if the filter fits none of the changed tables.
     pub(crate) misfit: Option<String>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct RowMatches {
 #[derive(Default)]
 struct TestedTable {
     commits: Vec<Range<WalPosition>>,
-    /// Why others were not, if more is known than that the table was altered.
+    /// Why the other commits were not tested, if a specific reason is known.
     why: Option<String>,
     unread: TransactionTally,
 }
@@ -46,7 +46,7 @@ impl RowStep {
         }
     }
 
-    /// Whether it is an update that changes one of some columns.
+    /// Whether this step is an update that changes one of the columns at `places`.
     fn changes_any(&self, places: &[usize]) -> bool {
         self.old
             .as_ref()
@@ -247,7 +247,7 @@ impl RowSearch<'_> {
         }
     }
 
-    /// The inner error says why the rows cannot be tested.
+    /// Adds the commits of a stretch whose rows pass the filter.
     async fn test_stretch(
         &mut self,
         stretch: &TableStretch<'_>,
@@ -274,7 +274,8 @@ impl RowSearch<'_> {
         if layout.is_multiset() && self.test.counts(ChangeKind::Update) {
             kinds.push(ChangeKind::Insert);
         }
-        // Only an update has an old row. Nulls in its place would meet some conditions.
+        // Only an update has an old row. For any other change, the old values would be nulls, which meet some
+        // conditions by accident.
         kinds.retain(|kind| !needs_old_row || *kind == ChangeKind::Update);
         let named = match &self.condition {
             Some(condition) => Some(Box::pin(condition.choose_values(stretch, layout)).await?),

@@ -42,9 +42,9 @@ const UNCHANGED: &str = "(unchanged)";
 struct KeyVersion {
     transaction: TransactionSummary,
     layout: Arc<Layout>,
-    /// It may lack unchanged values.
+    /// The row, or `None` if it was removed. The log may omit unchanged values.
     row: Option<Tuple>,
-    /// Whether those are in the key's previous version.
+    /// Whether the omitted values are those of the key's previous version.
     continues: bool,
     is_truncation: bool,
 }
@@ -521,7 +521,7 @@ impl DatabaseHistory<'_> {
         self.chain.scratch_dirs.env().blocking(searching).await
     }
 
-    /// Adds the versions in a window. Returns whether that has all of them.
+    /// Adds the key's versions in a window. Returns `false` if some may be missing.
     async fn read_window(
         &self,
         window: &HistoryWindow,
@@ -560,7 +560,7 @@ impl DatabaseHistory<'_> {
         }
     }
 
-    /// Adds the versions in a window of the log. Returns whether that has all of them.
+    /// Adds the key's versions in a window of the log. Returns `false` if some may be missing.
     async fn read_logged(
         &self,
         window: &HistoryWindow,
@@ -589,7 +589,8 @@ impl DatabaseHistory<'_> {
         Ok(versions.add_stream(stream, window, layout).await? && is_whole)
     }
 
-    /// Adds the versions in the history of the layer that ends a window. Returns whether it has one.
+    /// Adds the key's versions from the history of the layer that ends a window. Returns `false` if the layer
+    /// has no history of the table.
     async fn read_layered(
         &self,
         window: &HistoryWindow,
@@ -604,7 +605,7 @@ impl DatabaseHistory<'_> {
         {
             return Ok(false);
         }
-        // A truncation has no entry.
+        // In `changes`, `None` stands for a truncation.
         let truncations = layer
             .catalog
             .truncations

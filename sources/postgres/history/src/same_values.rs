@@ -41,7 +41,7 @@ impl SameValues {
         }
     }
 
-    /// Gives each value of `row` that `model` has too the form that it has there.
+    /// Rewrites each value of `row` that equals the value in `model`, so that their bytes are equal too.
     pub(crate) fn spell_like(&self, row: Tuple, model: &Tuple) -> Result<Tuple, Fault> {
         let pairs = || row.fields().zip(model.fields()).zip(&self.shapes);
         if !pairs().any(|((own, other), shape)| is_respelt(shape, own, other)) {

@@ -29,9 +29,9 @@ pub(crate) enum Cut {
 #[derive(Debug, Clone)]
 pub(crate) struct WholeState {
     pub(crate) time: Timestamp,
-    /// It has no commit from here on.
+    /// The state includes no commit at or after this position.
     pub(crate) end: WalPosition,
-    /// The index of the layer that it is or continues.
+    /// The index of the layer that ends at this state, or that this point continues.
     pub(crate) place: usize,
     /// A point's segment and snapshot.
     point: Option<(SegmentId, SnapshotIds)>,
@@ -61,7 +61,8 @@ pub(crate) struct WholeTable {
 /// Like [`StateTest`], given a table's entry in the state.
 pub(crate) type EntryTest<'a> = &'a (dyn Fn(&WholeState, Option<&RelationEntry>) -> bool + Sync);
 
-/// Whether a whole state is late enough. It must be false up to some state, and true from there on.
+/// Tests whether a whole state is late enough. For a binary search, the test must be false up to some state,
+/// and true from there on.
 pub(crate) type StateTest<'a> = &'a (dyn Fn(&WholeState) -> bool + Sync);
 
 impl DatabaseHistory<'_> {
@@ -309,7 +310,7 @@ impl DatabaseHistory<'_> {
             .and_then(|relation| relation.stamp))
     }
 
-    /// Opens a table for reading. The inner error says why the state lacks its rows.
+    /// Opens a table of a whole state for reading.
     pub(crate) async fn open_whole(
         &self,
         table: &WholeTable,

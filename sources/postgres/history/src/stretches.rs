@@ -33,9 +33,9 @@ pub(crate) struct TableStretch<'a> {
     binding: Option<Arc<LineBinding>>,
     /// The labels of its enum types.
     pub(crate) labels: StampedLabels,
-    /// From the base on.
+    /// The windows from the base to the end of the stretch.
     windows: Vec<&'a HistoryWindow>,
-    /// The commits that it is asked about.
+    /// The commits that the caller has asked for and that this stretch covers.
     pub(crate) commits: Range<WalPosition>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> TableStretches<'a> {
         Ok(Self(all))
     }
 
-    /// Whether they have all commits in a range.
+    /// Whether the stretches cover a range of commits without a gap.
     pub(crate) fn cover(&self, commits: &Range<WalPosition>) -> bool {
         let mut reached = commits.start;
         for stretch in &self.0 {
@@ -88,7 +88,7 @@ impl<'a> TableStretches<'a> {
         commits.end <= reached
     }
 
-    /// Adds other stretches of the table. No commit is then in two of them.
+    /// Adds other stretches of the table, and trims all stretches so that they do not overlap.
     pub(crate) fn append(&mut self, others: &mut Self) {
         self.0.append(&mut others.0);
         self.0.sort_by_key(|stretch| stretch.commits.start);
@@ -129,7 +129,8 @@ impl<'a> OwnWindow<'a> {
             .history
             .list_courses(self.window, table, self.commits.end);
         let courses = listing.await?;
-        // A complete point after the DDL spares the lines that a course may be unable to read.
+        // A base after the DDL is preferred, because a course may be unable to read the changes from before
+        // the DDL.
         let unaltered = TableStretches(self.find_unaltered(segments, table).await?);
         if courses.is_empty() || unaltered.cover(&self.commits) {
             return Ok(unaltered.0);
@@ -164,7 +165,8 @@ impl<'a> OwnWindow<'a> {
         has_history.then(|| self.begin(base, self.commits.end))
     }
 
-    /// Goes back from the end, and looks for a base whenever the table was another.
+    /// Finds the stretches in which the table's definition did not change. The search goes back from the end,
+    /// and looks for a base for each definition.
     async fn find_unaltered(
         &self,
         segments: &[SegmentId],
@@ -215,8 +217,8 @@ impl<'a> OwnWindow<'a> {
         Ok(found)
     }
 
-    /// Finds the first point at which a table was as `now` describes it. Only segments have its stamp, so
-    /// that is the first point after a segment with this stamp.
+    /// Finds the first complete point at which a table was as `now` describes it. Points store no stamps, so
+    /// this takes the first point after a segment with the same stamp.
     async fn find_point(
         &self,
         segments: &[SegmentId],
@@ -284,7 +286,7 @@ impl TableStretch<'_> {
         })
     }
 
-    /// Returns what its lines are read as, if DDL has changed them.
+    /// Returns the binding with which the changes must be read, if DDL has changed the table.
     pub(crate) fn bind(&self) -> Option<BoundTable> {
         Some(BoundTable {
             layout: Arc::clone(&self.layout),
@@ -317,8 +319,7 @@ impl TableStretch<'_> {
             && self.commits.start.0 < mismatch.mended.position
     }
 
-    /// Reads the trails of the rows that some of its commits change. The inner error says why they are
-    /// not known.
+    /// Reads the trails of the rows that the wanted commits of this stretch have changed.
     pub(crate) async fn read(
         &self,
         is_wanted: StepTest,

@@ -1,8 +1,8 @@
-//! Gives each change of a table the whole row before and after it, in bounded memory.
+//! Gives each change of a table the whole row before and after the change, in bounded memory.
 //!
-//! The log has only the new row, and that without its long unchanged values. So the changes are sorted
-//! into *trails*: all versions of one row, beginning with the one in the base. A trail follows its row
-//! to another key. Without a key, it has the copies of one content.
+//! The log has only the new row, and omits long values that did not change. So the changes are sorted into
+//! *trails*. A trail has all versions of one row, beginning with the version in the base, and follows the row
+//! to another key. In a table without a key, a trail has all rows with the same values.
 
 use holdfast_postgres_log::carry::RowCarrier;
 use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
@@ -40,14 +40,14 @@ pub(crate) struct KeyedRow {
     pub(crate) row: Tuple,
 }
 
-/// One change of one row. In a table without a key, an update is two of them.
+/// One change of one row. In a table without a key, an update is a deletion and an insertion.
 #[derive(Debug)]
 pub(crate) struct RowStep {
     pub(crate) position: ChangePosition,
     pub(crate) old: Option<KeyedRow>,
     pub(crate) new: Option<KeyedRow>,
     pub(crate) is_truncation: bool,
-    /// Without a key, the number of equal rows after it.
+    /// In a table without a key, the number of equal rows after the change.
     pub(crate) copies: u64,
 }
 
@@ -59,9 +59,9 @@ pub(crate) struct TrailBuilder {
     wanted: Fold,
     is_wanted: StepTest,
     has_key: bool,
-    /// The trail of each key that is not on its own.
+    /// The trail of each key that a row has left or taken. Any other key names its own trail.
     trails: BTreeMap<Key, Key>,
-    /// The number of changes of a key.
+    /// The number of times that a row got another key.
     moves: u64,
     truncations: Vec<ChangePosition>,
     needs_all_rows: bool,
@@ -133,7 +133,8 @@ impl TrailBuilder {
         let from = change.old_key.as_ref().unwrap_or(&change.key);
         let trail = self.trails.get(from).unwrap_or(from).clone();
         if let Some(old) = change.old_key {
-            // The next row with the old key is another one. No key has this many parts.
+            // A later row with the old key is another row, and needs a new trail. The extra part keeps the
+            // trail's name apart from every real key.
             self.moves += 1;
             let number = self.moves.to_be_bytes();
             let parts: Vec<_> = old.parts().chain([&number[..]]).map(Some).collect();
@@ -167,7 +168,7 @@ impl TrailBuilder {
         self.add(own, change.position, op)
     }
 
-    /// Adds the rows of the base that the wanted changes need. The inner error says why that fails.
+    /// Adds the rows of the base that the wanted changes need, and sorts the trails.
     pub(crate) async fn finish(
         self,
         history: &DatabaseHistory<'_>,
@@ -241,10 +242,10 @@ impl ChangeSink for TrailBuilder {
     }
 }
 
-/// Begins the trails.
+/// Adds each row of the base as the first version of its trail.
 struct BaseRows {
     versions: Fold,
-    /// `None` for all.
+    /// The trails that are needed, or `None` if all are.
     wanted: Option<ChangedKeys>,
     identity: RowIdentity,
     /// `None` if the base has the columns of the trails.
@@ -266,7 +267,7 @@ impl RowSink for BaseRows {
             return Ok(());
         }
         self.count += 1;
-        // No change has this commit. A copy of the row does not keep its block in memory.
+        // Commit zero sorts before every change. The row is copied so that its block can be freed.
         let position = ChangePosition {
             commit: WalPosition::ZERO,
             ordinal: self.count,
@@ -283,7 +284,7 @@ pub(crate) struct RowTrails {
     is_wanted: StepTest,
     has_key: bool,
     values: SameValues,
-    /// In order.
+    /// The table's truncations, oldest first.
     truncations: Vec<ChangePosition>,
     _scratch: ScratchDir,
 }
@@ -305,7 +306,8 @@ impl RowTrails {
         self.walk(take, &mut |_| Ok(()))
     }
 
-    /// Passes on the rows at the end. One may lack values that none of its versions has. Blocking.
+    /// Passes on the last version of each row. A row lacks the values that none of its versions has.
+    /// Blocking.
     pub(crate) fn pass_rows(
         &self,
         take: &mut dyn FnMut(KeyedRow) -> Result<(), Fault>,

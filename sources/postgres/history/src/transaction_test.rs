@@ -77,7 +77,8 @@ impl<'a> TransactionTest<'a> {
             .filter(|(table, _)| self.tables.may_select(table))
             .filter_map(|(_, counts)| {
                 let weight = counts.zip(mask, u64::min).weight();
-                // A stand-in without a net change was an update, as far as anybody knows.
+                // A stand-in may count no rows at all. Its kind of change is then unknown, and counts as an
+                // update.
                 (weight > 0 || counts.weight() == 0 && self.counts(ChangeKind::Update))
                     .then_some(weight)
             });
@@ -131,7 +132,8 @@ impl<'a> TransactionTest<'a> {
             && part.overlaps(self.filter.scope.since, self.filter.scope.until)
     }
 
-    /// Returns the greatest weight that one of a summary's unnamed transactions may pass with.
+    /// Returns an upper bound for the weight of a summary's unnamed transactions, or `None` if none of them
+    /// can pass.
     pub(crate) fn weigh_others(
         &self,
         others: &OtherTransactions,

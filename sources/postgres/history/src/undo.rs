@@ -75,38 +75,38 @@ use self::returned_columns::ReturnedColumn;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 
-/// How many times as long as their comparison in a plan an undo keeps its rows locked. BENCHMARKS.md has
-/// the measurement.
+/// The ratio between the time for which an undo locks its rows and the time that a plan takes to compare
+/// them. BENCHMARKS.md has the measurement.
 const LOCK_TIME_FACTOR: u32 = 2;
 
 const CONTEXT: &str = "cannot undo the changes";
 
 /// One table with rows to compare.
 struct UndoTable {
-    /// It names the temporary tables.
+    /// The suffix in the names of this table's temporary tables.
     number: usize,
     live: LiveTable,
     columns: ColumnMatch,
     difference: TableDifference,
     /// Whether the undo has all columns of its rows, and so can put one back.
     has_whole_rows: bool,
-    /// What the comparison could not make exact.
+    /// A problem to report, if the comparison is not exact.
     doubt: Option<String>,
-    /// What gives the values that a migration has destroyed their columns again.
+    /// The statements that bring back the columns that a migration has dropped or rewritten.
     repair: ColumnRepair,
     returned_columns: Vec<ReturnedColumn>,
     /// The state that has the dropped values, if it is older than the drop.
     stale: Option<StaleState>,
 }
 
-/// All that the statements are made from.
+/// The tables and options from which the undo's statements are built.
 struct UndoWork {
     tables: Vec<UndoTable>,
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
     period: AccidentPeriod,
     triggers: TriggerMode,
-    /// Under it, the functions of defaults, constraints and indexes find their objects.
+    /// The search path under which the functions of defaults, constraints and indexes run.
     search_path: String,
 }
 
@@ -117,9 +117,9 @@ pub(crate) struct PreparedUndo {
     dsn: Dsn,
     session: Session,
     work: UndoWork,
-    /// It has only the database, the blockers, the problems and the notes so far.
+    /// The plan so far, with only the database, the blockers, the problems and the notes.
     plan: UndoPlan,
-    /// They block a job, but not a script, which another role may run.
+    /// The rights that the role lacks. They block a job, but not a script, which another role may run.
     missing_rights: Vec<String>,
 }
 
@@ -273,7 +273,8 @@ impl PreparedUndo {
         Ok(Attempt::Committed(outcome))
     }
 
-    /// Rolls back. Returns after a pause if the application was in the way, and that may pass.
+    /// Rolls back after `fault`. If the application was in the way, this pauses and lets the caller try
+    /// again, until the backoff is used up.
     async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
         if self.session.execute("ROLLBACK").await.is_err() || !is_contention(&fault) {
             return Err(fault);

@@ -103,7 +103,7 @@ impl<'a> ValueConverter<'a> {
         let connect = async |dsn| {
             let session = Session::connect(self.env, dsn, Purpose::Data).await?;
             adopt_settings(&session, self.facts).await?;
-            // The check of a domain may call any function.
+            // The session is read-only, because the check of a domain may call any function.
             session
                 .execute("SET default_transaction_read_only = on")
                 .await?;
@@ -157,7 +157,8 @@ impl<'a> ValueConverter<'a> {
         };
         let text = &pad(column, text);
         let mut value = BytesMut::new();
-        // Anything else may be a spelling that only the server knows, or lack the column's scale.
+        // The value is only trusted if it prints as the same text. Any other text may be a spelling that only
+        // the server knows, or lack the column's scale.
         let is_canonical = |value: &[u8]| {
             show_value(column.type_oid, value, self.is_utf8).is_some_and(|shown| shown == *text)
         };

@@ -1,5 +1,5 @@
-//! Passes a database's transactions to a visitor, from the newest backwards. Rows are only read where
-//! a summary does not satisfy it.
+//! Passes a database's transactions to a visitor, newest first. The walk reads summaries, and only reads the
+//! changes themselves where a summary is not enough for the visitor.
 
 use futures::TryStreamExt;
 use holdfast_postgres_layer::catalog::{CommitTimes, from_json};
@@ -38,8 +38,8 @@ pub(crate) trait Visitor: Send {
     /// Whether anything in a part can still matter.
     fn needs(&self, part: &HistoryPart) -> bool;
 
-    /// Takes the transactions beside those that a summary has `named`, which follow. Returns `false`
-    /// to get each transaction of the part instead.
+    /// Takes the totals of the transactions that a summary does not name. The `named` ones follow through
+    /// [`Self::take`]. Returns `false` to get every transaction of the part instead.
     fn take_others(
         &mut self,
         others: &OtherTransactions,
@@ -56,7 +56,8 @@ impl HistoryPart {
         since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
     }
 
-    /// Passes a transaction on if it is in this part. A replicated one gets the part's times.
+    /// Passes a transaction on if it is in this part. A replicated transaction has no time, and gets the
+    /// times of the part.
     fn pass(&self, mut transaction: TransactionSummary, visitor: &mut dyn Visitor) {
         if transaction.time == Timestamp::default() {
             (transaction.since, transaction.time) = (Some(self.since), self.until);
@@ -90,7 +91,7 @@ impl HistoryPart {
         true
     }
 
-    /// Passes on what only a summary has, because it changed no rows in the log.
+    /// Passes on the stand-ins, and the migrations without rows. Only the summary has those.
     fn pass_unlogged(&self, summary: &Summary, visitor: &mut dyn Visitor) {
         let migrations = summary.migrations.iter().filter(|own| !own.has_rows);
         let migrations = migrations.map(|own| &own.transaction);
@@ -167,7 +168,8 @@ impl DatabaseHistory<'_> {
                 .map(|(id, _)| *id);
             let details = self.read_details(ends.collect()).await?;
             for ((block, part), details) in batch.iter().zip(details).rev() {
-                // Its writer may have started later, or earlier than the window.
+                // A rollup only serves if it covers exactly this part. Its writer may have started later or
+                // earlier than the window.
                 let rollup = details
                     .rollup
                     .filter(|rollup| rollup.window == part.commits && rollup.since == part.since);

@@ -1,4 +1,5 @@
-//! Finds what has a database's changes after each of its layers.
+//! Splits a database's history into *windows*, one after each layer. The changes of a window are in the
+//! collected log, or in the history of the next layer.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::course::Courses;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 /// How long before a scope the log is listed. The complete point before it may be that old.
 const LOOK_BACK: Millis = Millis(15 * 60_000);
 
-/// How far behind a time a log may be for anybody to wait for it.
+/// The largest lag of the collected log at which an undo still waits for the log.
 const MAX_LAG: Millis = Millis(60_000);
 
 /// How much the time of a commit may differ from that of its segment or layer.
@@ -36,15 +37,15 @@ pub(crate) struct DatabaseHistory<'a> {
 /// The changes from the end of one layer to the end of the next, as far as they were kept.
 #[derive(Debug, Clone)]
 pub(crate) struct HistoryWindow {
-    /// The index of the layer that it follows.
+    /// The index of the layer that the window follows.
     pub(crate) place: usize,
     pub(crate) commits: Range<WalPosition>,
     pub(crate) since: Timestamp,
-    /// It has every commit until this time.
+    /// The window has every commit until this time.
     pub(crate) until: Timestamp,
-    /// The segments that have it. `None` if the next layer's history has it.
+    /// The segments of the log with the changes, or `None` if the next layer's history has them.
     pub(crate) segments: Option<Vec<SegmentId>>,
-    /// Its DDL, if the segments have recorded that.
+    /// The DDL in the window, if the segments have recorded it.
     pub(crate) courses: Option<Arc<Courses>>,
 }
 
@@ -195,7 +196,8 @@ impl<'a> DatabaseHistory<'a> {
     }
 }
 
-/// Prefers the log, which has complete points. `run` continues the log from the layer's end or before.
+/// Builds the window after `layer`. The log is preferred to the next layer's history, because the log has
+/// complete points. The segments in `run` begin at or before the layer's end.
 fn choose_window(
     place: usize,
     layer: &DatabaseCatalog,

@@ -1,7 +1,8 @@
 //! Finds the tables of which a statement needs only the rows with some keys.
 //!
-//! A plan gives the right answer for any rows. So if each scan of a table compares the whole key with
-//! constants, no other row of that table can change the answer.
+//! A query plan is correct whatever rows the tables have, so the plan for the empty tables can be trusted. If
+//! each scan of a table compares the whole key with constants, no other row of that table can change the
+//! answer.
 
 mod condition;
 
@@ -151,7 +152,8 @@ impl KeyFinder<'_> {
         layout: &Layout,
         scan: &PlanNode,
     ) -> Result<Option<Vec<Bytes>>, Fault> {
-        // The tables have no indexes yet. Samples and addresses depend on the other rows.
+        // The tables have no indexes yet. Any other scan reads a sample or row addresses, which depend on all
+        // rows.
         if scan.kind != "Seq Scan" {
             return Ok(None);
         }

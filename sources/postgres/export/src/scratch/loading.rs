@@ -96,7 +96,7 @@ impl ScratchDatabase<'_> {
         }
         let mut computed = Vec::new();
         for table in tables {
-            // A table that the server has refused was reported then.
+            // If the server refused to create a table, that was reported already.
             if exists(
                 &session,
                 "to_regclass",
@@ -150,7 +150,7 @@ impl ScratchDatabase<'_> {
             if is_violation && self.database.defer_checks(&part, &fault).await? {
                 continue;
             }
-            // A violation that remains without checks is one of a partition's bounds.
+            // A violation that remains after the checks are deferred concerns the bounds of a partition.
             if target.is_lenient || !(is_violation || is_rejection(&fault)) {
                 return Err(fault);
             }

@@ -106,7 +106,8 @@ impl ScratchDatabase<'_> {
             refusal = try_to_parse(session, statement).await?;
         }
         if let Some(fault) = refusal {
-            // No row can mend the statement, but an index that it names can.
+            // A rejected statement needs no rows, unless it fails because it names an index that does not
+            // exist yet.
             let lacks_relation = sql_state(&fault) == Some(SqlState::UNDEFINED_TABLE.code());
             return Ok(Some(needs).filter(|_| !(lacks_relation && self.names_index(statement))));
         }

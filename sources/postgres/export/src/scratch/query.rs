@@ -61,7 +61,7 @@ impl ScratchDatabase<'_> {
     pub async fn prepare_queries(&mut self, sql: &str) -> Result<(), Fault> {
         self.note_differences(sql).await?;
         if self.contents.has_extension("timescaledb") {
-            // In its restore mode, queries do not see compressed rows.
+            // Until a restore is complete, TimescaleDB hides compressed rows from queries.
             return Box::pin(self.complete()).await;
         }
         self.create_late_relations().await
@@ -97,7 +97,8 @@ impl ScratchDatabase<'_> {
             if self.is_complete || self.find_empty_locked(&session).await?.is_empty() {
                 return run(&session, CONTEXT, "ROLLBACK").await;
             }
-            // The session holds locks, and its plans may hold what it has read.
+            // Start again in a new session. This session holds locks, and its plans may have cached what it
+            // read from the empty tables.
             run(&session, CONTEXT, "ROLLBACK").await?;
             Box::pin(self.complete()).await?;
             session = self.open_for_text(style).await?;
@@ -135,7 +136,7 @@ impl ScratchDatabase<'_> {
         if style == TextStyle::Exact {
             run(&session, CONTEXT, EXACT_TEXT).await?;
         }
-        // The locks of parallel workers would not be the session's.
+        // Parallel workers are off, because `find_empty_locked` sees only this session's locks.
         let mut sql = format!(
             "SET max_parallel_workers_per_gather = 0; SELECT pg_catalog.set_config('search_path', {}, false);",
             literal(&self.query_path())
@@ -167,8 +168,8 @@ fn describe(column: &tokio_postgres::Column) -> QueryColumn {
     }
 }
 
-/// Marks the server's objection to a statement as the user's to mend. The user may see every row,
-/// so the message is whole.
+/// Turns the server's rejection of a statement into a user's error. Values stay in the message, because the
+/// user may see every row.
 pub(super) fn rejected(error: &tokio_postgres::Error) -> Fault {
     let fault = session_fault(error);
     match error.as_db_error().filter(|_| !fault.is_retryable()) {

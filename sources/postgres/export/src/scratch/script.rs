@@ -133,7 +133,7 @@ impl ScratchDatabase<'_> {
         let table_name = qualified(&layout.schema, &layout.name);
         let columns = name_columns(table, Spelling::Direct);
         run(session, CONTEXT, "BEGIN").await?;
-        // An extension has brought rows of its own.
+        // The filter of an extension's table leaves out the rows that the extension creates itself.
         let mut filter = layout.filter.clone();
         if let Some(condition) = condition.filter(|_| filter.is_none()) {
             // The condition is evaluated under the source's settings.

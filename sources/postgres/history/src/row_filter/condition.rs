@@ -1,7 +1,7 @@
-//! Lets a server test changes by an SQL condition.
+//! Lets a server test changed rows against an SQL condition.
 //!
-//! As for a restore, it must be what the server accepts as the condition of an index. The server gets
-//! only the columns that it names, a part at a time, in a temporary table.
+//! As in a restore, the condition must be valid as the predicate of an index. The rows go into a temporary
+//! table, a part at a time, and with only the columns that the condition names.
 
 use bytes::BytesMut;
 use futures::{future, stream};
@@ -56,7 +56,7 @@ pub(super) struct Condition {
     is_same: bool,
     text: String,
     facts: DatabaseFacts,
-    /// Why it does not fit some table.
+    /// The error for the last table that lacked a column of the condition.
     pub(super) objection: Option<Fault>,
 }
 
@@ -87,12 +87,12 @@ impl Condition {
         }))
     }
 
-    /// Whether it looks at the old row of an update.
+    /// Whether the condition reads the old row of an update.
     pub(super) fn needs_old_row(&self) -> bool {
         select_old_fields(&self.text).is_some()
     }
 
-    /// Returns the indexes of the columns that it may name.
+    /// Returns the indexes of the columns that the condition may name.
     fn find_named(&self, layout: &Layout) -> Vec<usize> {
         let text = self.text.to_lowercase().replace("\"\"", "\"");
         let places = 0..layout.columns.len();
@@ -165,7 +165,8 @@ impl Condition {
         run(&self.session, CONTEXT, &sql).await
     }
 
-    /// Whether a table has all columns that it names. Any other objection is an error.
+    /// Whether a table has all columns that the condition names. Fails if the server rejects the condition
+    /// for another reason.
     pub(super) async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {
         let columns = self.list_columns(layout).await?;
         self.begin(&columns).await?;
@@ -190,8 +191,8 @@ impl Condition {
         Ok(false)
     }
 
-    /// Returns the commits of the changes that meet it. It must [fit](Self::fits) the table. The inner
-    /// error says why the rows cannot be tested.
+    /// Returns the commits of the changes that meet the condition. The condition must [fit](Self::fits) the
+    /// table.
     pub(super) async fn select(
         &self,
         layout: &Layout,

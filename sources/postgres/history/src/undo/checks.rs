@@ -140,7 +140,8 @@ impl UndoTable {
             .filter(|live| !live.is_generated && self.columns.place_of(&live.column.name).is_none())
     }
 
-    /// Whether nobody else may write to the table, because the server ignores one of its constraints.
+    /// Whether the undo must lock out other writers. The server does not check a deferrable constraint while
+    /// triggers are silenced.
     pub(super) fn needs_lock(&self, work: &UndoWork) -> bool {
         work.silences_triggers() && self.affected_indexes(work).any(|index| index.is_deferrable)
     }
@@ -362,11 +363,14 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
         )
     }
 
-    /// Equal rows are counted. An update is a deletion and an insertion that nothing connects, so a row
-    /// that is already as before is a conflict too, unless all are. Nothing removes copies that may be newer.
+    /// Builds the query for the target rows of a table without a key, by counting equal rows.
     ///
-    /// The new half of an update also comes back if a later update is undone. So it only shows a repair
-    /// together with an old half.
+    /// An update is a deletion and an insertion that nothing connects. So a row that is already as before is
+    /// a conflict, unless all rows are as before. Copies that may be newer than the changes are never
+    /// removed.
+    ///
+    /// The new row of an update is also inserted again when a later update is undone. Such an insertion
+    /// therefore only proves an earlier repair if an old row was inserted too.
     fn compare_by_content(&self) -> String {
         let table = &self.live.quoted;
         let either = self

@@ -1,8 +1,8 @@
-//! Gives the values that a migration has destroyed their place in the live table again.
+//! Brings back the columns whose values a migration has destroyed.
 //!
-//! A dropped column is added again, and a rewritten one gets its former type. These statements lock the
-//! table until the undo ends, so the undo only runs them on a small table. For any other it prints them.
-//! Until they have run, the undo works with the table as it will be.
+//! A dropped column is added again, and a rewritten column gets its former type. These statements lock the
+//! table until the undo ends, so the undo only runs them on a small table. For a larger table, the undo
+//! prints the statements for the user. A plan treats the table as if they had run.
 
 use holdfast_postgres_schema::table_items::has_name;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -82,7 +82,7 @@ async fn try_query(session: &Session, sql: &str) -> Result<Option<u64>, Fault> {
 /// What the migration has left in a lost column.
 #[derive(Debug, Clone)]
 enum LeftValue {
-    /// Nothing, because the undo adds the column. Whatever that gives a row is replaced.
+    /// Nothing, because the undo adds the column. The undo replaces any default that the rows get.
     Nothing,
     /// The value with which the column was added again, as text.
     Added(Option<String>),
@@ -93,7 +93,7 @@ enum LeftValue {
 /// One lost column.
 #[derive(Debug, Clone)]
 struct RepairedColumn {
-    /// As it was, under its live name.
+    /// The column before the migration, but with its live name.
     former: Column,
     left: LeftValue,
     /// What converts the live values, if the column has another type now.
@@ -107,7 +107,7 @@ pub(super) struct ColumnRepair {
     /// The statements before the rows are written, and those after.
     pub(super) opening: Vec<String>,
     pub(super) finishing: Vec<String>,
-    /// The `NOT NULL` columns that lose a default by them.
+    /// The `NOT NULL` columns whose defaults these statements drop.
     pub(super) required: Vec<String>,
     pub(super) next_values: Option<NextValues>,
     /// Whether rows were deleted before the migration, so that the newest log may show their return.
@@ -117,7 +117,7 @@ pub(super) struct ColumnRepair {
 /// The key and the rewritten columns in the next whole state, for the rows that nobody has written until then.
 #[derive(Debug)]
 pub(super) struct NextValues {
-    /// They have their live names.
+    /// The columns, with their live names.
     pub(super) columns: Vec<Column>,
     /// Only the later side has rows.
     pub(super) rows: TableDifference,
@@ -367,7 +367,8 @@ async fn check_conversion(
     let back = back.ok_or_else(|| describe_missing_type(former))?;
     let name = quote(&former.name);
     let twice = back.apply(&cast.apply(&name));
-    // Not every type can be compared, and not all equal values have one text.
+    // Both comparisons are tried, because some types have no equality, and equal values may have different
+    // texts.
     for differs in [
         format!("{twice}::text IS DISTINCT FROM {name}::text"),
         format!("{twice} IS DISTINCT FROM {name}"),
@@ -411,7 +412,7 @@ impl RepairedColumn {
             .find(|step| matches!(step.kind, StepKind::AddColumn(_)));
         let dumped = dumped.and_then(|step| step.statement()?.split_once(" ADD COLUMN "));
         let definition = dumped.map_or(format!("{name} {type_name};"), |(_, rest)| rest.to_owned());
-        // Each partition asks for the column of its parent.
+        // All partitions add the same column to their root, so the statement may be repeated.
         let condition = if is_partition { "IF NOT EXISTS " } else { "" };
         Some(format!(
             "ALTER TABLE {table} ADD COLUMN {condition}{definition}"
@@ -456,7 +457,8 @@ impl LiveTable {
             not_null: own.column.not_null,
             ..former.clone()
         };
-        // Their expressions are those of the present type. The server judges them when the rows are written.
+        // The rules and indexes on the column are written for its present type, so the undo cannot check
+        // them. The server does when the rows are written.
         let attnum = own.column.attnum;
         self.row_rules
             .retain(|rule| !rule.attnums.contains(&attnum));
@@ -528,7 +530,7 @@ impl UndoTable {
                 back.apply(&format!("l.{name}")),
                 self.match_staged()
             );
-            // If every known value is what a plain cast gives, so were the others.
+            // If a plain cast explains every known value, the undo assumes the same cast for the other rows.
             let guess = back.apply(&forth.apply(&format!("b.{name}")));
             let counting = format!(
                 "SELECT count(*) FROM {after} a JOIN {before} b USING (holdfast_row)
@@ -547,7 +549,7 @@ impl UndoTable {
         if is_plain_cast && try_query(session, &known).await? != Some(0) {
             return Ok(None);
         }
-        // Otherwise the migration has probably made equal values of equal ones.
+        // Otherwise, assume that rows with equal old values got equal new values.
         let mapping = format!(
             "UPDATE {after} a SET {name} = known.holdfast_value FROM {before} b, (
                SELECT DISTINCT ON (1) {old} AS holdfast_old, a.{name} AS holdfast_value

@@ -28,11 +28,11 @@ pub(super) struct ColumnMatch {
     pub(super) projection: Projection,
     /// The live columns, in the order of the projection.
     pub(super) columns: Vec<Column>,
-    /// For each column of the key.
+    /// The equality operator for each column of the key.
     pub(super) operators: Vec<Operator>,
     /// The names of the columns whose values cannot come back.
     pub(super) dropped: Vec<String>,
-    /// The names of those that were added between the states, with values that are unknown.
+    /// The names of the columns that were added between the states, and whose first values are unknown.
     pub(super) unknown: Vec<String>,
 }
 
@@ -114,8 +114,8 @@ impl ColumnMatch {
         projection
     }
 
-    /// Returns the projection that takes the rows of a layout between the two as earlier ones. It
-    /// fails if that has another key, or a type that neither has.
+    /// Returns the projection for the rows of `layout`, which the table had between `first` and `last`.
+    /// Returns `None` if `layout` has another key, or a column type that neither end has.
     pub(super) fn project_between(
         &self,
         [first, last]: [&Layout; 2],
@@ -148,7 +148,7 @@ impl ColumnMatch {
         has_same_keys.then_some(projection)
     }
 
-    /// Makes rows known by all their values, as the log knows those of a multiset.
+    /// Identifies rows by all their values, as the log does in a table without a key.
     pub(super) fn forget_key(&mut self) {
         self.projection.key.clear();
         self.operators.clear();

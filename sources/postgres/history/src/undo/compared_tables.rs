@@ -1,5 +1,5 @@
-//! Compares the tables of an undo, one after another. A table that cannot be undone is a problem by name, and
-//! does not stop the others.
+//! Compares the tables of an undo, one after another. A table that cannot be undone is reported as a problem,
+//! and does not stop the other tables.
 
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_source::Steps;
@@ -18,13 +18,13 @@ use crate::values::describe_unreadable;
 /// The outcome for all tables.
 #[derive(Default)]
 pub(super) struct ComparedTables {
-    /// Those that differ.
+    /// The tables with rows or columns to set back.
     tables: Vec<UndoTable>,
     /// Whether any table was found to need nothing.
     has_unchanged: bool,
-    /// Those that cannot be undone, each with the reason.
+    /// The tables that cannot be undone, each with the reason.
     refused: BTreeMap<QualifiedName, String>,
-    /// Those that wait for the user, each with the advice.
+    /// The tables for which the user must act first, each with the advice.
     waiting: BTreeMap<QualifiedName, String>,
     /// The statements that add the columns which the user has named.
     additions: BTreeSet<String>,
@@ -36,7 +36,7 @@ pub(super) struct ComparedTables {
 }
 
 impl ComparedTables {
-    /// What the undo will run itself is taken out of `reversal`.
+    /// Compares all tables. The steps that the undo will run itself are removed from `reversal`.
     pub(super) async fn find(
         comparison: &UndoComparison<'_>,
         changes: &UndoneChanges<'_>,
@@ -47,7 +47,8 @@ impl ComparedTables {
             refused: changes.refused.clone(),
             ..Self::default()
         };
-        // The rows of a table without a key may be known only by their parents.
+        // Tables without a key come last, because their deleted rows may only be found through the deleted
+        // rows of their parents.
         let mut ordered: Vec<&TableChanges<'_>> = changes.tables.iter().collect();
         ordered.sort_by_key(
             |own| matches!(own, TableChanges::Steps(steps) if !steps.layout().is_tracked()),
@@ -84,7 +85,8 @@ impl ComparedTables {
         }
     }
 
-    /// A table `is_one_of_several` that may have lost a named column.
+    /// Records why a table is not undone. `is_one_of_several` says that the user's dropped column was looked
+    /// for in several tables.
     fn add_obstacle(
         &mut self,
         name: &QualifiedName,

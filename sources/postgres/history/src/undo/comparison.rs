@@ -42,17 +42,17 @@ use crate::windows::DatabaseHistory;
 
 /// Why a table is not undone.
 pub(super) enum Obstacle {
-    /// It cannot be, for this reason.
+    /// The table cannot be undone, for this reason.
     Refusal(String),
-    /// The live database lacks it.
+    /// The live database lacks the table.
     Missing,
-    /// It still has the column with this name.
+    /// The table still has the column that the user has named as dropped.
     NotDropped(String),
     /// The user must add columns first, with these statements.
     MissingColumns(Vec<String>),
     /// The user must do or decide something first. The text says what.
     Advice(String),
-    /// It needs a whole state after the changes.
+    /// No complete point or backup follows the changes yet.
     NoPoint,
     Failure(Fault),
 }
@@ -95,7 +95,8 @@ struct StoredTable<'a> {
     layout: &'a Layout,
     /// The labels of its enum types then, or in the layer before.
     labels: Option<&'a StampedLabels>,
-    /// If its state is no layer's, the time at which a segment has newer labels.
+    /// The time of the state, if it lies after its layer. The segment before this time has newer labels than
+    /// the layer.
     point_time: Option<Timestamp>,
     /// Whether all its stored rows are known to have those labels.
     has_one_stamp: bool,
@@ -103,7 +104,7 @@ struct StoredTable<'a> {
 
 impl TableChanges<'_> {
     fn describe(&self) -> Result<StoredTable<'_>, Fault> {
-        // A point has no stamps.
+        // A complete point stores no stamps, so the labels come from the last real layer.
         fn find_labels(layers: &[LayerCatalog], table: Oid) -> Option<&StampedLabels> {
             let mut entries = layers
                 .iter()
@@ -264,7 +265,7 @@ fn describe_computed_values(
 /// What the comparisons of all tables share.
 pub(super) struct UndoComparison<'a> {
     pub(super) session: &'a Session,
-    /// It has the later chains too.
+    /// The database's history, including the chains that begin after the undone changes.
     pub(super) history: &'a JoinedHistory<'a>,
     /// Whether the session is in the database that was backed up.
     pub(super) is_same: bool,
@@ -452,8 +453,8 @@ impl UndoComparison<'_> {
         Ok(())
     }
 
-    /// Lists the arrays and composites over which a type has ranges. The server sorts any range, and
-    /// only notices at its first bound that it cannot compare those.
+    /// Lists the array and composite types that are subtypes of ranges within a type. They need a check of
+    /// their own: the server accepts `ORDER BY` on any range, and only fails when it compares two bounds.
     async fn list_range_subtypes(&self, type_name: &str) -> Result<Vec<String>, Fault> {
         let sql = format!(
             "WITH RECURSIVE part(oid, is_subtype) AS (SELECT {}::pg_catalog.regtype::pg_catalog.oid, false
@@ -496,7 +497,8 @@ impl UndoComparison<'_> {
                 ..RowMarks::default()
             };
             match side {
-                // The undo of a group moves rows itself, and a group notices a missing row anyway.
+                // A row in a group gets no further marks. An earlier undo of the group has moved rows itself,
+                // and the group's own check notices a missing row.
                 _ if marks.group > 0 => {}
                 Side::Before => repairs.mark((table, key), &columns, row, &mut marks)?,
                 Side::After => {

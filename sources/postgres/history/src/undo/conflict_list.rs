@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 4 << 20;
 /// The bytes that a conflict has in a message besides its texts.
 const FRAME_BYTES: usize = 80;
 
-/// A position in the list has the table's index above these bits, which have `holdfast_row`.
+/// A position in the list has `holdfast_row` in this many low bits, and the table's index above them.
 const ROW_BITS: u32 = 40;
 
 impl UndoTable {

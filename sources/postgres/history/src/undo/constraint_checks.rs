@@ -1,9 +1,10 @@
-//! The statements that find the target rows which a constraint keeps out.
+//! The statements that find the target rows which would violate a constraint.
 //!
-//! They are made of each constraint's own expressions, operators and collations, so the server
-//! evaluates what it would for a write. A plan thus needs no write to a live table. The server judges
-//! again when the rows are written, except what only its triggers judge while those are silenced. For
-//! that, these checks run under locks that keep their result true.
+//! The statements use each constraint's own expressions, operators and collations, so a plan finds the
+//! violations without writing to a live table.
+//!
+//! The server checks again when the rows are written. But while triggers are silenced, it skips foreign keys
+//! and deferrable constraints. For those, the checks here run under locks that keep their result true.
 //!
 //! The tables and aliases are those of [`super::checks`].
 
@@ -26,7 +27,8 @@ pub(super) fn check_constraints(work: &UndoWork, locks: bool) -> String {
     let mut once = vec![format!(
         "CREATE TEMPORARY TABLE {WAITS} (waiter int8, holder int8) ON COMMIT DROP;\nCREATE INDEX ON {WAITS} (holder);\n"
     )];
-    // A row that is left alone may keep a key, or be a parent that others need.
+    // These checks repeat until they find nothing, because one conflict can cause another: a row that is left
+    // alone may keep a key, or be a parent that other rows need.
     let mut repeated = Vec::new();
     for table in &work.tables {
         once.extend(table.check_newer_columns());
@@ -118,7 +120,8 @@ impl UndoWork {
 }
 
 impl UndoTable {
-    /// Makes the rows that meet a condition conflicts that nothing overwrites.
+    /// Builds the statement that marks the rows which meet `condition` as conflicts. Not even `overwrite`
+    /// writes such rows.
     pub(super) fn block(&self, reason: &str, condition: &str) -> String {
         format!(
             "UPDATE {} t SET holdfast_applies = false, holdfast_conflict = {}\n  WHERE t.holdfast_applies AND {condition};\n",
@@ -213,7 +216,8 @@ impl UndoTable {
                 &format!("num_nulls(t.{}) > 0", quote(name)),
             )
         });
-        // The write alone can judge a default that is not evaluated here.
+        // A rule on a column whose default is not evaluated here is skipped. The server checks the rule when
+        // the row is written.
         let unknown = self
             .newer_columns()
             .filter(|live| live.has_default && live.expression.is_none());
@@ -268,8 +272,8 @@ impl UndoTable {
         ))
     }
 
-    /// Finds the rows that collide with a live row that stays, or with another target row. Of those,
-    /// a row that is there goes before one that comes back.
+    /// Finds the target rows that collide with a live row that stays, or with another target row. Between two
+    /// target rows, an update wins over an insertion.
     fn check_index(&self, index: &RuleIndex) -> String {
         let target = self.target();
         let columns = "holdfast_row, holdfast_action = 'insert' AS is_new, ctid AS place";
@@ -352,7 +356,7 @@ UPDATE {target} t SET holdfast_wave = w.wave FROM (SELECT number, max(wave) AS w
         )
     }
 
-    /// Returns the condition that a live row of this table has a target row `x` that meets another.
+    /// Returns the condition that the live row `alias` has a target row `x` that meets `condition`.
     fn has_target(&self, alias: &str, condition: &str) -> String {
         format!(
             "EXISTS (SELECT FROM {} x WHERE x.holdfast_place = {alias}.ctid AND {alias}.tableoid = {} AND ({condition}))",
@@ -404,7 +408,8 @@ UPDATE {target} t SET holdfast_wave = w.wave FROM (SELECT number, max(wave) AS w
         let stays = work
             .tables_at(&key.child)
             .map(|child| format!("NOT {}", child.has_target("c", &lets_go)));
-        // An equal value keeps its children. So does a row without a key that is replaced to update it.
+        // A child keeps its parent if the undo writes an equal value. That includes a parent without a key,
+        // which is updated by a deletion and an insertion.
         let has_no_action =
             work.silences_triggers() || !(key.cascades.on_delete || key.cascades.on_update);
         let same_row = if self.columns.has_key() {

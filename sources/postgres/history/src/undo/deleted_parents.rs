@@ -146,7 +146,7 @@ fn read_row((rows, left): &mut (FoldedRows, u64)) -> Result<Option<Tuple>, Fault
 }
 
 impl DeletedParents {
-    /// Blocking.
+    /// Collects the values that each parent table has before the changes and lacks afterwards. Blocking.
     pub(super) fn read(references: Vec<Reference>) -> Result<Self, Fault> {
         let mut all = Self::default();
         for mut reference in references {

@@ -1,5 +1,5 @@
-//! Finds the keys that other transactions have freed since the changes. The live row with such a key
-//! is another one, whatever its values.
+//! Finds the *departures*: the keys that other transactions have freed since the undone changes, by deleting
+//! or moving a row. A live row with such a key is another row, whatever its values.
 
 use holdfast_postgres_log::changes::{ChangePosition, Transaction};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
@@ -23,7 +23,7 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    /// Says what it means for a row that the undone transactions changed at these first and last commits.
+    /// Returns the mark for a row that the undone transactions changed from commit `first` to commit `last`.
     pub(super) fn judge(self, first: WalPosition, last: WalPosition) -> OtherChange {
         if self.moved > first {
             OtherChange::MovedSince
@@ -37,7 +37,7 @@ impl Departure {
 
 /// The departures of some tables. Dropping it removes its files.
 pub(super) struct Departures {
-    /// By [`make_key`]. Each row is the commit.
+    /// The commit of the last departure under each key of [`make_key`].
     keys: ChangedKeys,
     /// The tables with any departure, each with its last truncation.
     tables: BTreeMap<Oid, WalPosition>,
@@ -106,7 +106,7 @@ impl Departures {
         self.tables.contains_key(&table)
     }
 
-    /// Blocking.
+    /// Returns the last departures from a key. Blocking.
     pub(super) fn find_last(&self, table: Oid, key: &Key) -> Result<Departure, Fault> {
         let Some(truncated) = self.tables.get(&table) else {
             return Ok(Departure::default());

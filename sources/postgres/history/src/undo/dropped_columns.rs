@@ -36,10 +36,11 @@ pub(super) struct DroppedColumns<'a> {
     next: Option<WholeTable>,
 }
 
-/// A state whose rows may have been changed before the drop. Only the server knows which were not.
+/// A state that is older than the drop, and that the log does not continue. Only the `xmin` of a live row
+/// shows whether the row was written since.
 pub(super) struct StaleState {
     time: Timestamp,
-    /// The oldest transaction that it may lack.
+    /// The oldest transaction that the state may lack.
     xmin: u64,
 }
 
@@ -164,7 +165,8 @@ impl<'a> UndoneChanges<'a> {
         }
     }
 
-    /// Finds the column with a name that was dropped last. If none is known to be, that is the newest.
+    /// Finds the most recently dropped column called `name`. If the history shows no such drop, this returns
+    /// the newest column with the name.
     async fn find_column(
         &self,
         table: Oid,
@@ -277,7 +279,8 @@ impl DroppedColumns<'_> {
         &self.base.entry.layout
     }
 
-    /// Returns the position until which its rows are followed. They must have kept their keys since.
+    /// Returns the position until which the rows are followed. A row only gets its values if it has kept its
+    /// key since.
     pub(super) fn end(&self) -> WalPosition {
         self.next.as_ref().unwrap_or(&self.base).state.end
     }
@@ -314,7 +317,7 @@ impl DroppedColumns<'_> {
         ))
     }
 
-    /// Reads the rows as they were in the end. The inner error says why they are not known.
+    /// Reads every row with the last values that it had in the dropped columns.
     pub(super) async fn read(&self) -> Result<Result<RowTrails, String>, Fault> {
         let history = self.history;
         let base = &self.base.state;

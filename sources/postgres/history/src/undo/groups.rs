@@ -79,8 +79,8 @@ impl UndoTable {
         self.key_names().any(|key| key == name)
     }
 
-    /// Selects the groups with a row that was changed or deleted since. Where a row has taken the key
-    /// of another, that one would also get its newer values and its new children.
+    /// Selects the groups with a row that was changed or deleted since. It also selects those in which
+    /// setting a key back would pass newer values or new children from one row to another.
     fn select_changed_groups(&self, work: &UndoWork) -> String {
         let keys = work.foreign_keys.iter();
         let keys = keys.filter(|key| {
@@ -139,7 +139,7 @@ impl UndoTable {
             && (is_referred || self.newer_columns().next().is_some())
     }
 
-    /// Makes one update of a group that is one deletion and one insertion.
+    /// Builds the statement that turns a group of one deletion and one insertion into an update.
     fn pair_keys(&self) -> String {
         let target = self.target();
         let newer = self

@@ -11,8 +11,11 @@ const MAX_DEPTH: usize = 64;
 /// The values of an object by their quoted keys. With its length, a key sorts as in the server.
 type Members<'a> = BTreeMap<(usize, &'a [u8]), &'a [u8]>;
 
-/// Takes a value before and after the changes, and as others have written it then. `None` is a missing
-/// one. Returns the value without the changes, and whether others have written a key that those had set.
+/// Merges three versions of a value: before the undone changes, after them, and after a later write. `None`
+/// is a missing value.
+///
+/// Returns the later value without the undone changes, and whether the later write has overwritten a key that
+/// those changes had set.
 pub(super) fn merge_json(texts: [Option<&[u8]>; 3]) -> (Option<Vec<u8>>, bool) {
     merge_at_depth(texts, 0)
 }

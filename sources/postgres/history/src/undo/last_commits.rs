@@ -117,7 +117,7 @@ impl<'a> LastCommits<'a> {
             return Err(lack());
         };
         let mut builder = columns.begin_difference(self.history).await?;
-        // The restored sequences are behind too.
+        // The restored sequences lack the same commits, and this flag makes the undo advance them.
         builder.has_new_base = true;
         let projection = columns.projection.clone();
         let comparing = move || compare_ends(&trails, &projection, builder);
@@ -175,7 +175,7 @@ fn compare_ends(
             .as_ref()
             .zip(step.old.as_ref())
             .is_some_and(|(last, old)| last.key == old.key);
-        // Another row may have had the key earlier.
+        // A step that goes back in time begins the trail of another row, which had the key earlier.
         if !has_same_key || Some(step.position) < reached {
             add(Side::Before, last.take())?;
             add(Side::After, step.old)?;

@@ -1,7 +1,7 @@
 //! Finds the rows that tables without a key have gained since the changes.
 //!
-//! Such rows are only counted, so one that was put back and deleted again looks untouched. The log
-//! shows its insertion, even if it does not say which rows were deleted.
+//! An undo only counts the equal rows of such a table, so a row that was put back and deleted again looks
+//! untouched. The log shows the insertion, even where it does not say which rows were deleted.
 
 use holdfast_postgres_log::changes::Event;
 use holdfast_postgres_log::fold::{

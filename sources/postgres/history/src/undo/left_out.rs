@@ -11,7 +11,7 @@ use super::undone_changes::{UndoneChanges, list};
 use super::{UndoTable, UndoWork};
 use crate::patterns::TablePatterns;
 
-/// Each of some tables, with itself and with all that it inherits from.
+/// Pairs each named table with itself, and with every table that it inherits from.
 const ANCESTORS: &str = "WITH RECURSIVE names(oid, schema, name) AS NOT MATERIALIZED (
     SELECT c.oid, n.nspname::text, c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 ), up(schema, name, oid) AS (
@@ -84,8 +84,9 @@ impl UndoTable {
     }
 }
 
-/// Adds a problem for each table that is left out although the changes reach it by inheritance or by a
-/// cascade, or although it is chosen. A note names the others, if a trigger or a further cascade may have written them.
+/// Adds a problem for each table that is not undone, although it is chosen or the changes reach it by
+/// inheritance or by a cascade. A note names the other changed tables, if a trigger or a further cascade may
+/// have written them.
 pub(super) async fn describe(
     session: &Session,
     changes: &UndoneChanges<'_>,

@@ -6,14 +6,16 @@ use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 use tokio_postgres::Row;
 
-/// The operator `o`, the casts to its two types, and the collation `co` if the cast leaves room for one.
+/// The result columns that describe an [`Operator`]. The query must join the operator as `o`, and the
+/// collation as `co`.
 const OPERATOR: &str = "format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname) AS operator,
     (SELECT CASE typtype WHEN 'p' THEN '' ELSE '::' || format_type(oid, -1) END FROM pg_type WHERE oid = o.oprleft) AS left_cast,
     (SELECT CASE typtype WHEN 'p' THEN '' ELSE '::' || format_type(oid, -1) END FROM pg_type WHERE oid = o.oprright) AS right_cast,
     coalesce((SELECT ' COLLATE ' || co.collnamespace::regnamespace || '.' || quote_ident(co.collname)
         FROM pg_type WHERE oid = o.oprleft AND (typtype = 'p' OR typcollation <> 0)), '') AS collation";
 
-/// An index is enforced as soon as it is ready, even if it never became valid.
+/// Reads the unique and exclusion indexes of a table. The server enforces an index as soon as it is ready,
+/// even if it never became valid.
 const INDEXES: &str = "c.oid, c.relname::text AS name, pg_get_expr(i.indpred, i.indrelid) AS predicate,
     pg_get_indexdef(c.oid, k, false) AS expression, i.indkey[k - 1] AS attnum,
     i.indisunique, i.indisexclusion, NOT i.indimmediate AS is_deferrable, to_jsonb(i) ->> 'indnullsnotdistinct' IS NOT DISTINCT FROM 'true' AS nulls_collide,
@@ -27,8 +29,10 @@ const INDEXES: &str = "c.oid, c.relname::text AS name, pg_get_expr(i.indpred, i.
     LEFT JOIN pg_collation co ON co.oid = i.indcollation[k - 1]
     WHERE i.indrelid = $1 AND (i.indisunique OR i.indisexclusion) AND i.indisready ORDER BY c.oid, k";
 
-/// Only the table itself can evaluate a check of the whole row or of a system column. A hash
-/// partition needs its key in the domain that a target row lacks.
+/// Selects the checks, domain constraints and partition bounds of table `$1`.
+///
+/// A check of the whole row or of a system column is left out, because only the table itself can evaluate it.
+/// The key of a hash partition is cast to its domain, which a target row lacks.
 const ROW_RULES: &str = "SELECT 'check constraint ' || conname, pg_get_expr(conbin, conrelid), coalesce(conkey, '{}') FROM pg_constraint f
     WHERE conrelid = $1 AND contype = 'c' AND 0 < ALL (conkey) AND to_jsonb(f) ->> 'conenforced' IS DISTINCT FROM 'false'
     UNION ALL (WITH RECURSIVE domains(attname, attnum, oid) AS (
@@ -45,7 +49,7 @@ const ROW_RULES: &str = "SELECT 'check constraint ' || conname, pg_get_expr(conb
     ) domains (casts) WHERE it IS NOT NULL
     ORDER BY 1";
 
-/// A key is compared in its parent's collation.
+/// Reads the foreign keys from or to some tables. A key is compared in its parent's collation.
 const FOREIGN_KEYS: &str = "f.oid, f.confmatchtype = 'f' AS matches_fully, to_jsonb(f) ->> 'conperiod' IS NOT DISTINCT FROM 'true' AS has_period,
     f.confdeltype NOT IN ('a', 'r') AS cascades_deletions, f.confupdtype NOT IN ('a', 'r') AS cascades_updates,
     pa.attname::text AS parent_column, p.oid AS parent_oid, pn.nspname::text AS parent_schema, p.relname::text AS parent_name, p.relkind = 'p' AS parent_is_partitioned,
@@ -95,7 +99,8 @@ pub(super) struct RuleIndex {
     pub(super) is_unique: bool,
     /// The access method, if it is the index of an exclusion constraint.
     pub(super) exclusion_method: Option<String>,
-    /// Then a trigger judges it, and the server ignores it while triggers are silenced.
+    /// A trigger checks a deferrable constraint, so the server ignores the constraint while triggers are
+    /// silenced.
     pub(super) is_deferrable: bool,
     /// `NULLS NOT DISTINCT`.
     pub(super) nulls_collide: bool,
@@ -104,9 +109,9 @@ pub(super) struct RuleIndex {
 #[derive(Debug)]
 pub(super) struct IndexPart {
     pub(super) expression: String,
-    /// Zero unless it is a plain column.
+    /// The column's number, or zero if the part is an expression.
     pub(super) attnum: i16,
-    /// Two rows collide if it holds for all parts.
+    /// Two rows collide if the operators of all parts return true.
     pub(super) operator: Operator,
     /// The operator class.
     pub(super) class: String,
@@ -142,7 +147,7 @@ fn has_same_oid(one: &Row, next: &Row) -> bool {
 /// A condition that no row of a table may fail.
 #[derive(Debug)]
 pub(super) struct RowRule {
-    /// For messages.
+    /// What messages call the rule.
     pub(super) name: String,
     pub(super) condition: String,
     /// The columns of a check constraint.
@@ -197,11 +202,11 @@ pub(super) struct Cascades {
 pub(super) struct ForeignKey {
     pub(super) parent: KeyEnd,
     pub(super) child: KeyEnd,
-    /// For each column, with the parent's on the left.
+    /// The equality operator for each column. It takes the parent's value on the left.
     pub(super) operators: Vec<Operator>,
     /// `MATCH FULL`.
     pub(super) matches_fully: bool,
-    /// Then several parents together cover a child.
+    /// Whether the key has a `PERIOD`, so that several parents together may cover a child.
     pub(super) has_period: bool,
     pub(super) cascades: Cascades,
 }

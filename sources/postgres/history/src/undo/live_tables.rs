@@ -8,8 +8,8 @@ use holdfast_types::Fault;
 
 use super::live_constraints::{RowRule, RuleIndex, read_indexes, read_row_rules};
 
-/// Prefers the table with the OID. Without a key to a constraint, an internal trigger is a partition's
-/// copy of a user's.
+/// Selects the table with OID `$1`, or else the table named `$2`.`$3`. An internal trigger without a
+/// constraint counts as a user's, because it is a partition's copy of a user's trigger.
 const TABLE: &str = "SELECT c.oid, n.nspname::text, c.relname::text,
     ARRAY(SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid)),
     ARRAY(SELECT tgenabled::text FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0)
@@ -22,8 +22,8 @@ const TABLE: &str = "SELECT c.oid, n.nspname::text, c.relname::text,
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind = 'r' AND (c.oid = $1 OR n.nspname = $2 AND c.relname = $3) ORDER BY c.oid <> $1 LIMIT 1";
 
-/// A default that uses a sequence or a user's function has no expression here, because evaluating it may
-/// have effects.
+/// Selects the columns of table `$1`. A default that uses a sequence or a user's function gets no expression,
+/// because evaluating it may have effects.
 const COLUMNS: &str = "SELECT attnum, attname::text, atttypid, atttypmod, format_type(atttypid, atttypmod), attnotnull,
     attgenerated <> '', attidentity = 'a',
     atthasdef OR attidentity <> '' OR (SELECT typdefault IS NOT NULL FROM pg_type WHERE oid = atttypid),
@@ -48,7 +48,7 @@ pub(super) struct LiveColumn {
     /// `GENERATED ALWAYS AS IDENTITY`, which no update may set.
     pub(super) is_fixed: bool,
     pub(super) has_default: bool,
-    /// What generates it, or else its default.
+    /// The column's generation expression, or else its default.
     pub(super) expression: Option<String>,
     /// The text of the value that the table's rows got when it was added.
     pub(super) added_value: Option<String>,
@@ -115,7 +115,8 @@ pub(super) struct LiveTable {
     /// Whether it is the table of the backup itself, so that its columns have kept their numbers.
     pub(super) is_original: bool,
     pub(super) name: QualifiedName,
-    /// For statements. In a plan, it may be a [view](super::UndoWork::look_through_views) of the table.
+    /// The name that statements use. In a plan, it may name a [view](super::UndoWork::look_through_views) of
+    /// the table.
     pub(super) quoted: String,
     /// The table itself, and those that it is a partition of.
     pub(super) ancestors: Vec<u32>,
@@ -128,7 +129,7 @@ pub(super) struct LiveTable {
     pub(super) triggers: Vec<String>,
     /// Whether the session's role has the rights of its owner.
     pub(super) is_owned: bool,
-    /// Whether it has any that fire although triggers are silenced.
+    /// Whether the table has triggers or rules that fire although triggers are silenced.
     pub(super) has_replica_triggers: bool,
     pub(super) missing_privileges: Vec<String>,
 }

@@ -1,7 +1,8 @@
-//! Finds the values that a migration has destroyed, by dropping their column or by rewriting it.
+//! Finds the values that a migration has destroyed, by dropping or rewriting their column.
 //!
-//! The table's course gives every row as it was just before the migration. What a rewrite made of a value
-//! is not in the log. The next whole state has that, for the rows that nobody has written in between.
+//! The table's course gives every row as it was just before the migration. The log does not have the values
+//! that a rewrite produced. The next whole state has them, but only for the rows that nobody has written in
+//! between.
 
 use bytes::Bytes;
 use holdfast_postgres_log::carry::{RowCarrier, find_value};
@@ -151,7 +152,7 @@ impl<'a> LostColumns<'a> {
         !self.course.course.list_dropped(self.commit).is_empty()
     }
 
-    /// Whether the table had a column before the migration, and that has not destroyed its values.
+    /// Whether the table had a column before the migration, and the migration has kept its values.
     pub(super) fn has_kept(&self, attnum: i16) -> bool {
         let mut spans = self.course.course.binding().columns.into_iter();
         !self.lost.contains(&attnum)
@@ -185,7 +186,8 @@ impl<'a> LostColumns<'a> {
             Err(Obstacle::Refusal(_)) => {}
             trails => return trails,
         }
-        // A drop erases the column's name, and so hides a renaming of the same seconds.
+        // A drop erases the column's name from the catalog, which hides a renaming just before the drop. So
+        // try again, and let the dropped columns have unknown names.
         for span in &mut Arc::make_mut(&mut table.binding).columns {
             span.has_unseen_names |= span.is_dropped();
         }
@@ -266,9 +268,9 @@ impl<'a> LostColumns<'a> {
         Ok(history.find_in_state(&next, self.layout.oid).await?)
     }
 
-    /// Reads the rows of `next` that are still as the migration left them. They are the later side of the
-    /// result, and have the columns of `projection`. If that `has_constants` on its earlier side, the other rows
-    /// get those.
+    /// Reads the rows of `next` that nobody has written since the migration, as the later side of the result.
+    /// With `has_constants`, the written rows are included too, with the constants on the earlier side of
+    /// `projection`.
     pub(super) async fn read_untouched(
         &self,
         next: &WholeTable,

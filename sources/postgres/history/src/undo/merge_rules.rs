@@ -32,13 +32,13 @@ const JSONB_VERSION: u8 = 1;
 /// How the later values of a column are judged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MergeRule {
-    /// Any of them may have built on the wrong one.
+    /// Any later value may have been computed from the wrong value.
     Whole,
     /// Each key of a `jsonb` is judged by itself.
     ByKey,
-    /// It is right if it and the wrong value were both read from the clock, as for `updated_at`.
+    /// A later value is right if both it and the wrong value were read from the clock, as for `updated_at`.
     Clock {
-        /// Without a zone, the application may use any.
+        /// Whether the type has a time zone. If not, the application may write the local time of any zone.
         has_zone: bool,
     },
 }
@@ -135,8 +135,8 @@ impl RowMerger {
         }
     }
 
-    /// Gives `before` what others have written to `after`. Also returns the places of the columns whose
-    /// new values may have built on wrong ones.
+    /// Applies to `before` the writes that have turned `after` into `theirs`. Also returns the indexes of the
+    /// columns whose new values may have been computed from wrong values.
     pub(super) fn merge_rows(
         &self,
         before: &Tuple,

@@ -135,8 +135,8 @@ impl UndoTable {
             .then(|| format!("pg_temp.holdfast_kept_{}", self.number))
     }
 
-    /// Returns the text that names what may have built on a wrong value in a column, or is null. It is
-    /// `None` if no row can have any.
+    /// Returns an SQL expression that names the column, or its `jsonb` keys, if a later value may have been
+    /// computed from a wrong value. Returns `None` if no row can have such a value.
     fn name_doubt(&self, place: usize, name: &String, period: AccidentPeriod) -> Option<String> {
         let text = format!("{}::text", literal(name));
         let mut branches = Vec::new();

@@ -1,7 +1,8 @@
-//! Finds the migrations among the undone transactions, and the transactions that may be a part of them.
+//! Finds the migrations among the undone transactions, and other transactions that may belong to them.
 //!
-//! An ORM usually records a migration in the transaction that changes the schema. But it uses one of its own
-//! for a migration with `CREATE INDEX CONCURRENTLY`, and Django does for one with a foreign key.
+//! An ORM *records* a migration in a table such as `django_migrations`, usually in the transaction that
+//! changes the schema. The record gets a separate transaction if the migration has `CREATE INDEX
+//! CONCURRENTLY`, and in Django also if it has a foreign key.
 
 use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record, is_orm_record};
 use holdfast_postgres_server::layout::WalPosition;
@@ -14,7 +15,7 @@ use crate::chains::JoinedHistory;
 use crate::transaction_test::is_in_period;
 use crate::walk::{HistoryPart, Visitor};
 
-/// How long before its record a part of a migration is looked for, and how long after it the record.
+/// The longest time between a part of a migration and the migration's record.
 const MAX_DISTANCE: Millis = Millis(5 * 60_000);
 
 /// How long after the last part of a migration an ORM records it.
@@ -157,7 +158,8 @@ impl Migrations {
                 {
                     related.extend(unrecorded.filter(|other| is_near(other, step)));
                 }
-                // The catalogs name only the last writer of a column.
+                // The catalogs name only the last writer of a column, so this migration's DDL may appear
+                // under the next migration.
                 if related.is_empty() && step.tables.len() == 1 {
                     related.extend(later.first().filter(|other| is_near(step, other)));
                 }

@@ -85,7 +85,7 @@ pub(super) enum Leaving {
     Truncation(Oid),
 }
 
-/// Takes those, each with its commit, off the event loop.
+/// Takes each [`Leaving`] with its commit, off the event loop.
 pub(super) trait LeavingSink: Send + 'static {
     fn take(&mut self, leaving: Leaving, commit: WalPosition) -> Result<(), Fault>;
 }
@@ -163,7 +163,7 @@ impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
         let root = self.roots.get(&table);
         let is_start = |(at, (from, key)): &(ChangePosition, TableKey)| {
             let is_next = at.commit == position.commit && at.ordinal + 1 == position.ordinal;
-            // A move changes a part of a longer key, and not all of it.
+            // If all columns of a composite key differ, the two rows count as unrelated.
             let mut parts = key.parts().zip(change.key.parts());
             let is_alike = key.parts().count() == 1 || parts.any(|(old, new)| old == new);
             is_next && is_alike && *from != table && root.is_some() && self.roots.get(from) == root
@@ -191,7 +191,7 @@ impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
 pub(super) struct RowMoves {
     /// The number of each place that a row has left or taken.
     numbers: BTreeMap<TableKey, usize>,
-    /// For each number, another one of its group, or itself if it stands for the group.
+    /// A union-find forest over those numbers. The root of a tree stands for its group.
     leaders: Vec<usize>,
     tables: BTreeSet<Oid>,
     has_too_many: bool,

@@ -1,8 +1,8 @@
 //! Adds up what the chosen transactions did to each row of a table.
 //!
-//! Only their own changes are read. Whatever differs between the row after one of them and the row
-//! before the next, other transactions have written. The earlier state gets those writes too, so that
-//! it is the row as it would have been without the chosen ones.
+//! Only the chosen changes are read. If a row differs between the end of one chosen change and the start of
+//! the next, other transactions have written it. Those writes are applied to the earlier state too, which
+//! thus becomes the row as it would have been without the chosen transactions.
 
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, Op, Version};
@@ -24,10 +24,10 @@ use crate::difference::{
 use crate::same_values::SameValues;
 use crate::trails::{KeyedRow, RowStep, RowTrails};
 
-/// The chosen changes of one table, by key and in their order.
+/// The chosen changes of one table, sorted by key and then by position.
 ///
-/// With a key, each is two entries: the row before it, and the row after it. Without one, it is the
-/// row, with the numbers of its copies before and after as the origin.
+/// In a table with a key, a change is two entries: the old row and the new row. Without a key, a change is
+/// one entry, whose `origin` holds the numbers of equal rows before and after.
 pub(super) struct NetSteps {
     fold: Fold,
     has_key: bool,
@@ -35,7 +35,7 @@ pub(super) struct NetSteps {
     merger: RowMerger,
     /// Orders the changes of a table without a key.
     count: u64,
-    /// Those that a truncation removed do not count.
+    /// The numbers of the changes. The rows that a truncation removed do not count as deletions.
     pub(super) counts: RowCounts,
 }
 
@@ -140,7 +140,7 @@ impl NetSteps {
         self.put(key, position, Op::Put { row, origin })
     }
 
-    /// Blocking.
+    /// Adds up the changes under each key, and marks the rows that others have changed. Blocking.
     pub(super) fn finish(
         self,
         on_conflict: OnConflict,
@@ -179,7 +179,8 @@ impl NetSteps {
             };
             let [first, last] = commits.unwrap_or_default();
             let group = moves.find_group(table, &key);
-            // A row has only passed through this key, and its group must learn of the conflict.
+            // A row has only passed through this key. It is staged all the same if it has a conflict, so that
+            // the conflict reaches its group.
             if group > 0 && net.sides[1].is_none() && net.sides[0].is_none() {
                 net.sides[1] = net.contested.take().map(|row| (row, 1));
             }
@@ -297,7 +298,8 @@ fn add_up_row(
         if (last..commit).contains(&deleted) {
             sum.add_others(None, merger, on_conflict)?;
         }
-        // Each stretch has the forms of its own base.
+        // Rows from different stretches may have different bytes for the same value, which must not look like
+        // a write.
         if let Some(theirs) = &theirs {
             for row in [&mut sum.before, &mut sum.after] {
                 let respelt = row.take().map(|row| values.spell_like(row, theirs));
@@ -316,8 +318,8 @@ fn add_up_row(
     })
 }
 
-/// Gives `before` the values that others have written to `after`. With `overwrites`, a column that
-/// the chosen transactions have changed gets none.
+/// Applies to `before` the writes that have turned `after` into `theirs`. With `overwrites`, a column that
+/// the chosen transactions have changed keeps its value from `before`.
 fn add_writes(
     before: &Tuple,
     after: &Tuple,

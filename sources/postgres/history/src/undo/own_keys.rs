@@ -18,7 +18,7 @@ use crate::windows::DatabaseHistory;
 pub(super) struct OwnKeys {
     own: ChangedKeys,
     others: ChangedKeys,
-    /// The number of keys that both have.
+    /// The number of keys that both the transaction and others have changed.
     pub(super) shared: u64,
     _scratch: ScratchDir,
 }

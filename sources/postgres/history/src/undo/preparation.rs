@@ -192,7 +192,7 @@ async fn begin_comparison<'a>(
 
 fn name_live_database(history: &DatabaseHistory<'_>, undo: &Undo) -> Result<String, Fault> {
     match &undo.into_db {
-        // Databases of one server often have the same tables.
+        // Databases of one server often have the same tables, so an undo in the wrong database could succeed.
         Some(other) if history.others.contains(other) => {
             let message = format!(
                 "the changes are those of database {}, and {other} is another database of the backup",

@@ -1,5 +1,8 @@
-//! Finds the rows that were repaired, as by an earlier undo, and that later writes have made look as
-//! after the accident again. The live row cannot tell them from rows that nobody has written since.
+//! Finds the rows that were repaired, for example by an earlier undo, and that later got the wrong values
+//! again.
+//!
+//! Such a live row looks as if nobody had written it since the accident. Only the log shows that its values
+//! are new, and that a second undo must treat it as a conflict.
 
 use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
@@ -22,16 +25,17 @@ use crate::lines::{ChangeSink, LineRequest, Reshaped};
 /// The number of keys that are remembered. Beyond it, the later versions of all rows are sorted.
 const MAX_KEYS: usize = 1_000_000;
 
-/// The number of a column's later values that are remembered. A repair is one of the first.
+/// The number of a column's later values that are remembered. A repair is expected among the first writes
+/// after the accident.
 const MAX_VALUES: usize = 16;
 
 /// Stands for a row that is missing again. No column has its number.
 const GONE: Cell = (0, 0);
 
-/// The values that rows had between the undone transactions and their return to what those left.
-/// Dropping it removes its files.
+/// For each row that is again as the undone transactions left it, the other values that it had in between.
+/// Dropping this removes its files.
 pub(super) struct Repairs {
-    /// Each row has those [`Cell`]s.
+    /// The values of each key, as [`Cell`]s.
     keys: ChangedKeys,
     _scratch: ScratchDir,
 }
@@ -40,7 +44,8 @@ pub(super) struct Repairs {
 struct VersionSink {
     commits: Commits,
     layouts: BTreeMap<Oid, Arc<Layout>>,
-    /// The hashes of their keys. `None` if there are too many, or a truncation has named none.
+    /// The hashes of the keys that the undone transactions have written. `None` stands for all keys, if there
+    /// are too many or the table was truncated.
     written: Option<BTreeSet<u64>>,
     /// The last truncation of each table.
     truncated: BTreeMap<Oid, ChangePosition>,
@@ -53,7 +58,8 @@ impl VersionSink {
         if let Some(written) = &mut self.written {
             let hash = XxHash3_64::oneshot(key.bytes());
             let is_needed = if self.commits.has(change.position.commit) {
-                // A course begins without a row anyway.
+                // If the first change of a key is a deletion, it need not be stored, because a `RowCourse`
+                // starts without a row.
                 !written.insert(hash) || row.is_some()
             } else {
                 written.contains(&hash)
@@ -100,7 +106,7 @@ impl ChangeSink for VersionSink {
 /// What has become of one row since the undone transactions.
 #[derive(Default)]
 struct RowCourse {
-    /// The values that those left, or `None` if they left no row.
+    /// The values that the undone transactions left, or `None` if they left no row.
     left: Option<BTreeMap<i16, u64>>,
     now: Option<BTreeMap<i16, u64>>,
     /// The other values that each column has had since.
@@ -192,7 +198,7 @@ impl Repairs {
             .await
     }
 
-    /// Blocking.
+    /// Follows each row through its sorted versions. Blocking.
     fn sum_up(sink: VersionSink, scratch: ScratchDir) -> Result<Self, Fault> {
         let mut found = new_fold(&scratch, KeepVersions::Last, "repairs")?;
         let history = sink.fold.finish_history()?;
@@ -237,7 +243,7 @@ impl Repairs {
         self.keys.is_empty()
     }
 
-    /// Marks a row that has had its values from `before` again. Blocking.
+    /// Marks a row if it has had its values from `before` again since the accident. Blocking.
     pub(super) fn mark(
         &self,
         (table, key): (Oid, &Key),

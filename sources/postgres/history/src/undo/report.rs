@@ -129,7 +129,8 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
                 "column {name} of {own} is new: rows that come back get the value that it was added with"
             ));
         } else if new.column.not_null && !new.has_default {
-            // A default would look like a later write to the undo of the drop.
+            // A default is no remedy for a returned column: the undo of the drop would take the default for a
+            // later write.
             let remedy = if table
                 .returned_columns
                 .iter()

@@ -30,7 +30,8 @@ impl LiveTable {
                 continue;
             };
             let has_new = |layout: &Layout| layout.column(own.column.attnum).is_some();
-            // A column that took the name without a break is a replacement, and may have another meaning.
+            // The table must have had neither column for some time. A column that took the name at once is a
+            // replacement, and may have another meaning.
             let had_neither = history
                 .list_layouts()
                 .filter(|layout| layout.oid == stored.oid)

@@ -1,7 +1,7 @@
 //! Finds what a migration has changed in the schema, and the statements that would change it back.
 //!
-//! The whole states around the migration have pg_dump's definitions of all objects. What differs between
-//! them in the objects that the migration wrote is its work.
+//! The whole states before and after the migration have pg_dump's definitions of all objects. This module
+//! compares the definitions of the objects that the migration has written.
 
 mod live_checks;
 mod renames;
@@ -44,16 +44,18 @@ pub(super) enum StepKind {
     DropDefault(String),
     /// It makes a column with a default `NOT NULL` again.
     FinishColumn(String),
-    /// It makes one without a default `NOT NULL` again. Only the user knows when the application fills it.
+    /// It makes a column without a default `NOT NULL` again. Only the user knows when the application fills
+    /// the column.
     RequireColumn,
     /// It creates an index or a constraint again, whose definition names its columns.
     Recreate,
-    /// It gives such an object its former text, which may differ only for a column's type.
+    /// It gives an index or a constraint its former definition, which may differ only because of a column's
+    /// type.
     Redefine,
     Other,
 }
 
-/// One step back.
+/// One step that takes a part of a migration back.
 #[derive(Debug, Clone)]
 pub(super) struct ReverseStep {
     /// The table or view that it changes, or else a description of the object.
@@ -265,7 +267,8 @@ impl<'a> SchemaDifference<'a> {
         Ok(needed)
     }
 
-    /// Finds another migration that may have changed a table. A later one may have hidden all traces of it.
+    /// Finds another migration that may have changed a table. An earlier one counts even if it only shows
+    /// changed rows, because later DDL may have hidden its own.
     fn find_neighbour(&self, table: &QualifiedName) -> Option<&TransactionSummary> {
         let name = table.to_string();
         self.neighbours.iter().find(|other| {
@@ -386,7 +389,8 @@ impl<'a> SchemaDifference<'a> {
         if let Some(home) = state.find_home(entry) {
             return written.contains_key(&name_relation(home).to_string());
         }
-        // Other objects have no name that both know, so one stands for all.
+        // Summaries and pg_dump name the objects outside relations differently. So if the migration wrote any
+        // such object, all of them count as written.
         written.keys().any(|name| name.contains(' '))
     }
 
@@ -411,7 +415,7 @@ impl<'a> SchemaDifference<'a> {
         }
     }
 
-    /// Returns `None` for an entry that goes with another one.
+    /// Returns the step that drops a new object, or `None` if the object is dropped together with another.
     fn drop_entry(&self, entry: &Entry) -> Option<ReverseStep> {
         let home = self.after.find_home(entry);
         let has_new_home =

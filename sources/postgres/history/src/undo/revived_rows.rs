@@ -1,7 +1,7 @@
-//! Lets the undo of a dropped column know the deleted rows that an earlier undo has put back.
+//! Recognises the deleted rows that an earlier undo has put back, for the undo of a dropped column.
 //!
-//! Such a row came back without the column's value. The undo of the drop knows the row by its key and all its
-//! other values, and so does not take it for a new row.
+//! Such a row came back without the column's value. If its key and all its other values are as before the
+//! deletion, it counts as the same row, and gets the value.
 
 use holdfast_postgres_log::carry::RowCarrier;
 use holdfast_postgres_log::key::Key;
@@ -31,9 +31,9 @@ const MAX_KEYS: usize = 1_000_000;
 /// What has become of a deleted row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
-    /// Its compared columns had this hash.
+    /// The row was deleted. Its compared columns had this hash.
     Deleted { commit: WalPosition, hash: u64 },
-    /// It is back from the deletion with this commit.
+    /// The row is back after the deletion with this commit.
     Revived(WalPosition),
     /// Another row has had its key.
     Replaced,
@@ -187,7 +187,8 @@ impl RevivedRows {
             }
             (None, Some(new)) => {
                 if let Some(Fate::Deleted { commit, hash }) = self.fates.get(&new.key).copied() {
-                    // A row that the migration saw is a conflict, unless more than its key proves it the same.
+                    // A row that was deleted after the migration only counts as revived if a column besides
+                    // the key proves that it is the same row.
                     let was_absent = commit < self.migration;
                     let is_same = hash == self.hash_row(&new.row, columns)
                         && (was_absent || !self.compared.is_empty());
@@ -255,7 +256,7 @@ async fn find_earlier_stretches<'a>(
 }
 
 impl UndoTable {
-    /// Whether a row with destroyed values was deleted, and a live row that is not known to be it may have its key.
+    /// Whether a row with destroyed values was deleted, and an unrecognised live row may have its key.
     pub(super) async fn has_retaken_keys(&self, session: &Session) -> Result<bool, Fault> {
         if self.repair.has_earlier_deletions {
             return Ok(true);

@@ -1,8 +1,9 @@
 //! Decides what an undo does about the migrations among its transactions.
 //!
-//! It brings back the values that they have destroyed, and runs the statements which that needs. It never
-//! drops or renames anything, because the running application may use it. What stays of a migration is a
-//! problem with its statements, and the ORM's record of the migration then stays too.
+//! The undo brings back destroyed values, and runs the statements that those values need. It never drops or
+//! renames an object, because the running application may use the object. Any part of a migration that stays
+//! is reported as a problem, with the statements that would remove it. The ORM's record of the migration then
+//! stays too.
 
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::layout::WalPosition;
@@ -26,7 +27,7 @@ use crate::chains::JoinedHistory;
 pub(super) struct SchemaWork {
     /// The steps that would take the undone migrations back, the latest migration first.
     pub(super) steps: Vec<ReverseStep>,
-    /// What else stays of them, or may.
+    /// Describes the other parts of the migrations that stay, or may stay.
     problems: Vec<String>,
     /// Whether the transactions changed definitions, or may have.
     has_migrations: bool,
@@ -102,8 +103,8 @@ impl<'a> UndoneChanges<'a> {
         Ok(work)
     }
 
-    /// Describes what stays of a transaction that may be a part of an undone migration. Only the user knows
-    /// whether a stand-in is, and denies that by excluding its table.
+    /// Describes what stays of a transaction that may be a part of an undone migration. For a stand-in, only
+    /// the user knows whether it is, and says no by excluding its table.
     fn describe_related(
         &self,
         other: &TransactionSummary,
@@ -366,7 +367,8 @@ impl SchemaWork {
         self.has_migrations
     }
 
-    /// Describes what stays of the migrations. The tables in `refused` have told their own way out.
+    /// Describes what stays of the migrations. The tables in `refused` are left out, because each has its own
+    /// problem with a remedy.
     pub(super) fn list_problems(&self, refused: &BTreeSet<QualifiedName>) -> Vec<String> {
         let mut steps = self.steps.clone();
         // An empty column under the old name would only hide the loss.
@@ -399,7 +401,7 @@ impl UndoWork {
         self.tables.iter().flat_map(|table| &table.repair.opening)
     }
 
-    /// Lists those that run after them.
+    /// Lists the statements that run after the rows are written.
     pub(super) fn list_finishing(&self) -> impl Iterator<Item = &String> {
         self.tables.iter().flat_map(|table| &table.repair.finishing)
     }

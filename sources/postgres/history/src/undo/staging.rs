@@ -95,7 +95,8 @@ impl UndoTable {
         )
     }
 
-    /// A column has no domain here, so that a row which that keeps out is only a conflict.
+    /// Builds the statement that creates the table for one state's rows. Columns get the base types of their
+    /// domains, so that a row which violates a domain becomes a conflict and does not fail the load.
     pub(super) fn create_staged(&self, side: Side) -> String {
         let select = |name: &String| {
             let quoted = quote(name);
@@ -141,7 +142,7 @@ impl RowSender<'_> {
         let session = self.session;
         let context = format!("cannot send the rows of {}", table.live.name);
         for side in Side::BOTH {
-            // Its own transaction releases the lock on the live table at once.
+            // The statement runs in its own transaction, so that its lock on the live table ends at once.
             run(session, CONTEXT, &table.create_staged(side)).await?;
             let target = self.describe_target(table.staged_name(side), &table.columns.columns);
             self.send_side(target, &table.difference, side, &context)
@@ -160,7 +161,8 @@ impl RowSender<'_> {
             self.send_side(target, &next.rows, Side::After, &context)
                 .await?;
         }
-        // Without a key, every live row is read back from its text. Only here does a failure name its table.
+        // Without a key, the comparison parses the text of every live row. Try that now, while a failure can
+        // still be reported for this table alone.
         if !table.columns.has_key() && table.columns.columns.iter().any(|column| column.as_text) {
             let sql = format!(
                 "SELECT count({}) FROM ONLY {} l",

@@ -1,8 +1,9 @@
 //! Chooses, for each table, the two states between which its changes are undone.
 //!
-//! Where the log has the table's rows, those lie exactly around the transaction or the period. Other
-//! tables are only known in whole states. For a period, the nearest ones serve, and the plan says so.
-//! For a transaction, they only serve for the rows that nothing else has changed in between.
+//! If the log has the table's rows, the states lie exactly before and after the transaction or the period.
+//! Any other table is only known in whole states. The undo of a period then uses the nearest whole states,
+//! and the plan says so. The undo of a transaction uses them only for the rows that no other transaction has
+//! changed in between.
 
 use holdfast_postgres_layer::lineage::broken;
 use holdfast_postgres_log::summary::OtherTransactions;
@@ -49,7 +50,7 @@ pub(super) struct TablePair<'a> {
     pub(super) own_keys: Option<Arc<OwnKeys>>,
     /// Whether the later state counts as empty.
     pub(super) is_emptied: bool,
-    /// Whether the rows that it gained are those of other transactions.
+    /// Whether only deletions are undone, because other transactions inserted all new rows.
     pub(super) only_deleted: bool,
     /// What the log says that the transaction did.
     pub(super) expected: Option<RowCounts>,
@@ -118,7 +119,8 @@ impl TablePair<'_> {
 }
 
 impl<'a> UndoneChanges<'a> {
-    /// Pairs those of some tables that both states have. The others are refused for now.
+    /// Pairs the tables in `names` that both states have. The other tables are refused, until the caller
+    /// finds another way to undo them.
     fn pair_states(
         &mut self,
         histories: [&'a DatabaseHistory<'a>; 2],

@@ -1,5 +1,5 @@
-//! Finds the tables that the log's summaries mean. Those have only printed names, and `"a.b".c`
-//! prints like `a."b.c"`.
+//! Resolves the table names in the log's summaries. A summary has only unquoted names, in which `"a.b".c` and
+//! `a."b.c"` look the same.
 
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::qualified_name::QualifiedName;

@@ -24,7 +24,7 @@ const LISTED: usize = 3;
 /// A table whose changes are undone one by one.
 pub(super) struct TableSteps<'a> {
     pub(super) name: QualifiedName,
-    /// Never empty.
+    /// The stretches with the changes. There is at least one.
     pub(super) stretches: TableStretches<'a>,
     /// What the log has counted, if its counts can be compared.
     pub(super) expected: Option<RowCounts>,
@@ -33,7 +33,7 @@ pub(super) struct TableSteps<'a> {
 }
 
 impl<'a> TableSteps<'a> {
-    /// The inner error says why none of the table's changes are known.
+    /// Finds the stretches of `commits` in which a table had this name.
     pub(super) async fn find(
         changes: &UndoneChanges<'a>,
         name: &QualifiedName,
@@ -253,7 +253,8 @@ impl UndoneChanges<'_> {
             if own.is_empty() && transaction.schema.is_empty() {
                 return;
             }
-            // The rows of a migration that has rewritten their table are found in another way.
+            // If a migration has destroyed values of the table, `lost_columns` finds its rows, and needs no
+            // stretch.
             let is_unknown = |steps: &TableSteps<'_>| {
                 let alterations = transaction.alterations.get(&steps.name.to_string());
                 !steps.stretches.has(commit)

@@ -46,7 +46,8 @@ impl TriggerMode {
     }
 }
 
-/// Tries the setting. Providers allow it in ways that no catalog shows.
+/// Returns whether the role may silence triggers. It tries the setting, because providers allow it in ways
+/// that no catalog shows.
 pub(super) async fn may_silence(session: &Session) -> Result<bool, Fault> {
     let silenced = run(session, CONTEXT, &format!("BEGIN; {SILENCE}")).await;
     run(session, CONTEXT, "ROLLBACK").await?;

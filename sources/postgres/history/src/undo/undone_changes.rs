@@ -28,12 +28,17 @@ use crate::windows::DatabaseHistory;
 /// The number of tables that a message names.
 const MAX_NAMED: usize = 20;
 
-/// What has a table's rows before and after the changes.
+/// The source of a table's rows before and after the changes.
 pub(super) enum TableChanges<'a> {
+    /// Two states of the table are compared.
     States(TablePair<'a>),
+    /// The logged changes of the chosen transactions are added up.
     Steps(TableSteps<'a>),
+    /// The user has named dropped columns.
     Columns(Box<DroppedColumns<'a>>),
+    /// An undone migration has dropped or rewritten columns.
     Lost(Box<LostColumns<'a>>),
+    /// An undone migration has dropped the table, and its restore lacks the last commits.
     Restored(Box<LastCommits<'a>>),
 }
 
@@ -70,14 +75,14 @@ pub(super) struct UndoneChanges<'a> {
     pub(super) chosen: Option<ChosenTransactions>,
     /// The tables that cannot be undone, each with the reason.
     pub(super) refused: BTreeMap<QualifiedName, String>,
-    /// The changes that were meant too, or may have been, and are not undone.
+    /// Describes the changes that the request covers or may cover, but that are not undone.
     pub(super) lacks: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) included: TablePatterns,
     pub(super) excluded: TablePatterns,
     /// All tables that were or may have been changed.
     pub(super) changed: BTreeSet<QualifiedName>,
-    /// Those of them that the request neither chooses nor excludes.
+    /// The changed tables that the request neither chooses nor excludes.
     pub(super) left_out: BTreeSet<QualifiedName>,
     /// For a transaction, the tables that the log cannot show and that it may have changed, unless they
     /// are excluded.
@@ -94,7 +99,7 @@ pub(super) struct UndoneChanges<'a> {
 }
 
 impl<'a> UndoneChanges<'a> {
-    /// `live` evaluates a condition.
+    /// Finds the changes that `undo` asks for. `live` evaluates the condition of a row filter.
     pub(super) async fn find(
         history: JoinedHistory<'a>,
         names: TableNames,

@@ -1,10 +1,12 @@
 //! Finds the rows that some transactions have deleted from a table without a key.
 //!
-//! The log has such a table's new rows, but a deletion names none. The whole states around the
-//! transactions show which rows went: those that the earlier state or the log has, and the later state
-//! lacks. If other transactions have deleted rows too, a cascade's rows are known by their
-//! [parents](super::deleted_parents). The numbers of lines must add up, or the table is refused. They also
-//! show how many rows come back that others had removed.
+//! The log has the new rows of such a table, but a deletion does not say which row it removes. The whole
+//! states around the transactions show that: a row was removed if the earlier state or the log has it, and
+//! the later state does not. If other transactions have deleted rows too, the rows of a cascade are
+//! recognised by their [parents](super::deleted_parents).
+//!
+//! The number of removed rows must match the number of logged changes, or the table is refused. The same
+//! numbers show how many rows come back although other transactions had removed them.
 
 use holdfast_postgres_layer::course::TableCourse;
 use holdfast_postgres_log::carry::{AddedValue, RowCarrier};
@@ -38,7 +40,7 @@ const UNEXPLAINED: &str = "it has no key, and the log does not explain its rows 
 
 /// The rows of a table between two whole states, sorted by what identifies them.
 pub(super) struct SortedRows {
-    /// It has a unique index as its key, if rows were updated and there is one.
+    /// The table's layout. If rows were updated, a unique index serves as its key where one exists.
     pub(super) layout: Layout,
     versions: History,
     lines: UnnamedLines,
@@ -67,7 +69,8 @@ struct Truncation {
 /// Which of the removed rows count as removed by the undone transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct OwnRemovals {
-    /// Whether those are the rows whose parents they have deleted, or else all that existed at their time.
+    /// If set, only the rows whose parents the undone transactions deleted count. Otherwise, every removed
+    /// row that existed at their time counts.
     pub(super) is_by_parents: bool,
     /// The number of these rows that others have removed. Nothing tells which they are.
     pub(super) surplus: u64,
@@ -104,7 +107,7 @@ struct RowSorter {
 }
 
 impl RowSorter {
-    /// An update is marked by an origin.
+    /// Adds a version of a row. An `origin` marks the version as the result of an update.
     fn put(&mut self, row: &Tuple, position: ChangePosition, is_update: bool) -> Result<(), Fault> {
         let row = self.values.make_canonical(row)?;
         let key = match self.key.as_slice() {
@@ -334,8 +337,7 @@ struct RemovalCounts {
 }
 
 impl SortedRows {
-    /// Decides which rows the undone transactions have removed. The inner error says why that is not known.
-    /// Blocking.
+    /// Decides which rows the undone transactions have removed. Blocking.
     pub(super) fn find_own_removals(
         &self,
         parents: &DeletedParents,
@@ -522,7 +524,7 @@ impl SortedRows {
         let count_until = |position| versions.partition_point(|own| own.position < position);
         let mut own_removals = Vec::new();
         for (number, version) in versions[..removed].iter().enumerate() {
-            // A row usually goes before an equal one comes.
+            // Assume that the row was removed before the next equal row was inserted, if the log allows that.
             let mut later = versions[number + 1..].iter().map(|own| own.position);
             let next = later.find(|position| position.commit != WalPosition::ZERO);
             let own_line = next.and_then(|next| self.find_own_line(version.position, next));

@@ -15,8 +15,8 @@ use super::{UndoTable, UndoWork};
 /// Up to this distance, a sequence is advanced by taking its values, which can never set it back.
 const MAX_SEQUENCE_STEPS: u32 = 100_000;
 
-/// Without these, an update finds each live row by its address, in the order of the target rows. `jit`
-/// would take the cost of a disabled scan for real.
+/// The planner settings that are turned off so that an update finds each live row by its address, in the
+/// order of the target rows. `jit` is among them because the high cost of a disabled scan would trigger it.
 const UNORDERED_PLANS: [&str; 4] = [
     "enable_hashjoin",
     "enable_mergejoin",
@@ -24,7 +24,7 @@ const UNORDERED_PLANS: [&str; 4] = [
     "jit",
 ];
 
-/// What an undo may do to a table. The order frees keys before it takes them.
+/// What an undo may do to a row. Deletions come first, because they free keys for the other actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum UndoAction {
     Delete,
@@ -46,7 +46,8 @@ impl UndoAction {
 }
 
 impl UndoTable {
-    /// Whether a target row can have an action. No statement needs a privilege without a reason.
+    /// Whether any target row can have an action. If not, the statement is left out, so that the role does
+    /// not need its privilege.
     pub(super) fn may(&self, action: UndoAction, work: &UndoWork) -> bool {
         let counts = self.difference.counts;
         let overwrites = work.on_conflict == OnConflict::Overwrite;
@@ -154,7 +155,7 @@ impl UndoTable {
             );
             return vec![fail_on(&differing, &unplanned)];
         }
-        // Its own triggers may set columns or write a row again, but the row must be there.
+        // The table's own triggers may set columns or write a row again, so only check that the row exists.
         let mut checks = Vec::new();
         if self.columns.has_key() {
             let is_own = self.match_key(|name| format!("t.{name}"));
@@ -242,7 +243,7 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
         steps.collect::<Vec<_>>().join(",\n"),
         results.collect::<Vec<_>>().join(" UNION ALL ")
     ));
-    // A trigger may skip a row, or write it again.
+    // The rows are only counted if no trigger fires, because a trigger may skip a row or write it again.
     if !work.fires_triggers() {
         let planned = work.tables.iter().map(|table| {
             format!(
@@ -264,7 +265,7 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
             .iter()
             .flat_map(|table| table.check_result(work)),
     );
-    // A sequence stays advanced, so nothing may fail after it.
+    // Sequences come last, because a rollback does not set a sequence back.
     for table in work
         .tables
         .iter()

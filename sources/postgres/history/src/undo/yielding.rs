@@ -1,7 +1,7 @@
-//! Cancels an undo's statements when a migration waits for their transaction.
+//! Cancels an undo's statements when a migration waits for the undo's transaction.
 //!
-//! A write waits only for a row that the undo changes, and that is the price of an undo. DDL waits for a whole
-//! table, and a concurrent index build waits for any snapshot in the database.
+//! An ordinary write waits only for the rows that the undo changes, which cannot be avoided. But DDL waits
+//! for a whole table, and a concurrent index build waits for every snapshot in the database.
 
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::Fault;
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use super::PreparedUndo;
 
-/// The interval between two looks. A small undo ends before the first, and needs no session for it.
+/// The interval between two checks for waiting DDL. A small undo ends before the first check, and so opens no
+/// second session.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Cancels the statement of process `$1` if that has kept DDL waiting for half a second.

@@ -79,7 +79,8 @@ impl UndoComparison<'_> {
         let comparing = move || {
             let mut lost = 0;
             trails.pass_rows(&mut |keyed| {
-                // It was inserted after the drop, or came from another partition then.
+                // A row without the values was inserted after the drop, or moved here from another partition
+                // after the drop.
                 if !sides[0].has_values(&keyed.row) {
                     lost += u64::from(moves.find_group(table, &keyed.key) > 0);
                     return Ok(());

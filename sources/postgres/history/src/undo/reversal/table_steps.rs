@@ -29,7 +29,7 @@ pub(super) struct AlteredTable<'a> {
     pub(super) time: Timestamp,
 }
 
-/// Returns the condition that a table has a column whose row in `pg_attribute` meets another.
+/// Returns the condition that a table has a column whose row in `pg_attribute` meets `condition`.
 fn ask_column(table: &QualifiedName, column: &str, condition: &str) -> String {
     format!(
         "EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = {} AND attname = {} AND {condition})",
@@ -115,7 +115,8 @@ impl AlteredTable<'_> {
             let is_done = format!("NOT {}", ask_column(&self.name, &new.name, "true"));
             let [caution, step] = drop_column(&self.name, &new.name, is_done);
             if self.has_earlier_neighbour {
-                // The catalogs name only the last writer of a column.
+                // The catalogs name only the last writer of a column, so the earlier migration may have added
+                // this column.
                 steps.push(step.make_caution(format!(
                     "column {} is new, and may be of an earlier migration: drop it only if it is of this one",
                     new.name
@@ -141,7 +142,8 @@ impl AlteredTable<'_> {
         steps
     }
 
-    /// The log names no generated column, so each of those counts.
+    /// Whether the migration may have changed a column. The log names no generated column, so every generated
+    /// column counts.
     fn is_own(&self, column: &DumpedColumn) -> bool {
         let is_named = (self.columns.as_ref()).is_none_or(|own| own.contains(&column.name));
         is_named || column.generation.is_some()
@@ -193,7 +195,7 @@ impl AlteredTable<'_> {
             return steps;
         };
         if now.not_null && !old.not_null {
-            // The undo never runs what may take back another migration.
+            // The other migration may have set `NOT NULL`, so the step is left to the user.
             let kind = if self.has_neighbour {
                 StepKind::Other
             } else {
