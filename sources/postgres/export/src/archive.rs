@@ -185,9 +185,9 @@ impl<'a> ArchiveWriter<'a> {
                 Fault::unsupported("the database has too many objects for an archive")
             })?,
         );
-        entries
-            .iter()
-            .for_each(|(entry, data)| self.write_entry(&mut toc, entry, *data));
+        for (entry, data) in entries {
+            self.write_entry(&mut toc, entry, *data);
+        }
         Ok(toc.freeze())
     }
 
@@ -227,11 +227,12 @@ impl<'a> ArchiveWriter<'a> {
             // The table has no OIDs.
             Some("false"),
         ];
-        texts.into_iter().for_each(|text| toc.put_text(text));
-        entry
-            .needs
-            .iter()
-            .for_each(|need| toc.put_text(Some(&need.to_string())));
+        for text in texts {
+            toc.put_text(text);
+        }
+        for need in &entry.needs {
+            toc.put_text(Some(&need.to_string()));
+        }
         toc.put_text(None);
         if self.is_custom {
             // There is no data, or its offset is not known.

@@ -103,7 +103,8 @@ impl Joiner {
     }
 
     pub(crate) fn add(&mut self, block: CompressedBlock) -> Bytes {
-        let ((low, high), (length, checksum)) = (self.sums, block.plain);
+        let (low, high) = self.sums;
+        let (length, checksum) = block.plain;
         let before = low + ADLER_BASE - 1;
         self.sums = (
             (before + u64::from(checksum & 0xFFFF)) % ADLER_BASE,

@@ -258,6 +258,9 @@ fn find_unsafe_root(
         .columns
         .iter()
         .any(|column| column.type_oid >= FIRST_USER_OID);
-    let root = ancestors.last().filter(|_| is_hashed && has_own_type)?;
+    if !is_hashed || !has_own_type {
+        return None;
+    }
+    let root = ancestors.last()?;
     Some((root.schema.clone()?, root.name.clone()))
 }

@@ -17,9 +17,9 @@ const HEADER_BYTES: usize = 24;
 
 fn write(bytes: &[u8], number: u64, offset: u64) -> Bytes {
     let mut frame = BytesMut::with_capacity(HEADER_BYTES + bytes.len());
-    [bytes.len() as u64, number, offset]
-        .into_iter()
-        .for_each(|field| frame.put_u64(field));
+    frame.put_u64(bytes.len() as u64);
+    frame.put_u64(number);
+    frame.put_u64(offset);
     frame.put_slice(bytes);
     frame.freeze()
 }

@@ -152,7 +152,8 @@ impl<'a> ScratchDatabase<'a> {
                 "the server has no locale {}, so text sorts and changes case as in C",
                 locale.collate.escape_debug()
             ));
-            (locale.collate, locale.ctype) = ("C".to_owned(), "C".to_owned());
+            locale.collate = "C".to_owned();
+            locale.ctype = "C".to_owned();
         }
         remove_abandoned(&target, &maintenance).await?;
         let mut random = [0; 8];
@@ -262,7 +263,8 @@ impl<'a> ScratchDatabase<'a> {
             }
         }
         let mut archive = self.archive.clone();
-        (archive.entries)
+        archive
+            .entries
             .retain(|entry| entry.section != Section::After || needed.contains(&entry.id));
         let plan = Plan::of(&archive, &self.options);
         let work_db = &self.database.work_db;
@@ -313,14 +315,8 @@ impl<'a> ScratchDatabase<'a> {
         let alter = format!("ALTER DATABASE {} SET", quote(self.database.hidden()));
         for setting in facts.result_settings().for_tables() {
             // A failure is ignored, because `note_differences` has reported the values that the server lacks.
-            drop(
-                run(
-                    &session,
-                    CONTEXT,
-                    &format!("{alter} {}", setting.assignment()),
-                )
-                .await,
-            );
+            let sql = format!("{alter} {}", setting.assignment());
+            let _ = run(&session, CONTEXT, &sql).await;
         }
         let path = format!(
             "SELECT pg_catalog.set_config('search_path', {}, false)",
@@ -398,8 +394,11 @@ async fn remove_abandoned(target: &RestoreServer, session: &Session) -> Result<(
         .map(|row| row.text(0))
     {
         // A database without a mark in its name is not Holdfast's.
-        if mark_in(&name).is_some()
-            && let Err(fault) = target.drop_test_database(session, &name).await
+        if mark_in(&name).is_none() {
+            continue;
+        }
+        let outcome = target.drop_test_database(session, &name).await;
+        if let Err(fault) = outcome
             && fault.is_retryable()
         {
             return Err(fault);

@@ -50,10 +50,9 @@ pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, EntryData<'_>)> {
         let entry = builder.add("COMMENT", Section::None, "SCHEMA public", EntryData::None);
         "COMMENT ON SCHEMA public IS NULL;\n".clone_into(&mut entry.definition);
     }
-    contents
-        .large_objects
-        .iter()
-        .for_each(|object| builder.add_large_object(object));
+    for object in &contents.large_objects {
+        builder.add_large_object(object);
+    }
     builder.add_data(contents);
     builder.add_after_rows(after);
 
@@ -69,10 +68,10 @@ pub(crate) fn list_entries(contents: &Contents) -> Vec<(Entry, EntryData<'_>)> {
 /// Adapts one of the backup's entries to the archive format that is written.
 fn adapt(entry: &Entry) -> Entry {
     let mut entry = entry.clone();
-    if let Some(method) = entry
-        .access_method
-        .take_if(|_| entry.relation_kind == Some('p'))
-    {
+    if entry.relation_kind != Some('p') {
+        return entry;
+    }
+    if let Some(method) = entry.access_method.take() {
         let table = qualified(entry.schema.as_deref().unwrap_or_default(), &entry.name);
         entry.definition += &format!(
             "ALTER TABLE {table} SET ACCESS METHOD {};\n",
@@ -115,13 +114,16 @@ impl<'a> TocBuilder<'a> {
     /// that needs a constraint. Its data then moves behind it.
     fn add_after_rows(&mut self, after: &[Entry]) {
         let mut missing: BTreeSet<_> = after.iter().map(|entry| entry.id).collect();
-        let mut waiting: Vec<_> = self
-            .entries
-            .extract_if(.., |(entry, _)| {
-                let needs_missing = entry.needs.iter().any(|id| missing.contains(id));
-                entry.section == Section::Rows && needs_missing && missing.insert(entry.id)
-            })
-            .collect();
+        let mut waiting = Vec::new();
+        for (entry, data) in std::mem::take(&mut self.entries) {
+            let needs_missing = entry.needs.iter().any(|id| missing.contains(id));
+            if entry.section == Section::Rows && needs_missing {
+                missing.insert(entry.id);
+                waiting.push((entry, data));
+            } else {
+                self.entries.push((entry, data));
+            }
+        }
         for entry in after {
             let mut next = Some((adapt(entry), EntryData::None));
             while let Some((mut entry, data)) = next {
@@ -144,7 +146,9 @@ impl<'a> TocBuilder<'a> {
         let oid = object.oid;
         let owner = Some(object.owner.clone());
         let entry = self.add("BLOB", Section::Before, &oid.to_string(), EntryData::None);
-        (entry.catalog, entry.oid, entry.owner) = (PG_LARGEOBJECT, oid, owner.clone());
+        entry.catalog = PG_LARGEOBJECT;
+        entry.oid = oid;
+        entry.owner = owner.clone();
         entry.definition = format!("SELECT pg_catalog.lo_create('{oid}');\n");
         entry.drop = format!("SELECT pg_catalog.lo_unlink('{oid}');\n");
         let id = entry.id;
@@ -160,8 +164,9 @@ impl<'a> TocBuilder<'a> {
         for (label, definition) in [("COMMENT", comment), ("ACL", rights)] {
             if let Some(definition) = definition {
                 let entry = self.add(label, Section::None, &name, EntryData::None);
-                (entry.definition, entry.owner, entry.needs) =
-                    (definition, owner.clone(), vec![id]);
+                entry.definition = definition;
+                entry.owner = owner.clone();
+                entry.needs = vec![id];
             }
         }
     }
@@ -186,7 +191,8 @@ impl<'a> TocBuilder<'a> {
                 &layout.name,
                 EntryData::Rows(table),
             );
-            (entry.oid, entry.schema) = (layout.oid, Some(layout.schema.clone()));
+            entry.oid = layout.oid;
+            entry.schema = Some(layout.schema.clone());
             entry.owner = own.and_then(|relation| relation.owner.clone());
             // `pg_restore` takes the first dependency of a data entry for its table.
             entry.needs = own
@@ -202,9 +208,9 @@ impl<'a> TocBuilder<'a> {
                 // With this, `pg_restore -j` does not empty the partition first.
                 "-- load via partition root \n".clone_into(&mut entry.definition);
             }
-            last_of_extension = Some(entry.id)
-                .filter(|_| table.is_of_extension())
-                .or(last_of_extension);
+            if table.is_of_extension() {
+                last_of_extension = Some(entry.id);
+            }
             loads.insert((&layout.schema, &layout.name), entry.id);
         }
         if Spelling::of(&contents.facts.locale.encoding) == Spelling::Escaped {
@@ -229,8 +235,8 @@ impl<'a> TocBuilder<'a> {
                 &sequence.name,
                 EntryData::None,
             );
-            (entry.schema, entry.definition) =
-                (Some(sequence.schema.clone()), sequence.statements.clone());
+            entry.schema = Some(sequence.schema.clone());
+            entry.definition = sequence.statements.clone();
             entry.owner = own.and_then(|relation| relation.owner.clone());
             entry.needs = own
                 .map(|relation| relation.id)
@@ -264,23 +270,26 @@ impl<'a> TocBuilder<'a> {
             if view.kind() == Kind::MaterializedView {
                 let is_refreshed =
                     filled.contains(&(view.schema.as_ref(), &view.name)) && !needed.contains(&None);
-                let refresh = is_refreshed.then(|| {
+                let refresh = if is_refreshed {
                     let entry = self.add(
                         "MATERIALIZED VIEW DATA",
                         Section::After,
                         &view.name,
                         EntryData::None,
                     );
-                    (entry.oid, entry.schema, entry.owner) =
-                        (view.oid, view.schema.clone(), view.owner.clone());
+                    entry.oid = view.oid;
+                    entry.schema = view.schema.clone();
+                    entry.owner = view.owner.clone();
                     let name = qualified(view.schema.as_deref().unwrap_or_default(), &view.name);
                     entry.definition = format!("REFRESH MATERIALIZED VIEW {name};\n");
                     entry.needs = [view.id]
                         .into_iter()
                         .chain(needed.iter().flatten().copied())
                         .collect();
-                    entry.id
-                });
+                    Some(entry.id)
+                } else {
+                    None
+                };
                 needed = [refresh].into();
             }
             awaited.insert(view.id, needed);

@@ -67,7 +67,10 @@ impl<'a> JoinedHistory<'a> {
     /// Leaves out the chains before the newest one that has the changes at a time.
     pub(crate) fn starting_at(mut self, time: Timestamp) -> Self {
         let has_time = |history: &&DatabaseHistory<'_>| {
-            (history.windows.iter()).any(|window| window.since <= time && time <= window.until)
+            history
+                .windows
+                .iter()
+                .any(|window| window.since <= time && time <= window.until)
         };
         let first = self.histories.iter().rposition(has_time);
         self.histories.drain(..first.unwrap_or(0));
@@ -113,11 +116,13 @@ impl<'a> JoinedHistory<'a> {
             for window in &history.windows {
                 let start = window.commits.start.max(first).max(commits.start);
                 let end = window.commits.end.min(commits.end);
-                found.extend((start < end).then_some(OwnWindow {
-                    history,
-                    window,
-                    commits: start..end,
-                }));
+                if start < end {
+                    found.push(OwnWindow {
+                        history,
+                        window,
+                        commits: start..end,
+                    });
+                }
             }
         }
         found
@@ -143,7 +148,8 @@ impl<'a> JoinedHistory<'a> {
     /// See [`DatabaseHistory::walk`]. A summary may repeat transactions of the chain before.
     pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
         let mut notes = Vec::new();
-        for (history, start) in self.list_starts().collect::<Vec<_>>().into_iter().rev() {
+        let starts: Vec<_> = self.list_starts().collect();
+        for (history, start) in starts.into_iter().rev() {
             notes.extend(history.walk(&mut OwnCommits { start, visitor }).await?);
         }
         Ok(notes)

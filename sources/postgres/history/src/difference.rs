@@ -408,9 +408,10 @@ impl RowSink for Candidates {
             }
             None => Some(RowMarks::default()),
         };
-        marks.map_or(Ok(()), |marks| {
-            self.builder.add(self.side, projected, marks)
-        })
+        match marks {
+            Some(marks) => self.builder.add(self.side, projected, marks),
+            None => Ok(()),
+        }
     }
 }
 
@@ -433,7 +434,9 @@ async fn find_changed(
     let take = |candidates: &mut Candidates, sides: [Vec<Tuple>; 2]| {
         for (side, rows) in Side::BOTH.into_iter().zip(sides) {
             candidates.side = side;
-            rows.into_iter().try_for_each(|row| candidates.take(row))?;
+            for row in rows {
+                candidates.take(row)?;
+            }
         }
         Ok(())
     };
@@ -572,7 +575,10 @@ impl Pairs {
         self.rewritten.0 |= rewritten.0;
         self.counts.deleted += before.saturating_sub(after);
         self.counts.inserted += after.saturating_sub(before);
-        if let ([Some((old, _)), Some((new, _))], true) = (&sides, self.has_key && !is_equal) {
+        if let [Some((old, _)), Some((new, _))] = &sides
+            && self.has_key
+            && !is_equal
+        {
             self.counts.updated += 1;
             let fields = old.fields().zip(new.fields()).enumerate();
             self.updated_columns.extend(

@@ -61,9 +61,8 @@ impl LabelChanges {
         if stamped.is_empty() {
             return Ok(Self::default());
         }
-        let labels = session
-            .query(LABELS, &[&stamped.keys().collect::<Vec<_>>()])
-            .await?;
+        let oids: Vec<_> = stamped.keys().collect();
+        let labels = session.query(LABELS, &[&oids]).await?;
         let find_xid =
             |row: &tokio_postgres::Row| stamped.get(row.get::<_, &str>(0)).map(String::as_str);
         let written: Vec<_> = labels
@@ -77,8 +76,10 @@ impl LabelChanges {
             renames: BTreeMap::new(),
             written: written.iter().map(|row| row.get(2)).collect(),
         };
-        let mut layers = history.layers.iter().filter(|_| is_exact);
-        let Some(layer) = layers.rfind(|layer| {
+        if !is_exact {
+            return Ok(own);
+        }
+        let Some(layer) = history.layers.iter().rfind(|layer| {
             layer
                 .relation(table)
                 .is_some_and(|entry| entry.standing.labels == *stamped)
@@ -139,9 +140,10 @@ impl LabelChanges {
     /// Whether a value may have a text that another label has taken.
     pub(crate) fn is_taken(&self, field: Field<'_>) -> bool {
         match field {
-            Field::Value(value) => {
-                (self.written.iter()).any(|label| memmem::find(value, label).is_some())
-            }
+            Field::Value(value) => self
+                .written
+                .iter()
+                .any(|label| memmem::find(value, label).is_some()),
             Field::Null | Field::Unchanged => false,
         }
     }
@@ -153,9 +155,9 @@ fn parse_labels(definition: &str) -> Option<Vec<String>> {
     let mut labels = Vec::new();
     while let Some(quoted) = rest.trim_start_matches([' ', '\n', ',']).strip_prefix('\'') {
         let (label, tail) = quoted.split_once('\'')?;
-        match labels.last_mut().filter(|_| rest.starts_with('\'')) {
-            Some(last) => *last = format!("{last}'{label}"),
-            None => labels.push(label.to_owned()),
+        match labels.last_mut() {
+            Some(last) if rest.starts_with('\'') => *last = format!("{last}'{label}"),
+            _ => labels.push(label.to_owned()),
         }
         rest = tail;
     }

@@ -121,10 +121,10 @@ impl DatabaseHistory<'_> {
 
     async fn pass<S: ChangeSink>(&self, events: Vec<Event>, mut sink: S) -> Result<S, Fault> {
         let passing = move || {
-            events
-                .into_iter()
-                .try_for_each(|event| sink.take(event))
-                .map(|()| sink)
+            for event in events {
+                sink.take(event)?;
+            }
+            Ok(sink)
         };
         self.chain.scratch_dirs.env().blocking(passing).await
     }
@@ -168,9 +168,9 @@ impl DatabaseHistory<'_> {
                 let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
                 entries.retain(|entry| is_wanted(entry.version.position.commit));
                 let adding = move |_| {
-                    entries
-                        .into_iter()
-                        .try_for_each(|entry| fold.put(key_by_position(entry)?))?;
+                    for entry in entries {
+                        fold.put(key_by_position(entry)?)?;
+                    }
                     Ok(fold)
                 };
                 fold = scratch.blocking(adding).await?;

@@ -135,10 +135,10 @@ impl Timeline<'_> {
     fn place_of(&self, time: Timestamp) -> Option<usize> {
         let since = self.scope.since.as_micros();
         let until = self.scope.until.as_micros();
-        let offset = time
-            .as_micros()
-            .checked_sub(since + 1)
-            .filter(|_| time <= self.scope.until)?;
+        if time > self.scope.until {
+            return None;
+        }
+        let offset = time.as_micros().checked_sub(since + 1)?;
         usize::try_from(u128::from(offset) * self.buckets.len() as u128 / u128::from(until - since))
             .ok()
     }
@@ -163,7 +163,7 @@ impl Visitor for Timeline<'_> {
             <= (period.0 / self.buckets.len() as u64).max(if part.is_rollup { 0 } else { 60_000 });
         let middle =
             Timestamp::from_micros(part.since.as_micros().midpoint(part.until.as_micros()));
-        if let Some(place) = self.place_of(middle).filter(|_| is_short) {
+        if is_short && let Some(place) = self.place_of(middle) {
             self.buckets[place].rows.add(others.total);
         }
         is_short

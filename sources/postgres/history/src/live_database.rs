@@ -45,10 +45,13 @@ pub(crate) async fn is_same_database(
 pub(crate) async fn adopt_settings(session: &Session, facts: &DatabaseFacts) -> Result<(), Fault> {
     let settings = facts.result_settings();
     for setting in settings.for_tables() {
-        if OF_LITERALS.contains(&setting.name.as_str())
-            && let Err(fault) = session
-                .execute(&format!("SET {}", setting.assignment()))
-                .await
+        if !OF_LITERALS.contains(&setting.name.as_str()) {
+            continue;
+        }
+        let outcome = session
+            .execute(&format!("SET {}", setting.assignment()))
+            .await;
+        if let Err(fault) = outcome
             && fault.is_retryable()
         {
             return Err(fault);

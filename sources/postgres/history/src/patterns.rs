@@ -46,8 +46,11 @@ impl TablePatterns {
 
     /// Also selects the other names of the tables that match, unless several tables had such a name.
     pub(crate) fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
+        if self.patterns.is_empty() {
+            return;
+        }
         let mut owners: BTreeMap<QualifiedName, BTreeSet<Oid>> = BTreeMap::new();
-        for layout in history.list_layouts().filter(|_| !self.patterns.is_empty()) {
+        for layout in history.list_layouts() {
             owners
                 .entry(layout.qualified_name())
                 .or_default()

@@ -109,7 +109,9 @@ pub(crate) async fn find_matches(
     let mut tested = BTreeMap::new();
     for name in &names {
         let table = Box::pin(search.test_table(history, name, ranges.0.get(name))).await?;
-        tested.extend(table.map(|table| (name.clone(), table)));
+        if let Some(table) = table {
+            tested.insert(name.clone(), table);
+        }
     }
     let needs_update = !rows.columns.is_empty()
         || search
@@ -293,7 +295,9 @@ impl RowSearch<'_> {
                 {
                     match &mut rows {
                         Some(rows) => rows.add(&step)?,
-                        None => drop(commits.insert(step.position.commit.0)),
+                        None => {
+                            commits.insert(step.position.commit.0);
+                        }
                     }
                 }
                 Ok(())

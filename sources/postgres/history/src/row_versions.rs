@@ -122,8 +122,9 @@ impl KeyVersions<'_> {
             last.transaction.commit == commit && last.layout.oid == version.layout.oid
         };
         if let Some(earlier) = self.kept.pop_back_if(is_same) {
-            if let (Some(row), Some(earlier), true) =
-                (&mut version.row, &earlier.row, version.continues)
+            if version.continues
+                && let Some(row) = &mut version.row
+                && let Some(earlier) = &earlier.row
             {
                 *row = row.filled_from(earlier)?;
             }
@@ -132,7 +133,8 @@ impl KeyVersions<'_> {
         self.kept.push_back(version);
         self.kept.append(&mut later);
         if self.kept.len() > self.query.limit as usize {
-            self.is_cut = self.kept.pop_front().is_some();
+            self.kept.pop_front();
+            self.is_cut = true;
         }
         Ok(())
     }
@@ -192,8 +194,9 @@ pub(crate) async fn find(
             Some((_, row)) => EarlierRow::from(row),
             None => Box::pin(history.find_row(layout, &versions.key, &version.transaction)).await?,
         };
-        if let (Some(row), EarlierRow::Present(before), true) =
-            (&mut version.row, &before, version.continues)
+        if version.continues
+            && let Some(row) = &mut version.row
+            && let EarlierRow::Present(before) = &before
         {
             *row = row.filled_from(before)?;
         }
@@ -264,24 +267,23 @@ fn find_table<'a, 'b>(
         .keys()
         .map(|(database, table)| format!("{database}.{table}"));
     let names = names.take(10).collect::<Vec<_>>().join(", ");
-    match (found.pop_first(), found.is_empty()) {
-        (None, _) => Err(Fault::not_found(format!(
+    let tables: Vec<_> = found.into_values().collect();
+    match tables[..] {
+        [] => Err(Fault::not_found(format!(
             "the backup has no table {}",
             query.scope.tables.join(", ")
         ))
         .hint("list its tables with `holdfast backups show`")),
-        (Some(_), false) => Err(Fault::invalid(format!(
-            "several tables or partitions match: {names}"
+        [_, _, ..] => Err(
+            Fault::invalid(format!("several tables or partitions match: {names}"))
+                .hint("name one of them"),
+        ),
+        [(_, layout)] if !layout.is_tracked() => Err(Fault::precondition(format!(
+            "the log cannot follow one row of {names}, which is {}",
+            layout.handling
         ))
-        .hint("name one of them")),
-        (Some((_, (_, layout))), true) if !layout.is_tracked() => {
-            Err(Fault::precondition(format!(
-                "the log cannot follow one row of {names}, which is {}",
-                layout.handling
-            ))
-            .hint("restore the table as of a time instead"))
-        }
-        (Some((_, only)), true) => Ok(only),
+        .hint("restore the table as of a time instead")),
+        [only] => Ok(only),
     }
 }
 
@@ -321,8 +323,11 @@ async fn read_key(
         .hint("give column=value for each of these columns")
     };
     let find_text = |column: &Column| {
+        if query.key.len() != layout.key.len() {
+            return Err(wrong_columns());
+        }
         let given = query.key.iter().find(|(name, _)| *name == column.name);
-        let given = given.filter(|_| query.key.len() == layout.key.len());
+
         given
             .map(|(_, text)| text.as_str())
             .ok_or_else(wrong_columns)
@@ -343,12 +348,8 @@ async fn read_key(
     for (column, text) in layout.key_columns().zip(texts) {
         parts.push(values.read(column, text).await?);
     }
-    let key = Key::join(
-        &parts
-            .iter()
-            .map(|part| Some(part.as_slice()))
-            .collect::<Vec<_>>(),
-    )?;
+    let parts: Vec<_> = parts.iter().map(|part| Some(part.as_slice())).collect();
+    let key = Key::join(&parts)?;
     Ok((key, !is_loose || stored.is_some()))
 }
 
@@ -507,16 +508,18 @@ impl DatabaseHistory<'_> {
         let carrier = RowCarrier::new(stretch.layout(), layout, &added);
         let key = key.clone();
         let searching = move || {
-            let mut first = None;
+            let mut first_step = None;
             trails.pass_steps(&mut |step| {
                 let mut rows = step.old.iter().chain(&step.new);
-                if first.is_none() && rows.any(|row| row.key == key) {
-                    first = Some(step.old.filter(|old| old.key == key));
+                if first_step.is_none() && rows.any(|row| row.key == key) {
+                    first_step = Some(step);
                 }
                 Ok(())
             })?;
-            let row = first.flatten().map(|old| carrier.carry_row(&old.row));
-            row.transpose().map(EarlierRow::from)
+            match first_step.and_then(|step| step.old) {
+                Some(old) if old.key == key => carrier.carry_row(&old.row).map(EarlierRow::Present),
+                _ => Ok(EarlierRow::Absent),
+            }
         };
         self.chain.scratch_dirs.env().blocking(searching).await
     }
@@ -586,7 +589,8 @@ impl DatabaseHistory<'_> {
             Timestamp::MAX,
             [Arc::clone(layout)],
         );
-        Ok(versions.add_stream(stream, window, layout).await? && is_whole)
+        let has_read_all = versions.add_stream(stream, window, layout).await?;
+        Ok(has_read_all && is_whole)
     }
 
     /// Adds the key's versions from the history of the layer that ends a window. Returns `false` if the layer

@@ -190,10 +190,11 @@ impl<'a> OwnWindow<'a> {
                 now.schema.relations.get(&table).cloned(),
                 now.unusable.get(&table).copied(),
             );
-            if tried.replace(seen.clone()) == Some(seen) {
+            if tried.as_ref() == Some(&seen) {
                 end = previous_end;
                 continue;
             }
+            tried = Some(seen);
             let fits = |base: &WholeTable| {
                 has_own_lines(&base.entry, base.state.end, history.catalog(place), &now)
             };

@@ -197,7 +197,11 @@ impl TrailBuilder {
             };
             let rows = BaseRows {
                 versions,
-                wanted: Some(wanted).filter(|_| !self.needs_all_rows),
+                wanted: if self.needs_all_rows {
+                    None
+                } else {
+                    Some(wanted)
+                },
                 identity: catalog.identity_of(&self.layout),
                 carrier: (table.layout.columns != self.layout.columns)
                     .then(|| RowCarrier::new(&table.layout, &self.layout, &base.added)),
@@ -340,7 +344,9 @@ impl RowTrails {
                 next = versions.next_entry()?;
             }
             self.truncate(&mut trail, None, take_step)?;
-            if let Some(row) = trail.last.filter(|_| trail.copies > 0) {
+            if trail.copies > 0
+                && let Some(row) = trail.last
+            {
                 take_row(row)?;
             }
         }
@@ -365,10 +371,10 @@ impl RowTrails {
             return Ok(());
         };
         let copies = std::mem::take(&mut trail.copies);
-        for left in (0..copies)
-            .rev()
-            .take_while(|_| (self.is_wanted)(position.commit))
-        {
+        if !(self.is_wanted)(position.commit) {
+            return Ok(());
+        }
+        for left in (0..copies).rev() {
             take(RowStep {
                 position,
                 old: trail.last.clone(),
@@ -382,18 +388,28 @@ impl RowTrails {
 
     fn apply(&self, trail: &mut Trail, entry: FoldEntry) -> Result<RowStep, Fault> {
         trail.position = entry.version.position;
-        let mut old = trail.last.clone().filter(|_| trail.copies > 0);
+        let mut old = if trail.copies > 0 {
+            trail.last.clone()
+        } else {
+            None
+        };
         let new = match entry.op {
             Op::Delete => {
                 trail.copies = trail.copies.saturating_sub(1);
                 None
             }
             Op::Put { mut row, origin } => {
-                if let Some(old) = old.as_ref().filter(|_| !row.is_whole()) {
+                if let Some(old) = &old
+                    && !row.is_whole()
+                {
                     row = row.filled_from(&old.row)?;
                 }
-                trail.copies = if self.has_key { 1 } else { trail.copies + 1 };
-                old = old.filter(|_| self.has_key);
+                if self.has_key {
+                    trail.copies = 1;
+                } else {
+                    trail.copies += 1;
+                    old = None;
+                }
                 if let Some(old) = &old {
                     row = self.values.spell_like(row, &old.row)?;
                 }

@@ -226,11 +226,12 @@ impl PreparedUndo {
         for statement in self.work.list_statements() {
             notes.add(format!("ran {statement}"));
         }
-        self.plan.notes.iter().for_each(|note| notes.add(note));
-        self.plan
-            .problems
-            .iter()
-            .for_each(|problem| notes.warn(problem));
+        for note in &self.plan.notes {
+            notes.add(note);
+        }
+        for problem in &self.plan.problems {
+            notes.warn(problem);
+        }
         outcome.note(notes)
     }
 
@@ -276,7 +277,8 @@ impl PreparedUndo {
     /// Rolls back after `fault`. If the application was in the way, this pauses and lets the caller try
     /// again, until the backoff is used up.
     async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
-        if self.session.execute("ROLLBACK").await.is_err() || !is_contention(&fault) {
+        let rollback = self.session.execute("ROLLBACK").await;
+        if rollback.is_err() || !is_contention(&fault) {
             return Err(fault);
         }
         if backoff.pause().await {

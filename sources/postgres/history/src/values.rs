@@ -43,9 +43,9 @@ pub(crate) fn has_spellings(column: &Column) -> bool {
 fn pad(column: &Column, text: &str) -> String {
     // The modifier includes the four bytes of a value's length.
     let width = usize::try_from(column.typmod - 4).ok();
-    match width.filter(|_| column.type_oid.0 == Type::BPCHAR.oid()) {
-        Some(width) => format!("{text:width$}"),
-        None => text.to_owned(),
+    match width {
+        Some(width) if column.type_oid.0 == Type::BPCHAR.oid() => format!("{text:width$}"),
+        _ => text.to_owned(),
     }
 }
 
@@ -124,10 +124,10 @@ impl<'a> ValueConverter<'a> {
             Some(text) => Some(text),
             None => self.ask_for_text(column, value).await,
         };
-        shorten(text.unwrap_or_else(|| {
+        if text.is_none() {
             self.unshown.insert(column.type_name.clone());
-            show_bytes(value)
-        }))
+        }
+        shorten(text.unwrap_or_else(|| show_bytes(value)))
     }
 
     async fn ask_for_text(&self, column: &Column, value: &[u8]) -> Option<String> {
@@ -162,21 +162,20 @@ impl<'a> ValueConverter<'a> {
         let is_canonical = |value: &[u8]| {
             show_value(column.type_oid, value, self.is_utf8).is_some_and(|shown| shown == *text)
         };
-        let own = Scalar::of_type(column.type_oid)
-            .put(text.as_bytes(), &mut value)
-            .filter(|()| is_canonical(&value));
-        let session = if own.is_some() && column.typmod < 0 {
+        let parsed = Scalar::of_type(column.type_oid).put(text.as_bytes(), &mut value);
+        let is_parsed = parsed.is_some() && is_canonical(&value);
+        let session = if is_parsed && column.typmod < 0 {
             None
         } else {
             self.session().await
         };
-        match (session, own) {
-            (None, Some(())) => Ok(value.to_vec()),
-            (None, None) => Err(invalid(
+        match session {
+            None if is_parsed => Ok(value.to_vec()),
+            None => Err(invalid(
                 "it is not written as PostgreSQL prints it, or its type takes a server",
             )
             .hint("name a server that has the type")),
-            (Some(session), _) => {
+            Some(session) => {
                 let sql = format!(
                     "SELECT pg_catalog.convert_from($1, 'UTF8')::{}",
                     column.type_name

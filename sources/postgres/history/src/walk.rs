@@ -60,7 +60,8 @@ impl HistoryPart {
     /// times of the part.
     fn pass(&self, mut transaction: TransactionSummary, visitor: &mut dyn Visitor) {
         if transaction.time == Timestamp::default() {
-            (transaction.since, transaction.time) = (Some(self.since), self.until);
+            transaction.since = Some(self.since);
+            transaction.time = self.until;
         }
         if transaction
             .commit
@@ -79,10 +80,11 @@ impl HistoryPart {
         if !summary.migrations.iter().all(is_named) {
             return false;
         }
-        if let Some(others) = &summary.others
-            && !visitor.take_others(others, &summary.largest, self)
-        {
-            return false;
+        if let Some(others) = &summary.others {
+            let is_enough = visitor.take_others(others, &summary.largest, self);
+            if !is_enough {
+                return false;
+            }
         }
         for transaction in &summary.largest {
             self.pass(summary.add_definitions(transaction.clone()), visitor);
@@ -145,7 +147,8 @@ impl DatabaseHistory<'_> {
                 ) => {
                     let reached = run.last().copied();
                     run.extend(next.iter().filter(|id| Some(**id) > reached));
-                    (commits.end, *until) = (window.commits.end, window.until);
+                    commits.end = window.commits.end;
+                    *until = window.until;
                 }
                 _ => joined.push(window.clone()),
             }
@@ -173,7 +176,11 @@ impl DatabaseHistory<'_> {
                 let rollup = details
                     .rollup
                     .filter(|rollup| rollup.window == part.commits && rollup.since == part.since);
-                if !rollup.is_some_and(|rollup| part.pass_summary(&rollup.summary, visitor)) {
+                let is_passed = match rollup {
+                    Some(rollup) => part.pass_summary(&rollup.summary, visitor),
+                    None => false,
+                };
+                if !is_passed {
                     self.walk_segments(block, visitor).await?;
                 }
             }
@@ -197,12 +204,14 @@ impl DatabaseHistory<'_> {
             for ((id, part), details) in batch.into_iter().zip(details).rev() {
                 let is_whole = part.commits == (WalPosition(id.start)..WalPosition(id.end));
                 let summary = details.summary;
-                if !visitor.needs(part)
-                    || is_whole
-                        && summary
-                            .as_ref()
-                            .is_some_and(|summary| part.pass_summary(summary, visitor))
-                {
+                if !visitor.needs(part) {
+                    continue;
+                }
+                let is_passed = match &summary {
+                    Some(summary) if is_whole => part.pass_summary(summary, visitor),
+                    _ => false,
+                };
+                if is_passed {
                     continue;
                 }
                 let summary = summary.unwrap_or_default();
@@ -259,11 +268,15 @@ impl DatabaseHistory<'_> {
                 commits: stored.window.clone(),
                 ..whole.clone()
             };
-            if visitor.needs(&part) && !part.pass_summary(&stored.summary, visitor) {
+            if !visitor.needs(&part) {
+                continue;
+            }
+            let is_passed = part.pass_summary(&stored.summary, visitor);
+            if !is_passed {
                 let transactions = stored.read(layer.layer, self.chain.layer_reader).await?;
-                transactions
-                    .into_iter()
-                    .for_each(|transaction| part.pass(transaction, visitor));
+                for transaction in transactions {
+                    part.pass(transaction, visitor);
+                }
             }
         }
         if !layer.catalog.transactions.is_empty() || layer.catalog.commit_times.is_empty() {
@@ -271,9 +284,11 @@ impl DatabaseHistory<'_> {
         }
         for times in layer.catalog.commit_times.iter().rev() {
             let counted = self.count_versions(layer, times).await?.into_values();
-            counted
-                .filter(|transaction| !transaction.tables.is_empty())
-                .for_each(|transaction| whole.pass(transaction, visitor));
+            for transaction in counted {
+                if !transaction.tables.is_empty() {
+                    whole.pass(transaction, visitor);
+                }
+            }
         }
         Ok(Some(format!(
             "an earlier release wrote the backup of database {} that ends at {}: its insertions are counted as updates",
@@ -363,7 +378,8 @@ impl DatabaseHistory<'_> {
 fn split(window: &HistoryWindow, segments: &[SegmentId]) -> Vec<SegmentPart> {
     let mut start = window.commits.start;
     let mut since = window.since;
-    let part = |id: &SegmentId| {
+    let mut parts = Vec::with_capacity(segments.len());
+    for id in segments {
         let end = WalPosition(id.end).clamp(start, window.commits.end);
         let part = HistoryPart {
             commits: start..end,
@@ -371,10 +387,11 @@ fn split(window: &HistoryWindow, segments: &[SegmentId]) -> Vec<SegmentPart> {
             until: id.until,
             is_rollup: false,
         };
-        (start, since) = (end, id.until);
-        (*id, part)
-    };
-    segments.iter().map(part).collect()
+        parts.push((*id, part));
+        start = end;
+        since = id.until;
+    }
+    parts
 }
 
 /// Splits segments after each one that may have a rollup.

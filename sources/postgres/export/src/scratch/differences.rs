@@ -98,10 +98,12 @@ impl ScratchDatabase<'_> {
         let mut missing = Vec::new();
         run(session, CONTEXT, "BEGIN").await?;
         for (name, value) in settings.values(settings.owners.first()) {
+            if !NOT_PORTABLE.contains(&name.as_str()) {
+                continue;
+            }
             let set = format!("SET LOCAL {name} = {}", literal(value));
-            if NOT_PORTABLE.contains(&name.as_str())
-                && try_in_savepoint(session, CONTEXT, &set).await?.is_some()
-            {
+            let rejection = try_in_savepoint(session, CONTEXT, &set).await?;
+            if rejection.is_some() {
                 missing.push((name.as_str(), value.escape_debug().to_string()));
             }
         }

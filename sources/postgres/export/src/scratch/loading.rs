@@ -41,7 +41,8 @@ impl ScratchDatabase<'_> {
             return Ok(());
         }
         let plan = Plan::of(&self.archive, &self.options);
-        (self.database.work_db)
+        self.database
+            .work_db
             .fill(&plan, &needs.views, &self.reporter)
             .await?;
         self.note_refreshed(&needs.views);
@@ -147,8 +148,11 @@ impl ScratchDatabase<'_> {
         };
         while let Err(fault) = load_noted(session, marks, &target, &part, rows(), || None).await {
             let is_violation = is_check_violation(&fault);
-            if is_violation && self.database.defer_checks(&part, &fault).await? {
-                continue;
+            if is_violation {
+                let has_deferred = self.database.defer_checks(&part, &fault).await?;
+                if has_deferred {
+                    continue;
+                }
             }
             // A violation that remains after the checks are deferred concerns the bounds of a partition.
             if target.is_lenient || !(is_violation || is_rejection(&fault)) {
@@ -170,14 +174,15 @@ impl ScratchDatabase<'_> {
                 name.escape_debug()
             ));
         }
-        differences.reason.map_or(Ok(()), |reason| {
-            let what = format!(
-                "table {} lacks {} of its rows, which the server rejects: {reason}",
-                name.escape_debug(),
-                differences.missing
-            );
-            self.reporter.problem(&what, None)
-        })
+        let Some(reason) = differences.reason else {
+            return Ok(());
+        };
+        let what = format!(
+            "table {} lacks {} of its rows, which the server rejects: {reason}",
+            name.escape_debug(),
+            differences.missing
+        );
+        self.reporter.problem(&what, None)
     }
 
     pub(super) async fn load_large_objects(&self) -> Result<(), Fault> {

@@ -109,7 +109,10 @@ impl ScratchDatabase<'_> {
             // A rejected statement needs no rows, unless it fails because it names an index that does not
             // exist yet.
             let lacks_relation = sql_state(&fault) == Some(SqlState::UNDEFINED_TABLE.code());
-            return Ok(Some(needs).filter(|_| !(lacks_relation && self.names_index(statement))));
+            if lacks_relation && self.names_index(statement) {
+                return Ok(None);
+            }
+            return Ok(Some(needs));
         }
         let view = format!(
             "CREATE TEMPORARY VIEW holdfast_statement AS SELECT FROM ({statement}\n) AS statement"

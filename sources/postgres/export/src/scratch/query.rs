@@ -172,10 +172,12 @@ fn describe(column: &tokio_postgres::Column) -> QueryColumn {
 /// user may see every row.
 pub(super) fn rejected(error: &tokio_postgres::Error) -> Fault {
     let fault = session_fault(error);
-    match error.as_db_error().filter(|_| !fault.is_retryable()) {
-        Some(error) => Fault::invalid(format!("{} ({})", error.message(), error.code().code()))
-            .caused_by(fault.cause),
-        None => fault,
+    match error.as_db_error() {
+        Some(error) if !fault.is_retryable() => {
+            Fault::invalid(format!("{} ({})", error.message(), error.code().code()))
+                .caused_by(fault.cause)
+        }
+        _ => fault,
     }
 }
 

@@ -135,7 +135,9 @@ impl ScratchDatabase<'_> {
         run(session, CONTEXT, "BEGIN").await?;
         // The filter of an extension's table leaves out the rows that the extension creates itself.
         let mut filter = layout.filter.clone();
-        if let Some(condition) = condition.filter(|_| filter.is_none()) {
+        if let Some(condition) = condition
+            && filter.is_none()
+        {
             // The condition is evaluated under the source's settings.
             let select = select_places(table, condition);
             let choose = format!("CREATE TEMPORARY TABLE holdfast_chosen AS {select}");
@@ -187,27 +189,24 @@ fn select_places(table: &ExportedTable, condition: &str) -> String {
 
 fn write_definition(entry: &Entry) -> String {
     let mut sql = "\n".to_owned();
-    sql.extend(
-        entry
-            .tablespace
-            .as_ref()
-            .map(|name| format!("SET default_tablespace = {};\n", literal(name))),
-    );
-    sql.extend(
-        entry
-            .access_method
-            .as_ref()
-            .map(|name| format!("SET default_table_access_method = {};\n", quote(name))),
-    );
+    if let Some(name) = &entry.tablespace {
+        sql += &format!("SET default_tablespace = {};\n", literal(name));
+    }
+    if let Some(name) = &entry.access_method {
+        sql += &format!("SET default_table_access_method = {};\n", quote(name));
+    }
     sql += entry.definition.trim_end();
     sql.push('\n');
-    let of_large_object = entry.owner.as_ref().filter(|_| entry.label == "BLOB");
-    let owner = of_large_object
-        .map(|owner| format!("ALTER LARGE OBJECT {} OWNER TO {}", entry.oid, quote(owner)));
-    sql.extend(
-        owner
-            .or_else(|| owner_statement(entry))
-            .map(|owner| owner + ";\n"),
-    );
+    let set_owner = match &entry.owner {
+        Some(owner) if entry.label == "BLOB" => Some(format!(
+            "ALTER LARGE OBJECT {} OWNER TO {}",
+            entry.oid,
+            quote(owner)
+        )),
+        _ => owner_statement(entry),
+    };
+    if let Some(statement) = set_owner {
+        sql += &format!("{statement};\n");
+    }
     sql
 }

@@ -309,20 +309,21 @@ impl StepRows {
             };
             values.push((field, renamed));
         }
-        let named = (values.iter()).map(|(field, new)| new.as_deref().map_or(*field, Field::Value));
+        let named = values
+            .iter()
+            .map(|(field, new)| new.as_deref().map_or(*field, Field::Value));
         let numbers = numbers.iter().map(|number| Field::Value(number));
         Tuple::build(numbers.chain(named).collect::<Vec<_>>().into_iter())
     }
 
     pub(super) fn add(&mut self, step: &RowStep) -> Result<(), Fault> {
         self.count += 1;
-        let sides = [
-            (
-                -self.count,
-                step.old.as_ref().filter(|_| step.new.is_some()),
-            ),
-            (self.count, step.new.as_ref().or(step.old.as_ref())),
-        ];
+        // A deleted row is tested as if it were the new row.
+        let (old, tested) = match &step.new {
+            Some(new) => (step.old.as_ref(), Some(new)),
+            None => (None, step.old.as_ref()),
+        };
+        let sides = [(-self.count, old), (self.count, tested)];
         for (number, keyed) in sides {
             let Some(keyed) = keyed else { continue };
             let numbers = [number.to_be_bytes(), step.position.commit.0.to_be_bytes()];

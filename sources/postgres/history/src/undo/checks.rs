@@ -293,8 +293,10 @@ impl UndoTable {
         } else {
             "true".to_owned()
         };
-        let is_stale =
-            (self.stale.as_ref()).map_or("false".to_owned(), StaleState::is_written_since);
+        let is_stale = self
+            .stale
+            .as_ref()
+            .map_or("false".to_owned(), StaleState::is_written_since);
         let [was_moved, was_changed] =
             [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
         format!(

@@ -206,7 +206,10 @@ impl ColumnRepair {
     /// Whether a step makes or opens one of the columns.
     fn has_opened(&self, step: &ReverseStep) -> bool {
         !matches!(step.kind, StepKind::FinishColumn(_) | StepKind::Recreate)
-            && (self.columns.iter()).any(|column| is_for_column(step, &column.former.name))
+            && self
+                .columns
+                .iter()
+                .any(|column| is_for_column(step, &column.former.name))
     }
 
     /// Lists the columns of the next whole state that have rewritten values, under their live names.
@@ -309,7 +312,9 @@ fn describe_missing_type(column: &Column) -> Obstacle {
 
 async fn plan_missing(session: &Session, old: &Column) -> Result<RepairedColumn, Obstacle> {
     let bare = find_bare_type(session, &old.type_name).await?;
-    bare.ok_or_else(|| describe_missing_type(old))?;
+    if bare.is_none() {
+        return Err(describe_missing_type(old));
+    }
     Ok(RepairedColumn {
         former: old.clone(),
         left: LeftValue::Nothing,
@@ -462,7 +467,8 @@ impl LiveTable {
         let attnum = own.column.attnum;
         self.row_rules
             .retain(|rule| !rule.attnums.contains(&attnum));
-        (self.indexes).retain(|index| index.parts.iter().all(|part| part.attnum != attnum));
+        self.indexes
+            .retain(|index| index.parts.iter().all(|part| part.attnum != attnum));
     }
 }
 
@@ -540,9 +546,10 @@ impl UndoTable {
                 "UPDATE {after} a SET {name} = {guess} FROM {before} b
                  WHERE b.holdfast_row = a.holdfast_row AND NOT {is_untouched}"
             );
-            is_plain_cast = try_statement(session, &copying).await?
-                && try_query(session, &counting).await? == Some(0)
-                && try_statement(session, &guessing).await?;
+            let is_copied = try_statement(session, &copying).await?;
+            if is_copied && try_query(session, &counting).await? == Some(0) {
+                is_plain_cast = try_statement(session, &guessing).await?;
+            }
         }
         // Without any known value, only the live rows can confirm the cast.
         let known = format!("SELECT count(*) FROM {untouched}");

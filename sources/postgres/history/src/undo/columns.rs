@@ -142,7 +142,9 @@ impl ColumnMatch {
                 end.column(attnum)
                     .is_some_and(|(_, column)| column.type_oid == own.type_oid)
             };
-            [first, last].iter().find(|end| has_type(end))?;
+            if ![first, last].iter().any(has_type) {
+                return None;
+            }
             projected.earlier = EarlierValue::Column(place);
         }
         has_same_keys.then_some(projection)
@@ -204,9 +206,12 @@ impl ColumnMatch {
                 && !now.is_generated
                 && new.type_oid == now.column.type_oid
                 && !before.generated.contains(&new.name);
-            let Some(added) = added.filter(|_| is_usable) else {
-                self.unknown.push(now.column.name.clone());
-                continue;
+            let added = match added {
+                Some(added) if is_usable => added,
+                _ => {
+                    self.unknown.push(now.column.name.clone());
+                    continue;
+                }
             };
             self.projection.columns.push(ProjectedColumn {
                 earlier: EarlierValue::Added(find_value(added, new.attnum)),

@@ -337,7 +337,9 @@ impl UndoComparison<'_> {
             stamp = stored.history.find_stamp_before(time, layout.oid).await?;
         }
         let stamped = stamp.as_ref().map(|stamp| &stamp.labels).or(stored.labels);
-        if let Some(stamped) = stamped.filter(|_| live.is_original) {
+        if let Some(stamped) = stamped
+            && live.is_original
+        {
             labels = LabelChanges::find(
                 self.session,
                 stored.history,

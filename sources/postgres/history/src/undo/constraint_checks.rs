@@ -318,8 +318,10 @@ impl UndoTable {
                 index.collide()
             )
         });
-        let waits =
-            Some(waits.collect::<Vec<_>>().join("\nUNION ")).filter(|waits| !waits.is_empty())?;
+        let waits = waits.collect::<Vec<_>>().join("\nUNION ");
+        if waits.is_empty() {
+            return None;
+        }
         let is_in_circle = format!(
             "t.holdfast_row IN (SELECT waiter FROM {WAITS}) AND t.holdfast_wave NOT BETWEEN 1 AND holdfast_count"
         );

@@ -59,7 +59,8 @@ pub(super) fn list_references(
         })?;
         Some(ValuePlace::of(place, column))
     };
-    let own_keys: Vec<&ForeignKey> = (foreign_keys.iter())
+    let own_keys: Vec<&ForeignKey> = foreign_keys
+        .iter()
         .filter(|key| live.ancestors.contains(&key.child.oid))
         .collect();
     let mut references = Vec::new();

@@ -195,20 +195,20 @@ impl<'a> UndoneChanges<'a> {
             else {
                 continue;
             };
-            let lacks_it = |entry: &RelationEntry| entry.layout.column(column.attnum).is_none();
+            let lacks_column = |entry: &RelationEntry| entry.layout.column(column.attnum).is_none();
             if newest.is_some()
                 && !following
                     .as_ref()
-                    .is_some_and(|following| lacks_it(&following.entry))
+                    .is_some_and(|following| lacks_column(&following.entry))
             {
                 continue;
             }
             let segments = window.segments.as_deref().unwrap_or_default();
-            let is_late = |_: &_, entry: Option<&RelationEntry>| entry.is_none_or(lacks_it);
+            let is_late = |_: &_, entry: Option<&RelationEntry>| entry.is_none_or(lacks_column);
             let [last, first] = history
                 .find_in_points(window.place, segments, table, &is_late)
                 .await?;
-            let next = first.or(following.filter(|following| lacks_it(&following.entry)));
+            let next = first.or(following.filter(|following| lacks_column(&following.entry)));
             let is_dropped = next.is_some();
             let stamp = layer.entry.standing.clone();
             let base = last.unwrap_or(layer);
@@ -222,7 +222,7 @@ impl<'a> UndoneChanges<'a> {
             let found = DroppedColumns {
                 name: base.entry.layout.qualified_name(),
                 history,
-                next: next.filter(|_| is_logged),
+                next: if is_logged { next } else { None },
                 columns: vec![column],
                 base,
             };
@@ -287,11 +287,11 @@ impl DroppedColumns<'_> {
 
     /// Returns the state that has the values, unless the log continues it until the drop.
     pub(super) fn find_stale_state(&self) -> Option<StaleState> {
+        if self.next.is_some() {
+            return None;
+        }
         let state = &self.base.state;
-        let snapshot = self
-            .history
-            .find_snapshot(state)
-            .filter(|_| self.next.is_none())?;
+        let snapshot = self.history.find_snapshot(state)?;
         Some(StaleState {
             time: state.time,
             xmin: snapshot.xmin,

@@ -49,7 +49,9 @@ pub(super) fn check_live_rows(work: &UndoWork) -> String {
             table.target(),
             work.on_conflict == OnConflict::Overwrite
         ));
-        sql.extend(table.pairs_keys(work).then(|| table.pair_keys()));
+        if table.pairs_keys(work) {
+            sql.push(table.pair_keys());
+        }
     }
     sql.concat()
 }
@@ -64,14 +66,17 @@ pub(super) fn spread_conflicts(work: &UndoWork) -> Vec<String> {
         )
     });
     let selects = selects.collect::<Vec<_>>().join("\nUNION ALL ");
-    let mut filling = Some(format!(
-        "TRUNCATE {GROUPS};\nINSERT INTO {GROUPS} {selects};\nANALYZE {GROUPS};\n"
-    ));
-    let block = |table: &UndoTable| {
-        filling.take().unwrap_or_default()
-            + &table.block(LEFT, &format!("t.holdfast_group IN (TABLE {GROUPS})"))
-    };
-    work.grouped_tables().map(block).collect()
+    let filling =
+        format!("TRUNCATE {GROUPS};\nINSERT INTO {GROUPS} {selects};\nANALYZE {GROUPS};\n");
+    let has_conflict = format!("t.holdfast_group IN (TABLE {GROUPS})");
+    let mut statements: Vec<String> = work
+        .grouped_tables()
+        .map(|table| table.block(LEFT, &has_conflict))
+        .collect();
+    if let Some(first) = statements.first_mut() {
+        first.insert_str(0, &filling);
+    }
+    statements
 }
 
 impl UndoTable {

@@ -87,7 +87,10 @@ impl<'a> LostColumns<'a> {
         let course = &based.course;
         let dropped = course.list_dropped(commit);
         let rewritten = course.list_rewritten(commit).into_iter();
-        let lost: BTreeSet<i16> = (dropped.iter().copied().chain(rewritten))
+        let lost: BTreeSet<i16> = dropped
+            .iter()
+            .copied()
+            .chain(rewritten)
             .map(|column| column.attnum)
             .collect();
         if lost.is_empty() {
@@ -263,7 +266,9 @@ impl<'a> LostColumns<'a> {
     /// Returns the table in the first whole state after the migration, if that still has the table.
     pub(super) async fn find_next_state(&self) -> Result<Option<WholeTable>, Obstacle> {
         let history = self.history;
-        let [_, next] = (history.find_whole_states(&|state| state.has(&self.migration))).await?;
+        let [_, next] = history
+            .find_whole_states(&|state| state.has(&self.migration))
+            .await?;
         let next = next.ok_or(Obstacle::NoPoint)?;
         Ok(history.find_in_state(&next, self.layout.oid).await?)
     }

@@ -164,7 +164,9 @@ impl UndoTable {
     /// because a row gets only one.
     pub(super) fn fill_kept(&self, work: &UndoWork) -> Option<String> {
         let kept = self.find_kept(work)?;
-        let (names, doubts): (Vec<String>, Vec<String>) = (self.names().enumerate())
+        let (names, doubts): (Vec<String>, Vec<String>) = self
+            .names()
+            .enumerate()
             .filter_map(|(place, name)| {
                 Some((literal(name), self.name_doubt(place, name, work.period)?))
             })

@@ -150,11 +150,11 @@ impl<S: LeavingSink> ChangeSink for LeavingFinder<S> {
         let change = match event {
             Event::Row(change) => change,
             Event::Truncate(truncation) => {
-                let mut tables = truncation.relations.into_iter();
-                return tables.try_for_each(|table| {
+                for table in truncation.relations {
                     self.sink
-                        .take(Leaving::Truncation(table), truncation.position.commit)
-                });
+                        .take(Leaving::Truncation(table), truncation.position.commit)?;
+                }
+                return Ok(());
             }
             _ => return Ok(()),
         };
@@ -212,6 +212,16 @@ impl RowMoves {
         Ok(moves)
     }
 
+    /// Returns the leader of a key's group. A new key forms a group of its own.
+    fn add_key(&mut self, key: TableKey) -> usize {
+        let unused = self.leaders.len();
+        let number = *self.numbers.entry(key).or_insert(unused);
+        if number == unused {
+            self.leaders.push(number);
+        }
+        self.find_leader(number)
+    }
+
     fn find_leader(&mut self, mut number: usize) -> usize {
         while self.leaders[number] != number {
             self.leaders[number] = self.leaders[self.leaders[number]];
@@ -244,13 +254,8 @@ impl LeavingSink for RowMoves {
         if self.has_too_many {
             return Ok(());
         }
-        let numbers = [from, to].map(|place| {
-            *self.numbers.entry(place).or_insert_with(|| {
-                self.leaders.push(self.leaders.len());
-                self.leaders.len() - 1
-            })
-        });
-        let [from, to] = numbers.map(|number| self.find_leader(number));
+        let from = self.add_key(from);
+        let to = self.add_key(to);
         self.leaders[to] = from;
         Ok(())
     }

@@ -196,12 +196,16 @@ impl NetSteps {
                 rewritten: net.rewritten,
                 ..RowMarks::default()
             };
-            if let Some((before, _)) = net.sides[0].as_ref().filter(|_| group == 0) {
+            if group == 0
+                && let Some((before, _)) = &net.sides[0]
+            {
                 mark_repaired(&key, before, &mut marks)?;
             }
             for (side, rows) in Side::BOTH.into_iter().zip(net.sides) {
                 let Some((row, copies)) = rows else { continue };
-                (0..copies).try_for_each(|_| builder.add(side, row.clone(), marks))?;
+                for _ in 0..copies {
+                    builder.add(side, row.clone(), marks)?;
+                }
             }
         }
         builder.finish()

@@ -60,11 +60,14 @@ impl VersionSink {
             let is_needed = if self.commits.has(change.position.commit) {
                 // If the first change of a key is a deletion, it need not be stored, because a `RowCourse`
                 // starts without a row.
-                !written.insert(hash) || row.is_some()
+                let is_first_change = written.insert(hash);
+                !is_first_change || row.is_some()
             } else {
                 written.contains(&hash)
             };
-            self.written.take_if(|written| written.len() > MAX_KEYS);
+            if written.len() > MAX_KEYS {
+                self.written = None;
+            }
             if !is_needed {
                 return Ok(());
             }
@@ -88,7 +91,9 @@ impl ChangeSink for VersionSink {
             Event::Row(change) => change,
             Event::Truncate(truncation) => {
                 let commit = truncation.position.commit;
-                self.written.take_if(|_| self.commits.has(commit));
+                if self.commits.has(commit) {
+                    self.written = None;
+                }
                 let tables = truncation.relations.into_iter();
                 self.truncated
                     .extend(tables.map(|table| (table, truncation.position)));

@@ -333,7 +333,11 @@ impl UndoTable {
                 .map(|((name, before), after)| ColumnChange {
                     name: name.clone(),
                     before: before.map(shorten),
-                    after: after.filter(|_| kind != ChangeKind::Delete).map(shorten),
+                    after: if kind == ChangeKind::Delete {
+                        None
+                    } else {
+                        after.map(shorten)
+                    },
                 });
             Ok(RowDifference {
                 kind,
@@ -360,18 +364,13 @@ pub(super) async fn add_rows(
     plan.problems.extend(describe_doubts(session, work).await?);
     plan.notes.extend(describe_kept(session, work).await?);
     let is_encoded = session.info().server_encoding != "SQL_ASCII";
-    let mut spellings = is_encoded
-        .then_some(ValueTransfer::Plain)
-        .into_iter()
-        .chain([ValueTransfer::Escaped]);
-    loop {
-        let Some(spelling) = spellings.next() else {
-            plan.notes.push(
-                "no rows are listed, because the server cannot print some of their values"
-                    .to_owned(),
-            );
-            break;
-        };
+    let spellings: &[ValueTransfer] = if is_encoded {
+        &[ValueTransfer::Plain, ValueTransfer::Escaped]
+    } else {
+        &[ValueTransfer::Escaped]
+    };
+    let mut is_listed = false;
+    for &spelling in spellings {
         let mut with_values = plan.clone();
         let adding = async {
             add_samples(session, work, &mut with_values, spelling).await?;
@@ -380,11 +379,17 @@ pub(super) async fn add_rows(
         match session.attempt(adding).await {
             Ok(Ok(())) => {
                 *plan = with_values;
+                is_listed = true;
                 break;
             }
             Err(fault) if fault.code != ErrorCode::Corrupted => return Err(fault),
             _ => {}
         }
+    }
+    if !is_listed {
+        plan.notes.push(
+            "no rows are listed, because the server cannot print some of their values".to_owned(),
+        );
     }
     plan.tables.retain(has_rows);
     Ok(())
@@ -513,7 +518,9 @@ impl AttemptPlan {
                 .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
             notes.add(format!("{table}: {}", parts.collect::<Vec<_>>().join(", ")));
         }
-        self.kept.iter().for_each(|note| notes.add(note));
+        for note in &self.kept {
+            notes.add(note);
+        }
         if self.tables.is_empty() && self.kept.is_empty() {
             notes.add("every row is already as it was before the changes");
         }

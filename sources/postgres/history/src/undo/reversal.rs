@@ -132,7 +132,10 @@ fn is_relation(entry: &Entry) -> bool {
 impl DumpedState {
     async fn read(history: &DatabaseHistory<'_>, state: &WholeState) -> Result<Self, Fault> {
         let catalog = history.read_catalog(state).await?;
-        let reading = (history.chain.layer_reader).blob(catalog.layer, &catalog.catalog.schema);
+        let reading = history
+            .chain
+            .layer_reader
+            .blob(catalog.layer, &catalog.catalog.schema);
         let mut archive = Archive::parse(&reading.await?)?;
         let is_object = |entry: &Entry| !matches!(entry.kind(), Kind::Session | Kind::Database);
         archive.entries.retain(is_object);
@@ -320,12 +323,16 @@ impl<'a> SchemaDifference<'a> {
             "it was dropped, and another table has its name: swap that for {}",
             self.describe_restore(&name, true)
         );
-        (self.after.catalog.relation(table.oid).is_none()).then(|| ReverseStep {
-            is_done: Some(format!("{}::oid <> {}", find_relation(&name), other.oid)),
-            object: StepObject::Relation(name),
-            kind: StepKind::Other,
-            remedy: Remedy::Advice(advice),
-        })
+        self.after
+            .catalog
+            .relation(table.oid)
+            .is_none()
+            .then(|| ReverseStep {
+                is_done: Some(format!("{}::oid <> {}", find_relation(&name), other.oid)),
+                object: StepObject::Relation(name),
+                kind: StepKind::Other,
+                remedy: Remedy::Advice(advice),
+            })
     }
 
     fn list_all_steps(&self) -> Vec<ReverseStep> {
@@ -437,8 +444,10 @@ impl<'a> SchemaDifference<'a> {
             .iter()
             .filter_map(|other| other.number)
             .collect();
-        let is_of_other =
-            (self.migration.number).and_then(|xid| ask_if_of_other(entry, home, xid, &others));
+        let is_of_other = self
+            .migration
+            .number
+            .and_then(|xid| ask_if_of_other(entry, home, xid, &others));
         let is_of_other = is_of_other.unwrap_or_else(|| "false".to_owned());
         Some(ReverseStep {
             is_done: ask_existence(entry, home)

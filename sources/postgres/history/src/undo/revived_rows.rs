@@ -87,7 +87,11 @@ impl RevivedRows {
         }
         let mut reached = later.start;
         for stretch in &stretches.0 {
-            if reached < stretch.commits.start || !rows.add_stretch(stretch, reached).await? {
+            if reached < stretch.commits.start {
+                break;
+            }
+            let is_followed = rows.add_stretch(stretch, reached).await?;
+            if !is_followed {
                 break;
             }
             reached = reached.max(stretch.commits.end);

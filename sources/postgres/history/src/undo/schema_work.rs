@@ -206,7 +206,8 @@ impl<'a> UndoneChanges<'a> {
         for migration in &migrations.own {
             for (table, alterations) in &migration.alterations {
                 let mut names = self.names.resolve(table).into_iter();
-                let dropped = (alterations.iter())
+                let dropped = alterations
+                    .iter()
                     .filter(|own| matches!(own, Alteration::DroppedColumn { .. }));
                 let dropped = list(dropped);
                 if !dropped.is_empty()

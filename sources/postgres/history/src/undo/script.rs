@@ -7,7 +7,6 @@ use holdfast_postgres_server::session::{Session, data_settings};
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{ByteCount, Fault, printable};
-use std::fmt::Write;
 
 use super::checks::compare_rows;
 use super::writes::{fail_if, write_rows};
@@ -40,8 +39,7 @@ fn quote_value(value: Option<&str>) -> String {
             _ if printable(letter.encode_utf8(&mut [0; 4])).chars().count() == 1 => {
                 quoted.push(letter)
             }
-            // Writing to a string cannot fail.
-            _ => drop(write!(quoted, "\\u{:04x}", u32::from(letter))),
+            _ => quoted.push_str(&format!("\\u{:04x}", u32::from(letter))),
         }
     }
     quoted + "'"
@@ -206,9 +204,11 @@ pub(super) async fn write(
     ));
     script.extend(work.tables.iter().map(UndoTable::drop_staged));
     script.push("COMMIT;\n".to_owned());
-    Some(script.concat())
-        .filter(|script| script.len() as u64 <= MAX_BYTES.0)
-        .ok_or_else(too_long)
+    let script = script.concat();
+    if script.len() as u64 > MAX_BYTES.0 {
+        return Err(too_long());
+    }
+    Ok(script)
 }
 
 #[cfg(test)]

@@ -236,8 +236,8 @@ impl<'a> UndoneChanges<'a> {
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         let mut found = Vec::new();
-        for name in self.refused.keys().cloned().collect::<Vec<_>>() {
-            let steps = self.find_steps(&name, &transaction).await?;
+        for name in self.refused.keys() {
+            let steps = self.find_steps(name, &transaction).await?;
             found.extend(steps.filter(|steps| steps.layout().is_tracked()));
         }
         self.add_steps(found);
@@ -287,9 +287,9 @@ impl<'a> UndoneChanges<'a> {
             .await?;
         let (Some(before), Some(after)) = (before, after) else {
             self.awaits_point = true;
-            self.refused.values_mut().for_each(|why| {
-                why.push_str("; no complete point or backup follows the transaction yet")
-            });
+            for why in self.refused.values_mut() {
+                why.push_str("; no complete point or backup follows the transaction yet");
+            }
             return Ok(());
         };
         self.around = Some([before.time, after.time]);
@@ -412,9 +412,9 @@ impl<'a> UndoneChanges<'a> {
             .await?;
         let Some((before, after)) = before.zip(after) else {
             self.awaits_point = true;
-            self.refused.values_mut().for_each(|why| {
-                why.push_str("; no complete point or backup follows the period yet")
-            });
+            for why in self.refused.values_mut() {
+                why.push_str("; no complete point or backup follows the period yet");
+            }
             return Ok(());
         };
         let start = histories[0].date_state(&before, since).await?;
@@ -518,8 +518,9 @@ impl Visitor for ChangedTables {
         part: &HistoryPart,
     ) -> bool {
         let is_inside = self.since <= part.since && part.until <= self.until;
-        self.names
-            .extend(others.maxima.keys().filter(|_| is_inside).cloned());
+        if is_inside {
+            self.names.extend(others.maxima.keys().cloned());
+        }
         is_inside
     }
 

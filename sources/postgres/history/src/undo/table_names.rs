@@ -70,7 +70,9 @@ impl TableNames {
         transaction: &TransactionSummary,
         table: &QualifiedName,
     ) -> Option<RowCounts> {
-        let counts = transaction.tables.get(&table.to_string()).copied();
-        counts.filter(|_| self.has_own_counts(table))
+        if !self.has_own_counts(table) {
+            return None;
+        }
+        transaction.tables.get(&table.to_string()).copied()
     }
 }

@@ -43,7 +43,8 @@ impl<'a> TableSteps<'a> {
             return Ok(Err(SHARED_COUNTS));
         }
         let history = &changes.history;
-        let oids: BTreeSet<Oid> = (history.list_layouts())
+        let oids: BTreeSet<Oid> = history
+            .list_layouts()
             .filter(|layout| layout.qualified_name() == *name)
             .map(|layout| layout.oid)
             .collect();
@@ -51,7 +52,9 @@ impl<'a> TableSteps<'a> {
         for oid in oids {
             let mut stretches = TableStretches::find(history, oid, commits).await?;
             stretches.0.retain(|stretch| stretch.has_name(name));
-            found.extend(Some(stretches).filter(|stretches| !stretches.0.is_empty()));
+            if !stretches.0.is_empty() {
+                found.push(stretches);
+            }
         }
         Ok(match (found.pop(), found.is_empty()) {
             (None, _) => Err("the log lacks its rows of that time"),
@@ -70,6 +73,16 @@ impl<'a> TableSteps<'a> {
         self.stretches.0[0].layout()
     }
 
+    /// Adds the changes that the same table had under a later name.
+    fn append(&mut self, mut later: Self) {
+        self.stretches.append(&mut later.stretches);
+        for end in later.ends.into_iter().flat_map(|ends| *ends) {
+            self.add_end(&end);
+        }
+        let both = self.expected.zip(later.expected);
+        self.expected = both.map(|(earlier, later)| earlier.zip(later, u64::saturating_add));
+    }
+
     fn add_end(&mut self, transaction: &TransactionSummary) {
         let begin = || Box::new([transaction.clone(), transaction.clone()]);
         let [first, last] = &mut **self.ends.get_or_insert_with(begin);
@@ -84,7 +97,9 @@ impl<'a> TableSteps<'a> {
     pub(super) fn expect(&mut self, transaction: &TransactionSummary) {
         self.add_end(transaction);
         // The layers of release 0.2.0 have no numbers, and count insertions as updates.
-        self.expected = self.expected.filter(|_| transaction.number.is_some());
+        if transaction.number.is_none() {
+            self.expected = None;
+        }
         if let Some((sum, own)) = self
             .expected
             .as_mut()
@@ -99,20 +114,15 @@ impl<'a> TableSteps<'a> {
 pub(super) fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_>> {
     let identify = |steps: &TableSteps<'_>| steps.layout().oid;
     tables.sort_by_key(|steps| (identify(steps), steps.stretches.0[0].commits.start));
-    tables.dedup_by(|later, first| {
-        let is_same = identify(later) == identify(first);
-        if is_same {
-            first.stretches.append(&mut later.stretches);
-            for end in later.ends.take().into_iter().flat_map(|ends| *ends) {
-                first.add_end(&end);
-            }
-            let both = first.expected.zip(later.expected);
-            first.expected = both.map(|(one, other)| one.zip(other, u64::saturating_add));
+    let mut joined: Vec<TableSteps<'_>> = Vec::new();
+    for steps in tables {
+        match joined.last_mut() {
+            Some(earlier) if identify(earlier) == identify(&steps) => earlier.append(steps),
+            _ => joined.push(steps),
         }
-        is_same
-    });
-    tables.sort_by(|one, other| one.name.cmp(&other.name));
-    tables
+    }
+    joined.sort_by(|left, right| left.name.cmp(&right.name));
+    joined
 }
 
 /// The transactions that an undo has chosen.
@@ -199,7 +209,9 @@ impl UndoneChanges<'_> {
             let finding = TableSteps::find(self, &name, &self.changed_commits[&name]);
             match Box::pin(finding).await? {
                 Ok(steps) => tables.push(steps),
-                Err(why) => drop(self.refused.insert(name, why.to_owned())),
+                Err(why) => {
+                    self.refused.insert(name, why.to_owned());
+                }
             }
         }
         let mut chosen = self.keep_known(&test, &mut tables).await?;
@@ -210,7 +222,8 @@ impl UndoneChanges<'_> {
             .zip(chosen.listed.values().next_back())
         else {
             let advice = "exclude them, or undo each transaction by itself, the latest first";
-            (self.refuse(&self.refused)).map_err(|fault| fault.hint(advice))?;
+            self.refuse(&self.refused)
+                .map_err(|fault| fault.hint(advice))?;
             let lacks: String = self.lacks.iter().map(|lack| format!("; {lack}")).collect();
             return Err(Fault::not_found(format!(
                 "no transaction that changed the chosen tables matches{lacks}"
@@ -264,8 +277,9 @@ impl UndoneChanges<'_> {
                 unknown.entry(*place).or_default().add(&transaction);
                 return;
             }
-            own.into_iter()
-                .for_each(|place| tables[place].expect(&transaction));
+            for place in own {
+                tables[place].expect(&transaction);
+            }
             chosen.add(commit, transaction);
         };
         test.pass_all(&self.history, &mut take).await?;

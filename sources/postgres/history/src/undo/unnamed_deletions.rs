@@ -407,7 +407,9 @@ impl SortedRows {
                 position,
                 old: Some(make_keyed(key, row)),
                 new: None,
-                is_truncation: (self.lines.truncation)
+                is_truncation: self
+                    .lines
+                    .truncation
                     .is_some_and(|line| line.position == position),
                 copies,
             }),
@@ -468,7 +470,8 @@ impl SortedRows {
     ) -> Result<bool, Fault> {
         let mut present: Option<&RowVersion> = None;
         for version in versions {
-            let mut old = present.replace(version);
+            let mut old = present;
+            present = Some(version);
             if version.position.commit == WalPosition::ZERO {
                 if old.is_some() {
                     return Ok(false);
@@ -476,8 +479,9 @@ impl SortedRows {
                 continue;
             }
             if !version.is_update
-                && let Some(removed) = old.take()
+                && let Some(removed) = old
             {
+                old = None;
                 let removal = Removal {
                     row: &removed.row,
                     own_line: self.find_own_line(removed.position, version.position),

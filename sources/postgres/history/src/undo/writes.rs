@@ -104,7 +104,10 @@ impl UndoTable {
                 if fail_point::is_active("undo-sets-one-column") {
                     set.truncate(1);
                 }
-                let set = Some(set.join(", ")).filter(|set| !set.is_empty())?;
+                if set.is_empty() {
+                    return None;
+                }
+                let set = set.join(", ");
                 let order = if self.orders_updates(work) {
                     " ORDER BY holdfast_wave"
                 } else {
@@ -235,9 +238,11 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
     let keeps_order = work.tables.iter().any(|table| table.orders_updates(work));
     let set_joins = |value: &str| {
         let settings = UNORDERED_PLANS.map(|name| format!("SET LOCAL {name} TO {value};"));
-        keeps_order.then(|| settings.join(" ") + "\n")
+        settings.join(" ") + "\n"
     };
-    body.extend(set_joins("off"));
+    if keeps_order {
+        body.push(set_joins("off"));
+    }
     body.push(format!(
         "CREATE TEMPORARY TABLE holdfast_written (relation oid, place tid) ON COMMIT DROP;\nWITH {}\nINSERT INTO pg_temp.holdfast_written {};\n",
         steps.collect::<Vec<_>>().join(",\n"),
@@ -257,7 +262,9 @@ pub(super) fn write_rows(work: &UndoWork, guards: &str) -> String {
             planned.collect::<Vec<_>>().join(" + ")
         ));
     }
-    body.extend(set_joins("DEFAULT"));
+    if keeps_order {
+        body.push(set_joins("DEFAULT"));
+    }
     // Deferred triggers fire here.
     body.push("SET CONSTRAINTS ALL IMMEDIATE;\nANALYZE pg_temp.holdfast_written;\n".to_owned());
     body.extend(

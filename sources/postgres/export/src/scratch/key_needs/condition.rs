@@ -23,7 +23,9 @@ pub(super) fn find_equalities(filter: &str, alias: &str) -> Vec<Equality> {
     // `CASE` has no parentheses of its own, but the operations in it do.
     let terms = match split_outermost(inner, "AND").as_slice() {
         [only] => vec![*only],
-        terms => (terms.iter().copied())
+        terms => terms
+            .iter()
+            .copied()
             .filter_map(strip_parentheses)
             .collect(),
     };

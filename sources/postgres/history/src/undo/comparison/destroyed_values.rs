@@ -130,7 +130,8 @@ impl UndoComparison<'_> {
         let mut columns = ColumnMatch::find([&lost.layout; 2], live, None)?;
         columns.follow_labels(self.session, labels).await?;
         let mut builder = columns.begin_difference(lost.history).await?;
-        builder.lost_columns = (repair.list_names())
+        builder.lost_columns = repair
+            .list_names()
             .filter_map(|name| columns.place_of(name))
             .collect();
         let mut marker = self.make_marker(lost.layout.oid, &columns, None);

@@ -145,7 +145,10 @@ impl AlteredTable<'_> {
     /// Whether the migration may have changed a column. The log names no generated column, so every generated
     /// column counts.
     fn is_own(&self, column: &DumpedColumn) -> bool {
-        let is_named = (self.columns.as_ref()).is_none_or(|own| own.contains(&column.name));
+        let is_named = self
+            .columns
+            .as_ref()
+            .is_none_or(|own| own.contains(&column.name));
         is_named || column.generation.is_some()
     }
 
