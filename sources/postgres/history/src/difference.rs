@@ -22,6 +22,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::label_map::LabelMap;
 use crate::same_values::SameValues;
 use crate::table_rows::{FilledSink, RowSink, fill, read_all};
@@ -225,7 +226,7 @@ impl TableDifference {
         projection: &Projection,
         marker: Option<RowMarker>,
         mut builder: DifferenceBuilder,
-    ) -> Result<Result<Self, Fault>, Fault> {
+    ) -> Result<Availability<Self>, Fault> {
         let chain = before.chain;
         let earlier = &before.table;
         let has_same_base = |after: &&TableState<'_>| {
@@ -266,8 +267,8 @@ impl TableDifference {
             FilledSink::Exact(candidates) => scratch
                 .blocking(move |_| candidates.builder.finish())
                 .await
-                .map(Ok),
-            FilledSink::Inexact(mismatch) => Ok(Err(mismatch)),
+                .map(Available),
+            FilledSink::Inexact(mismatch) => Ok(Unavailable(mismatch.message)),
         }
     }
 

@@ -18,6 +18,7 @@
 //! | fold | a sorter of rows that spills to a scratch directory |
 //! | "Blocking." | the function uses the disk, and must run off the event loop |
 
+mod availability;
 mod chains;
 mod courses;
 mod difference;

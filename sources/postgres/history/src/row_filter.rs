@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use self::condition::{Condition, StepRows};
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
 use crate::stretches::{TableStretch, TableStretches};
@@ -207,13 +208,13 @@ impl RowSearch<'_> {
                 let outcome = match self.find_fitting(vec![&renamed, stretch.layout()]).await? {
                     Some(layout) => self.test_stretch(stretch, layout).await?,
                     None if may_pass => {
-                        Err("it lacked a column that the condition names".to_owned())
+                        Unavailable("it lacked a column that the condition names".to_owned())
                     }
-                    None => Ok(()),
+                    None => Available(()),
                 };
                 match outcome {
-                    Ok(()) => tested.commits.push(stretch.commits.clone()),
-                    Err(why) => tested.why = Some(why),
+                    Available(()) => tested.commits.push(stretch.commits.clone()),
+                    Unavailable(why) => tested.why = Some(why),
                 }
             }
         }
@@ -254,20 +255,20 @@ impl RowSearch<'_> {
         &mut self,
         stretch: &TableStretch<'_>,
         layout: &Layout,
-    ) -> Result<Result<(), String>, Fault> {
+    ) -> Result<Availability<()>, Fault> {
         let columns = find_columns(&self.test.filter.rows, layout);
         let needs_old_row = self
             .condition
             .as_ref()
             .is_some_and(Condition::needs_old_row);
         if (needs_old_row || !columns.is_empty()) && layout.is_multiset() {
-            return Ok(Err(
+            return Ok(Unavailable(
                 "it has no key that would connect an old row with the new one".to_owned(),
             ));
         }
         let trails = match stretch.read(Arc::new(|_| true)).await? {
-            Ok(trails) => trails,
-            Err(why) => return Ok(Err(why)),
+            Available(trails) => trails,
+            Unavailable(why) => return Ok(Unavailable(why)),
         };
         let mut kinds: Vec<_> = ChangeKind::ALL
             .into_iter()
@@ -307,11 +308,11 @@ impl RowSearch<'_> {
         let (mut commits, rows) = scratch.blocking(testing).await?;
         if let Some((condition, rows)) = self.condition.as_ref().zip(rows) {
             commits = match Box::pin(condition.select(layout, rows)).await? {
-                Ok(commits) => commits,
-                Err(why) => return Ok(Err(why)),
+                Available(commits) => commits,
+                Unavailable(why) => return Ok(Unavailable(why)),
             };
         }
         self.commits.append(&mut commits);
-        Ok(Ok(()))
+        Ok(Available(()))
     }
 }

@@ -27,6 +27,7 @@ use holdfast_types::{Fault, KeyRange, SegmentId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use crate::availability::Availability::Available;
 use crate::chains::JoinedHistory;
 use crate::patterns::TablePatterns;
 use crate::states::Cut;
@@ -498,7 +499,7 @@ impl DatabaseHistory<'_> {
         let Some(stretch) = stretches.0.first() else {
             return Ok(EarlierRow::Unknown);
         };
-        let Ok(trails) = stretch.read(Arc::new(|_| true)).await? else {
+        let Available(trails) = stretch.read(Arc::new(|_| true)).await? else {
             return Ok(EarlierRow::Unknown);
         };
         let mut windows = self.windows.iter();

@@ -15,6 +15,7 @@ use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{Fault, Hlc, Lsn, SegmentId, Timestamp};
 use std::sync::Arc;
 
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A place among a database's commits.
@@ -314,7 +315,7 @@ impl DatabaseHistory<'_> {
     pub(crate) async fn open_whole(
         &self,
         table: &WholeTable,
-    ) -> Result<Result<Arc<TableReader>, String>, Fault> {
+    ) -> Result<Availability<Arc<TableReader>>, Fault> {
         self.open_keys(table, None).await
     }
 
@@ -323,22 +324,25 @@ impl DatabaseHistory<'_> {
         &self,
         table: &WholeTable,
         keys: Option<KeySet>,
-    ) -> Result<Result<Arc<TableReader>, String>, Fault> {
+    ) -> Result<Availability<Arc<TableReader>>, Fault> {
         let oid = table.entry.layout.oid;
         let mut states = self
             .select_whole(&table.state, &|layout| layout.oid == oid)
             .await?;
         let Some(relation) = states.state.relation(oid) else {
             let why = states.gaps.pop_first().map(|(_, why)| why);
-            return Ok(Err(
-                why.unwrap_or_else(|| "the backup lacks its rows".to_owned())
+            return Ok(Unavailable(
+                why.unwrap_or_else(|| "the backup lacks its rows".to_owned()),
             ));
         };
         let table = StateTable {
             state: &states.state,
             relation,
         };
-        self.row_lookup().open_keys(table, keys).await.map(Ok)
+        self.row_lookup()
+            .open_keys(table, keys)
+            .await
+            .map(Available)
     }
 
     pub(crate) fn row_lookup(&self) -> RowLookup<'_> {

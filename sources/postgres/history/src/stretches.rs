@@ -15,6 +15,7 @@ use holdfast_types::{Fault, Mismatch, SegmentId};
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::availability::Availability;
 use crate::chains::{JoinedHistory, OwnWindow};
 use crate::courses::{BasedCourse, RowBase};
 use crate::labels::StampedLabels;
@@ -321,10 +322,7 @@ impl TableStretch<'_> {
     }
 
     /// Reads the trails of the rows that the wanted commits of this stretch have changed.
-    pub(crate) async fn read(
-        &self,
-        is_wanted: StepTest,
-    ) -> Result<Result<RowTrails, String>, Fault> {
+    pub(crate) async fn read(&self, is_wanted: StepTest) -> Result<Availability<RowTrails>, Fault> {
         let history = self.history;
         let own = self.commits.clone();
         let is_wanted = Arc::new(move |commit| own.contains(&commit) && is_wanted(commit));

@@ -21,6 +21,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::courses::RowBase;
 use crate::lines::ChangeSink;
 use crate::same_values::SameValues;
@@ -173,9 +174,9 @@ impl TrailBuilder {
         self,
         history: &DatabaseHistory<'_>,
         base: &RowBase,
-    ) -> Result<Result<RowTrails, String>, Fault> {
+    ) -> Result<Availability<RowTrails>, Fault> {
         if let Some(why) = self.lack {
-            return Ok(Err(why));
+            return Ok(Unavailable(why));
         }
         let wanted = self.wanted;
         let mut versions = self.versions;
@@ -192,8 +193,8 @@ impl TrailBuilder {
                 keys = None;
             }
             let table = match history.open_keys(&whole, keys).await? {
-                Ok(table) => table,
-                Err(why) => return Ok(Err(why)),
+                Available(table) => table,
+                Unavailable(why) => return Ok(Unavailable(why)),
             };
             let rows = BaseRows {
                 versions,
@@ -210,10 +211,10 @@ impl TrailBuilder {
             };
             versions = match read_all(history.chain, &table, rows).await? {
                 FilledSink::Exact(rows) => rows.versions,
-                FilledSink::Inexact(mismatch) => return Ok(Err(mismatch.message)),
+                FilledSink::Inexact(mismatch) => return Ok(Unavailable(mismatch.message)),
             };
         }
-        Ok(Ok(RowTrails {
+        Ok(Available(RowTrails {
             versions: self
                 .scratch
                 .blocking(move |_| versions.finish_history())

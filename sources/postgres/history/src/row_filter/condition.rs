@@ -27,6 +27,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::label_map::LabelMap;
 use crate::labels::{LabelChanges, UNFOLLOWED};
 use crate::live_database::{LiveDatabase, adopt_settings, is_same_database};
@@ -197,9 +198,9 @@ impl Condition {
         &self,
         layout: &Layout,
         rows: StepRows,
-    ) -> Result<Result<BTreeSet<u64>, String>, Fault> {
+    ) -> Result<Availability<BTreeSet<u64>>, Fault> {
         if rows.has_taken_label {
-            return Ok(Err(UNFOLLOWED.to_owned()));
+            return Ok(Unavailable(UNFOLLOWED.to_owned()));
         }
         let mut target = LoadTarget {
             schema: "pg_temp".to_owned(),
@@ -220,13 +221,15 @@ impl Condition {
             let block;
             (block, entries) = self.env.blocking(move || read_part(entries)).await?;
             if block.rows == 0 {
-                return Ok(Ok(commits));
+                return Ok(Available(commits));
             }
             self.begin(&target.columns).await?;
             target.accept_all_values(&self.session).await?;
             let part = stream::once(future::ok(block));
             if let Err(fault) = copy(&self.session, &target, part, CONTEXT).await {
-                return describe_unreadable(&self.session, fault).await.map(Err);
+                return describe_unreadable(&self.session, fault)
+                    .await
+                    .map(Unavailable);
             }
             run(&self.session, CONTEXT, "ANALYZE pg_temp.holdfast_changes").await?;
             let asking = self

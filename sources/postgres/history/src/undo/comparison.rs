@@ -601,9 +601,7 @@ impl UndoComparison<'_> {
             marker,
             builder,
         );
-        let difference = Box::pin(finding)
-            .await?
-            .map_err(|mismatch| mismatch.message)?;
+        let difference = Box::pin(finding).await?.require()?;
         if let Some(why) = pair.check_counts(difference.counts) {
             return Err(why.into());
         }

@@ -18,6 +18,7 @@ use super::checks::join_all;
 use super::moves::Commits;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use super::{CONTEXT, UndoTable};
+use crate::availability::Availability;
 use crate::lines::{LineRequest, Reshaped};
 use crate::states::WholeTable;
 use crate::trails::{RowTrails, TrailBuilder};
@@ -318,7 +319,7 @@ impl DroppedColumns<'_> {
     }
 
     /// Reads every row with the last values that it had in the dropped columns.
-    pub(super) async fn read(&self) -> Result<Result<RowTrails, String>, Fault> {
+    pub(super) async fn read(&self) -> Result<Availability<RowTrails>, Fault> {
         let history = self.history;
         let base = &self.base.state;
         let trails = TrailBuilder::new(history.chain, self.layout(), Arc::new(|_| false)).await?;

@@ -15,6 +15,7 @@ use super::comparison::Obstacle;
 use super::live_tables::LiveTable;
 use super::moves::Commits;
 use super::state_pairs::MAX_COMMIT_DELAY;
+use crate::availability::Availability::Available;
 use crate::chains::JoinedHistory;
 use crate::difference::{DifferenceBuilder, Projection, RowMarks, Side, TableDifference};
 use crate::states::{Cut, WholeState};
@@ -110,7 +111,7 @@ impl<'a> LastCommits<'a> {
             return Err(lack());
         }
         let commits = self.commits.clone();
-        let Ok(trails) = stretch
+        let Available(trails) = stretch
             .read(Arc::new(move |commit| commits.has(commit)))
             .await?
         else {

@@ -209,7 +209,9 @@ impl<'a> LostColumns<'a> {
             reshaped: Reshaped::Nothing,
         };
         let trails = history.read_lines(self.window, &request, trails.with_all_rows());
-        Ok(Box::pin(trails.await?.finish(history, base)).await??)
+        Ok(Box::pin(trails.await?.finish(history, base))
+            .await?
+            .require()?)
     }
 
     /// Compares the rows before and after the migration. The later ones have nulls in the lost columns.
@@ -298,7 +300,7 @@ impl<'a> LostColumns<'a> {
             };
             written = history.read_lines(own.window, &request, written).await?;
         }
-        let table = history.open_whole(next).await??;
+        let table = history.open_whole(next).await?.require()?;
         let rows = UntouchedRows {
             written: scratch.blocking(|_| written.0.finish()?.touched()).await?,
             identity: table.identity.clone(),

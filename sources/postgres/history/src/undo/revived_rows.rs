@@ -20,6 +20,7 @@ use super::departures::Departures;
 use super::live_tables::LiveTable;
 use super::lost_columns::LostColumns;
 use super::report::ask;
+use crate::availability::Availability::Available;
 use crate::chains::JoinedHistory;
 use crate::difference::{OtherChange, RowMarker};
 use crate::stretches::{TableStretch, TableStretches};
@@ -106,7 +107,7 @@ impl RevivedRows {
         start: WalPosition,
     ) -> Result<bool, Fault> {
         let reading = stretch.read(Arc::new(move |commit| start <= commit));
-        let Ok(trails) = reading.await? else {
+        let Available(trails) = reading.await? else {
             return Ok(false);
         };
         let columns = stretch.layout().columns.clone();
@@ -144,7 +145,7 @@ impl RevivedRows {
         for stretch in &find_earlier_stretches(history, lost).await?.0 {
             let deletions: BTreeSet<WalPosition> = absent.values().copied().collect();
             let reading = stretch.read(Arc::new(move |commit| deletions.contains(&commit)));
-            let Ok(trails) = reading.await? else {
+            let Available(trails) = reading.await? else {
                 continue;
             };
             let carrier = RowCarrier::new(stretch.layout(), &lost.layout, &[]);

@@ -23,6 +23,7 @@ use super::own_keys::OwnKeys;
 use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list};
+use crate::availability::Availability::Available;
 use crate::listing;
 use crate::states::{Cut, WholeState};
 use crate::transaction_test::is_in_period;
@@ -254,7 +255,7 @@ impl<'a> UndoneChanges<'a> {
         transaction: &TransactionSummary,
     ) -> Result<Option<TableSteps<'a>>, Fault> {
         let finding = TableSteps::find(self, name, &self.commits.range);
-        let Ok(mut steps) = Box::pin(finding).await? else {
+        let Available(mut steps) = Box::pin(finding).await? else {
             return Ok(None);
         };
         steps.expect(transaction);
@@ -390,7 +391,7 @@ impl<'a> UndoneChanges<'a> {
         self.commits = Commits::of_period(&self.history, since, until).await?;
         let mut found = Vec::new();
         for name in self.refused.keys() {
-            if let Ok(mut steps) =
+            if let Available(mut steps) =
                 Box::pin(TableSteps::find(self, name, &self.commits.range)).await?
                 && is_known
                 && steps.layout().is_tracked()

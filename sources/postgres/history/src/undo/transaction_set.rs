@@ -13,6 +13,7 @@ use super::moves::Commits;
 use super::schema_work::is_destructive;
 use super::table_names::SHARED_COUNTS;
 use super::undone_changes::{TableChanges, UndoneChanges};
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::live_database::LiveDatabase;
 use crate::row_filter::find_matches;
 use crate::stretches::TableStretches;
@@ -38,9 +39,9 @@ impl<'a> TableSteps<'a> {
         changes: &UndoneChanges<'a>,
         name: &QualifiedName,
         commits: &Range<WalPosition>,
-    ) -> Result<Result<Self, &'static str>, Fault> {
+    ) -> Result<Availability<Self>, Fault> {
         if !changes.names.has_own_counts(name) {
-            return Ok(Err(SHARED_COUNTS));
+            return Ok(Unavailable(SHARED_COUNTS.to_owned()));
         }
         let history = &changes.history;
         let oids: BTreeSet<Oid> = history
@@ -56,16 +57,20 @@ impl<'a> TableSteps<'a> {
                 found.push(stretches);
             }
         }
-        Ok(match (found.pop(), found.is_empty()) {
-            (None, _) => Err("the log lacks its rows of that time"),
-            (Some(_), false) => Err("several tables had its name"),
-            (Some(stretches), true) => Ok(Self {
-                name: name.clone(),
-                stretches,
-                expected: Some(RowCounts::default()),
-                ends: None,
-            }),
-        })
+        let Some(stretches) = found.pop() else {
+            return Ok(Unavailable(
+                "the log lacks its rows of that time".to_owned(),
+            ));
+        };
+        if !found.is_empty() {
+            return Ok(Unavailable("several tables had its name".to_owned()));
+        }
+        Ok(Available(Self {
+            name: name.clone(),
+            stretches,
+            expected: Some(RowCounts::default()),
+            ends: None,
+        }))
     }
 
     /// Returns the table at the start of its changes.
@@ -208,9 +213,9 @@ impl UndoneChanges<'_> {
         for name in self.choose(self.changed_commits.keys().cloned().collect()) {
             let finding = TableSteps::find(self, &name, &self.changed_commits[&name]);
             match Box::pin(finding).await? {
-                Ok(steps) => tables.push(steps),
-                Err(why) => {
-                    self.refused.insert(name, why.to_owned());
+                Available(steps) => tables.push(steps),
+                Unavailable(why) => {
+                    self.refused.insert(name, why);
                 }
             }
         }

@@ -26,6 +26,7 @@ use super::comparison::Obstacle;
 use super::deleted_parents::DeletedParents;
 use super::live_tables::LiveTable;
 use super::moves::Commits;
+use crate::availability::Availability::{self, Available, Unavailable};
 use crate::lines::{ChangeSink, LineRequest, Reshaped};
 use crate::same_values::SameValues;
 use crate::states::{WholeState, WholeTable};
@@ -224,7 +225,7 @@ impl<'a> KeylessTable<'a> {
         ];
         for (commit, whole) in states {
             let Some(whole) = whole else { continue };
-            let table = history.open_whole(whole).await??;
+            let table = history.open_whole(whole).await?.require()?;
             let carrier = RowCarrier::new(&table.layout, &layout, &added);
             sorter.state = Some((ChangePosition::start_of(commit), carrier));
             sorter = match read_all(history.chain, &table, sorter).await? {
@@ -341,7 +342,7 @@ impl SortedRows {
     pub(super) fn find_own_removals(
         &self,
         parents: &DeletedParents,
-    ) -> Result<Result<OwnRemovals, String>, Fault> {
+    ) -> Result<Availability<OwnRemovals>, Fault> {
         let truncation = self.lines.truncation;
         let mut counts = RemovalCounts::default();
         let is_explained = self.walk(&mut |_, event| {
@@ -377,10 +378,10 @@ impl SortedRows {
             _ => None,
         };
         let Some(surplus) = surplus else {
-            return Ok(Err(UNEXPLAINED.to_owned()));
+            return Ok(Unavailable(UNEXPLAINED.to_owned()));
         };
         let is_by_parents = truncation.is_none() && surplus > 0 && own <= counts.of_parents;
-        Ok(Ok(OwnRemovals {
+        Ok(Available(OwnRemovals {
             is_by_parents,
             surplus: if is_by_parents {
                 counts.of_parents - own

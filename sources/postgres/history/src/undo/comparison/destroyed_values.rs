@@ -71,7 +71,7 @@ impl UndoComparison<'_> {
             columns.project_added(&added.unwrap_or_default()),
         ];
         let mut builder = columns.begin_difference(dropped.history).await?;
-        let trails = dropped.read().await??;
+        let trails = dropped.read().await?.require()?;
         let table = layout.oid;
         let moves = Arc::clone(&self.moves);
         let departures = Arc::clone(&self.departures);

@@ -8,6 +8,7 @@ use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
 
 use super::{ComparedRows, Obstacle, UndoComparison};
+use crate::availability::Availability::{Available, Unavailable};
 use crate::labels::LabelChanges;
 use crate::same_values::SameValues;
 use crate::stretches::TableStretch;
@@ -87,7 +88,8 @@ impl UndoComparison<'_> {
             let commits = self.commits.clone();
             let trails = stretch
                 .read(Arc::new(move |commit| commits.has(commit)))
-                .await??;
+                .await?
+                .require()?;
             let adding = move |_| net.add(&trails, &projection).map(|()| net);
             net = target.scratch.blocking(adding).await?;
         }
@@ -138,13 +140,13 @@ impl UndoComparison<'_> {
         let adding = move |_| {
             let parents = DeletedParents::read(references)?;
             let own = match rows.find_own_removals(&parents)? {
-                Ok(own) => own,
-                Err(why) => return Ok(Err(why)),
+                Available(own) => own,
+                Unavailable(why) => return Ok(Unavailable(why)),
             };
             rows.pass_steps(own, &parents, &mut |step| net.add_step(step, &projection))?;
-            Ok(Ok((net, own)))
+            Ok(Available((net, own)))
         };
-        let (net, own) = target.scratch.blocking(adding).await??;
+        let (net, own) = target.scratch.blocking(adding).await?.require()?;
         let surplus = count_of(own.surplus, "row");
         if own.surplus > 0 && !own.is_by_parents && self.on_conflict == OnConflict::Stop {
             return Err(Obstacle::Advice(format!(
