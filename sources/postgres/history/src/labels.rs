@@ -23,16 +23,13 @@ pub(crate) const UNFOLLOWED: &str =
     "a label of its enum type was renamed since, and cannot be followed in all its rows";
 
 /// Selects all labels of the enum types to which the labels `$1` belong, in their order.
-const LABELS: &str = "SELECT oid::text, xmin::text, convert_to(enumlabel::text, getdatabaseencoding()), enumtypid FROM pg_enum
-    WHERE enumtypid IN (SELECT enumtypid FROM pg_enum WHERE oid::text = ANY ($1)) ORDER BY enumtypid, enumsortorder";
+const LABELS: &str = include_str!("labels/labels.sql");
 
-const ENCODED: &str = "SELECT convert_to(it, getdatabaseencoding()) FROM unnest($1::text[]) WITH ORDINALITY t (it, n) ORDER BY n";
+const ENCODED: &str = "SELECT convert_to(label, getdatabaseencoding())
+    FROM unnest($1::text[]) WITH ORDINALITY t (label, n) ORDER BY n";
 
 /// The enum type that a type is, or is an array of, through any domains.
-const ENUM_TYPE: &str = "WITH RECURSIVE parts(oid, depth) AS (SELECT $1::oid, 0
-    UNION ALL SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, depth + (typtype <> 'd')::int
-    FROM parts JOIN pg_type USING (oid) WHERE typtype = 'd' OR typcategory = 'A'
-) SELECT oid, depth = 1 FROM parts JOIN pg_type USING (oid) WHERE typtype = 'e' AND depth <= 1";
+const ENUM_TYPE: &str = include_str!("labels/enum_type.sql");
 
 /// [`holdfast_postgres_layer::catalog::RelationStamp::labels`].
 pub(crate) type StampedLabels = BTreeMap<String, String>;
@@ -63,18 +60,21 @@ impl LabelChanges {
         }
         let oids: Vec<_> = stamped.keys().collect();
         let labels = session.query(LABELS, &[&oids]).await?;
-        let find_xid =
-            |row: &tokio_postgres::Row| stamped.get(row.get::<_, &str>(0)).map(String::as_str);
+        let find_xid = |row: &tokio_postgres::Row| {
+            stamped
+                .get(row.get::<_, &str>("label_oid"))
+                .map(String::as_str)
+        };
         let written: Vec<_> = labels
             .iter()
-            .filter(|row| find_xid(row) != Some(row.get(1)))
+            .filter(|row| find_xid(row) != Some(row.get("writer_xid")))
             .collect();
         if written.iter().all(|row| find_xid(row).is_none()) {
             return Ok(Self::default());
         }
         let mut own = Self {
             renames: BTreeMap::new(),
-            written: written.iter().map(|row| row.get(2)).collect(),
+            written: written.iter().map(|row| row.get("label")).collect(),
         };
         if !is_exact {
             return Ok(own);
@@ -92,8 +92,10 @@ impl LabelChanges {
             .blob(layer.layer, &layer.catalog.schema)
             .await?;
         let archive = Archive::parse(&schema)?;
-        for rows in labels.chunk_by(|one, next| one.get::<_, u32>(3) == next.get::<_, u32>(3)) {
-            let oid = Oid(rows[0].get(3));
+        for rows in labels
+            .chunk_by(|one, next| one.get::<_, u32>("type_oid") == next.get::<_, u32>("type_oid"))
+        {
+            let oid = Oid(rows[0].get("type_oid"));
             let entry = archive
                 .entries
                 .iter()
@@ -107,7 +109,7 @@ impl LabelChanges {
                 let texts = former
                     .iter()
                     .zip(present)
-                    .map(|(former, present)| (former.get(0), present.get(2)));
+                    .map(|(former, present)| (former.get(0), present.get("label")));
                 own.renames.insert(oid, texts.collect());
             }
         }
@@ -126,8 +128,8 @@ impl LabelChanges {
         let found = session.query(ENUM_TYPE, &[&column.type_oid.0]).await?.pop();
         Ok(found.and_then(|row| {
             Some(Arc::new(LabelMap {
-                texts: self.renames.get(&Oid(row.get(0)))?.clone(),
-                is_array: row.get(1),
+                texts: self.renames.get(&Oid(row.get("type_oid")))?.clone(),
+                is_array: row.get("is_array"),
             }))
         }))
     }

@@ -105,7 +105,7 @@ impl ScratchDatabase<'_> {
             }
         }
         for row in query_rows(session, CONTEXT, UNSUITED_TABLES).await? {
-            scans.remove(&(row.text(0), row.text(1)));
+            scans.remove(&(row.text("schema"), row.text("name")));
         }
         let texts = query_rows(session, CONTEXT, HAS_PLAIN_TEXT).await?;
         let finder = KeyFinder {

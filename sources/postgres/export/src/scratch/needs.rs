@@ -25,47 +25,11 @@ const NEEDING_NOTHING: [&str; 9] = [
 /// each materialised view on the way. Adds a row of nulls if the statement may read anything else
 /// than the rows of these relations: a catalog, a sequence, or whatever a function or a domain's
 /// check reads. The stable functions of PostgreSQL read no table, except those that are named here.
-const SOURCES: &str = "
-WITH RECURSIVE named(oid) AS (
-    SELECT 'pg_temp.holdfast_statement'::pg_catalog.regclass::pg_catalog.oid
-  UNION
-    SELECT next.oid FROM named, LATERAL (
-        SELECT m[1]::pg_catalog.oid FROM pg_catalog.pg_rewrite AS r,
-            pg_catalog.regexp_matches(r.ev_action::pg_catalog.text, ':relid ([1-9][0-9]*)', 'g') AS m
-        WHERE r.ev_class = named.oid AND r.ev_type = '1'
-        UNION ALL SELECT inhrelid FROM pg_catalog.pg_inherits WHERE inhparent = named.oid) AS next(oid)
-), tree(nodes) AS (
-    SELECT ev_action::pg_catalog.text FROM pg_catalog.pg_rewrite WHERE ev_type = '1' AND ev_class IN (TABLE named)
-    UNION ALL SELECT partexprs::pg_catalog.text FROM pg_catalog.pg_partitioned_table WHERE partrelid IN (TABLE named)
-    UNION ALL SELECT d.adbin::pg_catalog.text FROM pg_catalog.pg_attrdef AS d
-        JOIN pg_catalog.pg_attribute AS a ON (a.attrelid, a.attnum) = (d.adrelid, d.adnum)
-        WHERE a.attgenerated <> '' AND d.adrelid IN (TABLE named)
-), called(oid) AS (
-    SELECT m[1]::pg_catalog.oid FROM tree, pg_catalog.regexp_matches(nodes, ':(?:funcid|aggfnoid|winfnoid) ([0-9]+)', 'g') AS m
-    UNION SELECT o.oprcode::pg_catalog.oid FROM tree, pg_catalog.regexp_matches(nodes, ':(?:opno|eqop|sortop) ([0-9]+)', 'g') AS m
-        JOIN pg_catalog.pg_operator AS o ON o.oid = m[1]::pg_catalog.oid
-)
-SELECT n.nspname, c.relname, pg_catalog.pg_get_viewdef(c.oid) FROM pg_catalog.pg_class AS c
-JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace WHERE c.relkind = 'm' AND c.oid IN (TABLE named)
-UNION ALL SELECT NULL, NULL, NULL
-WHERE EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid IN (TABLE named) AND (oid < 16384 OR relkind NOT IN ('r', 'p', 'v', 'm')))
-   OR EXISTS (SELECT FROM tree WHERE nodes ~ 'COERCETODOMAIN')
-   OR EXISTS (SELECT FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_language AS l ON l.oid = p.prolang
-       WHERE p.oid IN (TABLE called) AND NOT CASE
-           WHEN p.oid >= 16384 THEN p.prokind = 'f' AND p.provolatile = 'i' AND l.lanname IN ('c', 'internal')
-           WHEN p.provolatile = 'i' OR p.proname IN ('random', 'clock_timestamp', 'pg_typeof') THEN true
-           ELSE p.provolatile = 's' AND p.proname !~ '^(_?pg_|has_|to_reg|reg)|_to_xml|_description$' END)";
+const SOURCES: &str = include_str!("needs/sources.sql");
 
 /// Selects the tables that the transaction has locked. A partitioned table counts with all its
 /// partitions if this server may hash or sort its keys differently, because rows then move.
-const LOCKED: &str = "
-WITH locked(oid) AS (SELECT relation FROM pg_catalog.pg_locks WHERE pid = pg_catalog.pg_backend_pid() AND relation >= 16384),
-unstable(root) AS (
-    SELECT pg_catalog.pg_partition_root(partrelid) FROM pg_catalog.pg_partitioned_table
-    WHERE partstrat = 'h' OR partstrat = 'r' AND 0 <> ANY (partcollation)
-    INTERSECT SELECT pg_catalog.pg_partition_root(oid) FROM locked)
-SELECT n.nspname, c.relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-WHERE c.relkind = 'r' AND c.oid IN (TABLE locked UNION SELECT t.relid::pg_catalog.oid FROM unstable, pg_catalog.pg_partition_tree(root) AS t)";
+const LOCKED: &str = include_str!("needs/locked.sql");
 
 /// The parts of the database that give a statement the same answer as the whole.
 #[derive(Debug, Default)]
@@ -122,12 +86,13 @@ impl ScratchDatabase<'_> {
         }
         let mut queries = vec![statement.to_owned()];
         for row in query_rows(session, CONTEXT, SOURCES).await? {
-            let Some(query) = row.maybe(2) else {
+            let Some(query) = row.maybe("query") else {
                 return Ok(None);
             };
             queries.push(query.to_owned());
             let mut views = self.contents.matviews.iter();
-            let view = views.find(|view| view.schema == row.text(0) && view.name == row.text(1));
+            let view = views
+                .find(|view| view.schema == row.text("schema") && view.name == row.text("name"));
             needs.views.extend(view.cloned());
         }
         for query in queries {
@@ -145,7 +110,9 @@ impl ScratchDatabase<'_> {
         session: &Session,
     ) -> Result<BTreeSet<Name>, Fault> {
         let rows = query_rows(session, CONTEXT, LOCKED).await?;
-        let names = rows.iter().map(|row| (row.text(0), row.text(1)));
+        let names = rows
+            .iter()
+            .map(|row| (row.text("schema"), row.text("name")));
         Ok(names.filter(|name| self.empty.contains(name)).collect())
     }
 

@@ -11,14 +11,8 @@ use std::collections::BTreeSet;
 use super::query::TextStyle;
 use super::{CONTEXT, QueryResult, ScratchDatabase, name_of};
 
-/// Selects the tables that are no partitions: schema, name, whether it is partitioned, its columns,
-/// and the generated ones among them.
-const TABLES: &str = "
-SELECT n.nspname, c.relname, c.relkind = 'p', a.names, a.generated
-FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace, LATERAL (
-    SELECT pg_catalog.json_agg(attname ORDER BY attnum), pg_catalog.json_agg(attname) FILTER (WHERE attgenerated <> '')
-    FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS a(names, generated)
-WHERE c.relkind IN ('r', 'p') AND c.oid >= 16384 AND NOT c.relispartition ORDER BY c.oid";
+/// Selects the tables that are not partitions, with their columns.
+const TABLES: &str = include_str!("tables/tables.sql");
 
 /// A table of a scratch database. A partitioned table has the rows of its partitions.
 #[derive(Debug)]
@@ -44,14 +38,14 @@ impl ScratchDatabase<'_> {
         let mut tables = Vec::new();
         let mut left_out = Vec::new();
         for row in query_rows(&self.database.session().await?, CONTEXT, TABLES).await? {
-            let place = (row.text(0), row.text(1));
+            let place = (row.text("schema"), row.text("name"));
             if !own.contains(&place) {
                 continue;
             }
             let name = format!("{}.{}", place.0, place.1);
-            let mut columns = row.list(3)?;
+            let mut columns = row.list("columns")?;
             if is_for_copy {
-                let generated = row.list(4)?;
+                let generated = row.list("generated_columns")?;
                 columns.retain(|column| !generated.contains(column));
                 left_out.extend(generated.iter().map(|column| format!("{name}.{column}")));
                 // pg_dump may change the order of an inheritance child's columns.
@@ -74,7 +68,11 @@ impl ScratchDatabase<'_> {
                 .map(|column| quote(column))
                 .collect::<Vec<_>>()
                 .join(", ");
-            let only = if row.flag(2) { "" } else { "ONLY " };
+            let only = if row.flag("is_partitioned") {
+                ""
+            } else {
+                "ONLY "
+            };
             let select = format!(
                 "SELECT {columns} FROM {only}{}",
                 qualified(&place.0, &place.1)

@@ -300,25 +300,27 @@ impl UndoTable {
         let [was_moved, was_changed] =
             [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
         format!(
-            "SELECT holdfast_row, l.ctid AS holdfast_place, coalesce(a.holdfast_group, b.holdfast_group) AS holdfast_group,
-  CASE WHEN b.holdfast_copies IS NULL THEN 'delete' WHEN l.ctid IS NULL THEN 'insert' ELSE 'update' END AS holdfast_action,
-  CASE WHEN {was_moved} THEN '{MOVED_SINCE}'
-    WHEN {was_deleted} AND l.ctid IS NOT NULL AND a.holdfast_copies IS NOT NULL AND ({is_other_row}) THEN 'it was deleted since, and a row with its key was inserted'
-    WHEN {was_changed} THEN '{CHANGED_BETWEEN}'
-    WHEN {is_stale} AND ({merges} OR {live} = {after}) THEN '{STALE}'
-    WHEN l.ctid IS NULL THEN CASE WHEN a.holdfast_copies IS NOT NULL OR {was_deleted} THEN 'it was deleted since' END
-    WHEN a.holdfast_copies IS NULL THEN CASE WHEN NOT ({is_back}) THEN '{KEY_TAKEN}' END
-    WHEN {was_repaired} THEN '{REPAIRED}'
-    WHEN {merges} AND b.holdfast_copies IS NOT NULL OR {live} = {after} THEN NULL
-    WHEN b.holdfast_copies IS NOT NULL AND {} THEN 'other columns were changed since'
-    ELSE 'it was changed again' END AS holdfast_conflict,
-  {}
-FROM {}
-WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
-  WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} ELSE {is_due} END",
-            self.are_set_as("a."),
-            values.join(",\n  "),
-            self.join_live(),
+            include_str!("checks/compare_by_key.sql"),
+            was_moved = was_moved,
+            MOVED_SINCE = MOVED_SINCE,
+            was_deleted = was_deleted,
+            is_other_row = is_other_row,
+            was_changed = was_changed,
+            CHANGED_BETWEEN = CHANGED_BETWEEN,
+            is_stale = is_stale,
+            merges = merges,
+            live = live,
+            after = after,
+            STALE = STALE,
+            is_back = is_back,
+            KEY_TAKEN = KEY_TAKEN,
+            was_repaired = was_repaired,
+            REPAIRED = REPAIRED,
+            has_wrong_values = self.are_set_as("a."),
+            final_values = values.join(",\n  "),
+            joined_rows = self.join_live(),
+            before = before,
+            is_due = is_due
         )
     }
 
@@ -387,28 +389,16 @@ WHERE CASE WHEN {was_moved} THEN true WHEN b.holdfast_copies IS NULL THEN l.ctid
             }
         });
         format!(
-            "WITH staged AS (SELECT holdfast_row, coalesce(b.holdfast_copies, 0) AS holdfast_before, coalesce(a.holdfast_copies, 0) AS holdfast_after, {} AS holdfast_other_change,
-  coalesce(a.holdfast_other_change, b.holdfast_other_change) & {ADDED_SINCE} <> 0 AS holdfast_added_since, {} FROM {}),
-live AS (SELECT s.holdfast_row, l.ctid AS holdfast_place, row_number() OVER (PARTITION BY s.holdfast_row) AS holdfast_copy
-  FROM ONLY {table} l JOIN staged s ON {} = {}),
-counted AS (SELECT s.*, coalesce(n.copies, 0) AS holdfast_live FROM staged s
-  LEFT JOIN (SELECT holdfast_row, count(*) AS copies FROM live GROUP BY 1) n USING (holdfast_row))
-SELECT c.holdfast_row, l.holdfast_place, 0 AS holdfast_group,
-  CASE WHEN holdfast_live < holdfast_before THEN 'insert' WHEN holdfast_live > holdfast_before AND holdfast_live <= holdfast_after THEN 'delete' END AS holdfast_action,
-  CASE WHEN holdfast_live <> holdfast_after THEN 'such rows were added or removed since' WHEN holdfast_other_change THEN '{CHANGED_BETWEEN}'
-    WHEN holdfast_added_since AND (SELECT bool_or(holdfast_added_since) IS NOT false FROM staged WHERE holdfast_before > holdfast_after)
-    THEN 'such rows were added and removed since' END AS holdfast_conflict,
-  {}
-FROM counted c CROSS JOIN generate_series(least(holdfast_live, holdfast_before) + 1,
-  greatest(holdfast_live, holdfast_before) + (holdfast_live = holdfast_before)::int) AS holdfast_number
-LEFT JOIN live l ON (l.holdfast_row, l.holdfast_copy) = (c.holdfast_row, holdfast_number)
-WHERE EXISTS (SELECT FROM counted WHERE holdfast_live <> holdfast_before)",
-            has_other_change(OtherChange::ChangedBetween),
-            either.collect::<Vec<_>>().join(", "),
-            self.join_sides(),
-            self.text_of_live(),
-            text_of("s.", self.names()),
-            values.collect::<Vec<_>>().join(", "),
+            include_str!("checks/compare_by_content.sql"),
+            was_changed = has_other_change(OtherChange::ChangedBetween),
+            ADDED_SINCE = ADDED_SINCE,
+            staged_values = either.collect::<Vec<_>>().join(", "),
+            both_sides = self.join_sides(),
+            table = table,
+            live_text = self.text_of_live(),
+            staged_text = text_of("s.", self.names()),
+            CHANGED_BETWEEN = CHANGED_BETWEEN,
+            final_values = values.collect::<Vec<_>>().join(", ")
         )
     }
 }

@@ -459,18 +459,11 @@ impl UndoComparison<'_> {
     /// their own: the server accepts `ORDER BY` on any range, and only fails when it compares two bounds.
     async fn list_range_subtypes(&self, type_name: &str) -> Result<Vec<String>, Fault> {
         let sql = format!(
-            "WITH RECURSIVE part(oid, is_subtype) AS (SELECT {}::pg_catalog.regtype::pg_catalog.oid, false
-               UNION SELECT i.oid, i.is_subtype FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid,
-               LATERAL (VALUES (t.typelem, false), (t.typbasetype, false)
-                 UNION SELECT atttypid, false FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0
-                 UNION SELECT rngsubtype, true FROM pg_catalog.pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
-               ) AS i(oid, is_subtype))
-             SELECT pg_catalog.format_type(t.oid, NULL) FROM part AS p JOIN pg_catalog.pg_type AS t ON t.oid = p.oid
-             WHERE p.is_subtype AND t.typcategory IN ('A', 'C')",
-            literal(type_name)
+            include_str!("comparison/range_subtypes.sql"),
+            type_name = literal(type_name)
         );
         let rows = query_rows(self.session, "cannot read the type of a key", &sql).await?;
-        Ok(rows.iter().map(|row| row.text(0)).collect())
+        Ok(rows.iter().map(|row| row.text("subtype")).collect())
     }
 
     /// Returns `None` if no row has a mark, or is left out.

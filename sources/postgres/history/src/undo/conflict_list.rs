@@ -68,12 +68,12 @@ pub(super) async fn add_conflicts(
             continue;
         }
         let sql = format!(
-            "SELECT {}, {}, holdfast_applies, holdfast_merged, holdfast_row FROM ({}) t WHERE holdfast_row > {} ORDER BY holdfast_row LIMIT {}",
-            spelling.spell(&table.row_name()),
-            spelling.spell("holdfast_conflict"),
-            table.select_conflicts(work),
-            position.saturating_sub(start),
-            limit + 1 - plan.conflicts.len()
+            include_str!("conflict_list/page.sql"),
+            row_name = spelling.spell(&table.row_name()),
+            reason = spelling.spell("holdfast_conflict"),
+            conflicts = table.select_conflicts(work),
+            after = position.saturating_sub(start),
+            limit = limit + 1 - plan.conflicts.len()
         );
         for row in ask(session, &sql).await? {
             if plan.conflicts.len() == limit || bytes > PAGE_BYTES {
@@ -82,14 +82,14 @@ pub(super) async fn add_conflicts(
             }
             let conflict = Conflict {
                 table: table.live.name.to_string(),
-                key: shorten(row.text(0)),
-                reason: shorten(row.text(1)),
-                is_overwritten: row.flag(2),
-                is_merged: row.flag(3),
+                key: shorten(row.text("row_name")),
+                reason: shorten(row.text("reason")),
+                is_overwritten: row.flag("is_overwritten"),
+                is_merged: row.flag("is_merged"),
             };
             bytes +=
                 conflict.table.len() + conflict.key.len() + conflict.reason.len() + FRAME_BYTES;
-            position = start + row.number::<u64>(4)?;
+            position = start + row.number::<u64>("row_number")?;
             plan.conflicts.push(conflict);
         }
     }

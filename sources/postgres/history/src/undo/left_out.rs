@@ -12,12 +12,7 @@ use super::{UndoTable, UndoWork};
 use crate::patterns::TablePatterns;
 
 /// Pairs each named table with itself, and with every table that it inherits from.
-const ANCESTORS: &str = "WITH RECURSIVE names(oid, schema, name) AS NOT MATERIALIZED (
-    SELECT c.oid, n.nspname::text, c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-), up(schema, name, oid) AS (
-    SELECT schema, name, oid FROM names WHERE (schema, name) IN (SELECT * FROM unnest($1::text[], $2::text[]))
-    UNION SELECT schema, name, inhparent FROM up JOIN pg_inherits ON inhrelid = oid
-) SELECT up.schema, up.name, names.schema, names.name, oid FROM up JOIN names USING (oid)";
+const ANCESTORS: &str = include_str!("left_out/ancestors.sql");
 
 /// The tables with rows that inherit from another.
 const HEIRS: &str = "SELECT n.nspname::text, c.relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -38,9 +33,9 @@ async fn read_ancestors(
     let names: Vec<_> = tables.iter().map(|table| &table.name).collect();
     let rows = session.query(ANCESTORS, &[&schemas, &names]).await?;
     let descents = rows.iter().map(|row| Descent {
-        table: QualifiedName::new(row.get(0), row.get(1)),
-        ancestor: QualifiedName::new(row.get(2), row.get(3)),
-        ancestor_oid: row.get(4),
+        table: QualifiedName::new(row.get("table_schema"), row.get("table_name")),
+        ancestor: QualifiedName::new(row.get("ancestor_schema"), row.get("ancestor_name")),
+        ancestor_oid: row.get("ancestor_oid"),
     });
     Ok(descents.collect())
 }

@@ -10,36 +10,13 @@ use super::live_constraints::{RowRule, RuleIndex, read_indexes, read_row_rules};
 
 /// Selects the table with OID `$1`, or else the table named `$2`.`$3`. An internal trigger without a
 /// constraint counts as a user's, because it is a partition's copy of a user's trigger.
-const TABLE: &str = "SELECT c.oid, n.nspname::text, c.relname::text,
-    ARRAY(SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid)),
-    ARRAY(SELECT tgenabled::text FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0)
-        UNION SELECT ev_enabled::text FROM pg_rewrite WHERE ev_class = c.oid),
-    ARRAY(SELECT it FROM unnest(ARRAY['INSERT', 'UPDATE', 'DELETE']) it WHERE NOT has_table_privilege(c.oid, it)),
-    c.relfilenode,
-    ARRAY(SELECT format('TRIGGER %I', tgname) FROM pg_trigger WHERE tgrelid = c.oid AND (NOT tgisinternal OR tgconstraint = 0) AND tgenabled = 'O'
-        UNION ALL SELECT format('RULE %I', rulename) FROM pg_rewrite WHERE ev_class = c.oid AND ev_enabled = 'O'),
-    pg_has_role(c.relowner, 'USAGE')
-    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind = 'r' AND (c.oid = $1 OR n.nspname = $2 AND c.relname = $3) ORDER BY c.oid <> $1 LIMIT 1";
+const TABLE: &str = include_str!("live_tables/table.sql");
 
 /// Selects the columns of table `$1`. A default that uses a sequence or a user's function gets no expression,
 /// because evaluating it may have effects.
-const COLUMNS: &str = "SELECT attnum, attname::text, atttypid, atttypmod, format_type(atttypid, atttypmod), attnotnull,
-    attgenerated <> '', attidentity = 'a',
-    atthasdef OR attidentity <> '' OR (SELECT typdefault IS NOT NULL FROM pg_type WHERE oid = atttypid),
-    (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef d WHERE (adrelid, adnum) = (attrelid, attnum)
-        AND (attgenerated <> '' OR NOT EXISTS (SELECT FROM pg_depend WHERE classid = d.tableoid AND objid = d.oid
-            AND refclassid IN ('pg_proc'::regclass, 'pg_class'::regclass) AND refobjid <> adrelid))),
-    CASE WHEN atthasmissing THEN array_to_string(attmissingval, '') END,
-    (WITH RECURSIVE bases(oid, typmod, depth) AS (SELECT atttypid, atttypmod, 0
-        UNION ALL SELECT typbasetype, typtypmod, depth + 1 FROM bases JOIN pg_type USING (oid) WHERE typtype = 'd')
-        SELECT format_type(oid, typmod) FROM bases WHERE depth > 0 ORDER BY depth DESC LIMIT 1)
-    FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
+const COLUMNS: &str = include_str!("live_tables/columns.sql");
 
-const SEQUENCES: &str = "SELECT a.attname::text, s.seqrelid::regclass::text, s.seqincrement
-    FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid)
-    WHERE d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.refobjid = ANY ($1) AND d.deptype IN ('a', 'i')
-    AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype)";
+const SEQUENCES: &str = include_str!("live_tables/sequences.sql");
 
 #[derive(Debug)]
 pub(super) struct LiveColumn {
@@ -149,30 +126,33 @@ impl LiveTable {
         else {
             return Ok(None);
         };
-        let (oid, schema, name): (u32, &str, &str) = (row.get(0), row.get(1), row.get(2));
-        let (ancestors, triggers): (Vec<u32>, Vec<&str>) = (row.get(3), row.get(4));
+        let oid: u32 = row.get("oid");
+        let schema: &str = row.get("schema");
+        let name: &str = row.get("name");
+        let ancestors: Vec<u32> = row.get("ancestors");
+        let trigger_modes: Vec<&str> = row.get("trigger_modes");
         let columns = session
             .query(COLUMNS, &[&oid])
             .await?
             .into_iter()
             .map(|row| LiveColumn {
                 column: Column {
-                    attnum: row.get(0),
-                    name: row.get(1),
-                    type_oid: Oid(row.get(2)),
-                    typmod: row.get(3),
-                    type_name: row.get(4),
+                    attnum: row.get("attnum"),
+                    name: row.get("name"),
+                    type_oid: Oid(row.get("type_oid")),
+                    typmod: row.get("typmod"),
+                    type_name: row.get("type_name"),
                     collation: None,
-                    not_null: row.get(5),
+                    not_null: row.get("not_null"),
                     as_text: false,
                 },
-                is_generated: row.get(6),
-                is_fixed: row.get(7),
-                has_default: row.get(8),
-                expression: row.get(9),
-                added_value: row.get(10),
-                base_type: row.get(11),
-                stored_attnum: row.get(0),
+                is_generated: row.get("is_generated"),
+                is_fixed: row.get("is_fixed"),
+                has_default: row.get("has_default"),
+                expression: row.get("expression"),
+                added_value: row.get("added_value"),
+                base_type: row.get("base_type"),
+                stored_attnum: row.get("attnum"),
                 has_returned: false,
                 future_value: None,
             });
@@ -183,21 +163,21 @@ impl LiveTable {
             name: QualifiedName::new(schema, name),
             quoted: qualified(schema, name),
             columns: columns.collect(),
-            file_node: FileNode(row.get(6)),
+            file_node: FileNode(row.get("file_node")),
             indexes: read_indexes(session, oid).await?,
             row_rules: read_row_rules(session, oid).await?,
             sequences: sequences
                 .map(|row| OwnedSequence {
-                    column: row.get(0),
-                    name: row.get(1),
-                    increment: row.get(2),
+                    column: row.get("column_name"),
+                    name: row.get("name"),
+                    increment: row.get("increment"),
                 })
                 .collect(),
             ancestors,
-            triggers: row.get(7),
-            is_owned: row.get(8),
-            has_replica_triggers: triggers.contains(&"A") || triggers.contains(&"R"),
-            missing_privileges: row.get(5),
+            triggers: row.get("triggers"),
+            is_owned: row.get("is_owned"),
+            has_replica_triggers: trigger_modes.contains(&"A") || trigger_modes.contains(&"R"),
+            missing_privileges: row.get("missing_privileges"),
         }))
     }
 

@@ -44,26 +44,19 @@ fn has_third_value(name: &String) -> String {
 fn list_parts(name: &str) -> String {
     let column = quote(name);
     format!(
-        "WITH RECURSIVE holdfast_parts (path, earlier, wrong, live) AS (SELECT ARRAY[]::text[], b.{column}, a.{column}, l.{column}::jsonb
-    UNION ALL SELECT p.path || k.name, p.earlier -> k.name, p.wrong -> k.name, p.live -> k.name FROM holdfast_parts p,
-      LATERAL (SELECT DISTINCT jsonb_object_keys(CASE WHEN {IS_OPENED} THEN coalesce(p.earlier, '{{}}') || p.wrong END)) k (name)
-    WHERE (p.earlier -> k.name)::text IS DISTINCT FROM (p.wrong -> k.name)::text)"
+        include_str!("merge_statements/list_parts.sql"),
+        column = column,
+        IS_OPENED = IS_OPENED
     )
 }
 
 /// Returns the live value of a `jsonb` column with its wrong keys set back, one object after another.
 fn merge_keys(name: &str) -> String {
     format!(
-        "({},
-    holdfast_edits AS MATERIALIZED (SELECT row_number() OVER () AS number, p.path[:cardinality(p.path) - 1] AS path, array_agg(p.path[cardinality(p.path)]) AS names,
-      coalesce(jsonb_object_agg(p.path[cardinality(p.path)], p.earlier) FILTER (WHERE p.earlier IS NOT NULL), '{{}}') AS members
-      FROM holdfast_parts p WHERE {IS_WRONG} GROUP BY 2),
-    holdfast_steps (number, value) AS (SELECT 0::int8, l.{}::jsonb
-      UNION ALL SELECT e.number, CASE WHEN cardinality(e.path) = 0 THEN (s.value - e.names) || e.members ELSE jsonb_set(s.value, e.path, ((s.value #> e.path) - e.names) || e.members) END
-      FROM holdfast_steps s JOIN holdfast_edits e ON e.number = s.number + 1)
-    SELECT s.value FROM holdfast_steps s ORDER BY s.number DESC LIMIT 1)",
-        list_parts(name),
-        quote(name)
+        include_str!("merge_statements/merge_keys.sql"),
+        with_parts = list_parts(name),
+        IS_WRONG = IS_WRONG,
+        column = quote(name)
     )
 }
 
@@ -173,18 +166,14 @@ impl UndoTable {
             .unzip();
         // `OFFSET 0` keeps the server from evaluating the doubts once for each use.
         Some(format!(
-            "CREATE TEMPORARY TABLE {kept} ON COMMIT DROP AS SELECT holdfast_row, {}, array_to_string(holdfast_doubts, ', ') AS holdfast_parts,
-  ARRAY(SELECT d.name FROM unnest(ARRAY[{}]::text[], j.holdfast_doubts) d (name, parts) WHERE d.parts IS NOT NULL) AS holdfast_columns
-FROM (SELECT holdfast_row, {}, ARRAY[{}]::text[] AS holdfast_doubts
-  FROM {} WHERE b.holdfast_copies IS NOT NULL AND (l.ctid IS NOT NULL OR a.holdfast_copies IS NULL) OFFSET 0) j
-WHERE num_nonnulls(VARIADIC holdfast_doubts) > 0
-  AND NOT EXISTS (SELECT FROM {} t WHERE t.holdfast_row = j.holdfast_row AND t.holdfast_conflict IS NOT NULL);\n",
-            list_columns("j.", self.key_names()),
-            names.join(", "),
-            list_columns("b.", self.key_names()),
-            doubts.join(",\n  "),
-            self.join_live(),
-            self.target()
+            include_str!("merge_statements/fill_kept.sql"),
+            kept = kept,
+            key = list_columns("j.", self.key_names()),
+            names = names.join(", "),
+            staged_key = list_columns("b.", self.key_names()),
+            doubts = doubts.join(",\n  "),
+            joined_rows = self.join_live(),
+            target = self.target()
         ))
     }
 }

@@ -162,26 +162,22 @@ pub(super) async fn count_rows(
 ) -> Result<Vec<TableUndo>, Fault> {
     let mut tables = Vec::new();
     for table in &work.tables {
-        let counts = ["insert", "update", "delete"].map(|action| {
-            format!("count(*) FILTER (WHERE holdfast_applies AND holdfast_action = '{action}')")
-        });
         let sql = format!(
-            "SELECT {}, (SELECT count(*) FROM ({}) c) FROM {}",
-            counts.join(", "),
-            table.select_conflicts(work),
-            table.target()
+            include_str!("report/counts.sql"),
+            conflicts = table.select_conflicts(work),
+            target = table.target()
         );
         for row in ask(session, &sql).await? {
             let rows = RowCounts {
-                inserted: row.number(0)?,
-                updated: row.number(1)?,
-                deleted: row.number(2)?,
+                inserted: row.number("inserted")?,
+                updated: row.number("updated")?,
+                deleted: row.number("deleted")?,
                 truncations: 0,
             };
             tables.push(TableUndo {
                 table: table.live.name.to_string(),
                 rows,
-                conflicts: row.number(3)?,
+                conflicts: row.number("conflicts")?,
                 samples: Vec::new(),
             });
         }
@@ -312,19 +308,19 @@ impl UndoTable {
             )
         };
         let sql = format!(
-            "SELECT {}, {}, {} FROM (SELECT * FROM {} WHERE holdfast_applies AND holdfast_action = '{}' ORDER BY holdfast_row LIMIT {SAMPLES_PER_ACTION}) t
-            LEFT JOIN ONLY {} l ON l.ctid = t.holdfast_place ORDER BY holdfast_row",
-            spelling.spell(&self.row_name()),
-            values("l"),
-            values("t"),
-            self.target(),
-            kind.as_str(),
-            self.live.quoted
+            include_str!("report/samples.sql"),
+            row_name = spelling.spell(&self.row_name()),
+            live_values = values("l"),
+            target_values = values("t"),
+            target = self.target(),
+            action = kind.as_str(),
+            SAMPLES_PER_ACTION = SAMPLES_PER_ACTION,
+            table = self.live.quoted
         );
         let read = |row: TextRow| {
             let [live, target]: [Vec<Option<String>>; 2] = [
-                from_json(row.text(1).as_bytes())?,
-                from_json(row.text(2).as_bytes())?,
+                from_json(row.text("live_values").as_bytes())?,
+                from_json(row.text("target_values").as_bytes())?,
             ];
             let columns = self
                 .names()
@@ -341,7 +337,7 @@ impl UndoTable {
                 });
             Ok(RowDifference {
                 kind,
-                key: shorten(row.text(0)),
+                key: shorten(row.text("row_name")),
                 columns: columns
                     .filter(|change| change.before != change.after)
                     .collect(),

@@ -198,13 +198,14 @@ impl UndoTable {
             ("min", "<=")
         };
         format!(
-            "SELECT {furthest}({}) INTO holdfast_count FROM {} WHERE holdfast_applies AND holdfast_action = 'insert';
-IF holdfast_count IS NOT NULL AND (pg_sequence_last_value({name}) {is_past} holdfast_count) IS NOT TRUE THEN
-  IF (holdfast_count - nextval({name})) / {increment} > {MAX_SEQUENCE_STEPS} THEN PERFORM setval({name}, holdfast_count);
-  ELSE PERFORM nextval({name}) FROM generate_series(1, (holdfast_count - currval({name})) / {increment}); END IF;
-END IF;\n",
-            quote(&sequence.column),
-            self.target()
+            include_str!("writes/advance_sequence.sql"),
+            furthest = furthest,
+            column = quote(&sequence.column),
+            target = self.target(),
+            name = name,
+            is_past = is_past,
+            increment = increment,
+            MAX_SEQUENCE_STEPS = MAX_SEQUENCE_STEPS
         )
     }
 }

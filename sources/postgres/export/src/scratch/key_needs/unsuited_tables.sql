@@ -1,5 +1,5 @@
 -- The tables that a statement needs whole, whatever its plan shows.
-SELECT n.nspname, c.relname
+SELECT n.nspname AS schema, c.relname AS name
 FROM pg_catalog.pg_class AS c
 JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.relkind = 'r'
