@@ -80,13 +80,7 @@ impl<'a> TableStretches<'a> {
 
     /// Whether the stretches cover a range of commits without a gap.
     pub(crate) fn cover(&self, commits: &Range<WalPosition>) -> bool {
-        let mut reached = commits.start;
-        for stretch in &self.0 {
-            if stretch.commits.start <= reached {
-                reached = reached.max(stretch.commits.end);
-            }
-        }
-        commits.end <= reached
+        is_covered(commits, self.0.iter().map(|stretch| &stretch.commits))
     }
 
     /// Adds other stretches of the table, and trims all stretches so that they do not overlap.
@@ -347,5 +341,43 @@ impl TableStretch<'_> {
             trails = history.read_lines(window, &request, trails).await?;
         }
         Box::pin(trails.finish(history, &self.base)).await
+    }
+}
+
+/// Whether `ranges`, which are sorted by their starts, cover `commits` without a gap.
+fn is_covered<'a>(
+    commits: &Range<WalPosition>,
+    ranges: impl IntoIterator<Item = &'a Range<WalPosition>>,
+) -> bool {
+    let mut reached = commits.start;
+    for range in ranges {
+        if range.start <= reached {
+            reached = reached.max(range.end);
+        }
+    }
+    commits.end <= reached
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_missing_commit_is_a_gap() {
+        let to_commits = |range: Range<u64>| WalPosition(range.start)..WalPosition(range.end);
+        for (ranges, expected) in [
+            ([10..15, 15..20], true),
+            ([0..30, 12..14], true),
+            ([11..15, 15..20], false),
+            ([10..15, 16..20], false),
+            ([10..15, 15..19], false),
+        ] {
+            let ranges = ranges.map(to_commits);
+            assert_eq!(
+                is_covered(&to_commits(10..20), &ranges),
+                expected,
+                "{ranges:?}"
+            );
+        }
     }
 }

@@ -36,7 +36,12 @@ pub(crate) async fn read_all<S: RowSink>(
         tuples.collect::<Result<Vec<_>, _>>()
     };
     let items = table.read(RowForms::counting(), chain.layer_reader, split);
-    let take = |sink: &mut S, rows: Vec<Tuple>| rows.into_iter().try_for_each(|row| sink.take(row));
+    let take = |sink: &mut S, rows: Vec<Tuple>| {
+        for row in rows {
+            sink.take(row)?;
+        }
+        Ok(())
+    };
     fill(chain.scratch_dirs.env(), items, sink, take).await
 }
 

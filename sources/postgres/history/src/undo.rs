@@ -10,6 +10,7 @@
 //!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
 
+mod actions;
 mod cells;
 mod checks;
 mod column_repair;
@@ -18,6 +19,7 @@ mod compared_tables;
 mod comparison;
 mod conflict_list;
 mod constraint_checks;
+mod count_rules;
 mod deleted_parents;
 mod departures;
 mod dropped_columns;
@@ -34,6 +36,7 @@ mod merge_statements;
 mod migrations;
 mod moves;
 mod net_steps;
+mod newer_columns;
 mod own_keys;
 mod preparation;
 mod repairs;

@@ -169,22 +169,9 @@ impl<'a> DatabaseHistory<'a> {
 
     /// Describes the parts of a period between the layers whose changes were not kept.
     pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
-        let mut holes: Vec<(Timestamp, Timestamp)> = Vec::new();
-        for (window, next) in self.windows.iter().zip(self.windows.iter().skip(1)) {
-            if window.commits.end >= next.commits.start
-                || next.since <= since
-                || until <= window.until
-            {
-                continue;
-            }
-            match holes.last_mut().filter(|last| last.1 == window.until) {
-                Some(last) => last.1 = next.since,
-                None => holes.push((window.until, next.since)),
-            }
-        }
-        let holes = holes.into_iter();
-        holes
-            .map(|(since, until)| self.describe_hole(since, until))
+        find_holes(&self.windows, since, until)
+            .into_iter()
+            .map(|hole| self.describe_hole(hole.start, hole.end))
             .collect()
     }
 
@@ -236,5 +223,49 @@ fn choose_window(
         until,
         segments,
         courses: None,
+    }
+}
+
+/// Finds the times between `windows` whose changes were not kept, and that overlap a period.
+fn find_holes(
+    windows: &[HistoryWindow],
+    since: Timestamp,
+    until: Timestamp,
+) -> Vec<Range<Timestamp>> {
+    let mut holes: Vec<Range<Timestamp>> = Vec::new();
+    for (window, next) in windows.iter().zip(windows.iter().skip(1)) {
+        let lacks_commits = window.commits.end < next.commits.start;
+        let is_in_period = since < next.since && window.until < until;
+        if !lacks_commits || !is_in_period {
+            continue;
+        }
+        match holes.last_mut() {
+            Some(last) if last.end == window.until => last.end = next.since,
+            _ => holes.push(window.until..next.since),
+        }
+    }
+    holes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adjacent_holes_are_joined_and_those_outside_the_period_are_left_out() {
+        let time = Timestamp::from_micros;
+        let windows =
+            [(0, 10), (10, 15), (20, 20), (30, 35), (40, 50)].map(|(start, end)| HistoryWindow {
+                place: 0,
+                commits: WalPosition(start)..WalPosition(end),
+                since: time(start),
+                until: time(end),
+                segments: None,
+                courses: None,
+            });
+        let find = |since, until| find_holes(&windows, time(since), time(until));
+        assert_eq!(find(0, 50), [time(15)..time(30), time(35)..time(40)]);
+        assert_eq!(find(0, 15), []);
+        assert_eq!(find(30, 35), []);
     }
 }

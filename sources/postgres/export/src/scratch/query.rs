@@ -245,3 +245,19 @@ async fn fetch(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_final_semicolons_are_removed() {
+        for (statement, expected) in [
+            ("SELECT 1; ;\n", "SELECT 1"),
+            ("SELECT ';'", "SELECT ';'"),
+            ("SELECT 1; SELECT 2;", "SELECT 1; SELECT 2"),
+        ] {
+            assert_eq!(without_semicolons(statement), expected);
+        }
+    }
+}

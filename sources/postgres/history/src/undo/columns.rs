@@ -346,3 +346,41 @@ fn fits(stored: &Column, live: &Column, has_same_types: bool) -> bool {
             .zip(integer_bytes(live))
             .is_some_and(|(stored, live)| stored <= live)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::values::number_column;
+    use holdfast_postgres_server::layout::Oid;
+
+    fn make_column((column_type, typmod): (Type, i32)) -> Column {
+        Column {
+            type_oid: Oid(column_type.oid()),
+            typmod,
+            type_name: format!("{column_type}({typmod})"),
+            ..number_column("value")
+        }
+    }
+
+    #[test]
+    fn a_live_type_must_hold_every_stored_value_unchanged() {
+        for (stored, live, expected) in [
+            ((Type::INT4, -1), (Type::INT8, -1), true),
+            ((Type::INT8, -1), (Type::INT4, -1), false),
+            ((Type::INT4, -1), (Type::TEXT, -1), false),
+            ((Type::VARCHAR, 10), (Type::VARCHAR, 20), true),
+            ((Type::VARCHAR, 20), (Type::VARCHAR, 10), false),
+            ((Type::VARCHAR, -1), (Type::VARCHAR, 10), false),
+            ((Type::VARCHAR, 10), (Type::TEXT, -1), true),
+            ((Type::NUMERIC, 10), (Type::NUMERIC, -1), true),
+            ((Type::NUMERIC, 10), (Type::NUMERIC, 20), false),
+        ] {
+            let [stored, live] = [stored, live].map(make_column);
+            assert_eq!(
+                fits(&stored, &live, true),
+                expected,
+                "{stored:?} in {live:?}"
+            );
+        }
+    }
+}

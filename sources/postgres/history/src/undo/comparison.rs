@@ -331,24 +331,7 @@ impl UndoComparison<'_> {
         if let Some(last) = changes.find_last_layout()? {
             live.claim_returned_columns(self.history, last);
         }
-        let mut labels = LabelChanges::default();
-        let mut stamp = None;
-        if let Some(time) = stored.point_time {
-            stamp = stored.history.find_stamp_before(time, layout.oid).await?;
-        }
-        let stamped = stamp.as_ref().map(|stamp| &stamp.labels).or(stored.labels);
-        if let Some(stamped) = stamped
-            && live.is_original
-        {
-            labels = LabelChanges::find(
-                self.session,
-                stored.history,
-                layout.oid,
-                stamped,
-                stored.has_one_stamp,
-            )
-            .await?;
-        }
+        let labels = self.find_label_changes(&stored, &live).await?;
         let ComparedRows {
             mut columns,
             difference,
@@ -406,6 +389,33 @@ impl UndoComparison<'_> {
                 TableChanges::Lost(lost) => lost.has_rows,
             },
         })
+    }
+
+    /// Finds the enum labels that were renamed since the rows were stored. Labels are followed by their OIDs, so
+    /// this only works in the table that was backed up.
+    async fn find_label_changes(
+        &self,
+        stored: &StoredTable<'_>,
+        live: &LiveTable,
+    ) -> Result<LabelChanges, Fault> {
+        let table = stored.layout.oid;
+        let stamp = match stored.point_time {
+            Some(time) => stored.history.find_stamp_before(time, table).await?,
+            None => None,
+        };
+        match stamp.as_ref().map(|stamp| &stamp.labels).or(stored.labels) {
+            Some(stamped) if live.is_original => {
+                LabelChanges::find(
+                    self.session,
+                    stored.history,
+                    table,
+                    stamped,
+                    stored.has_one_stamp,
+                )
+                .await
+            }
+            _ => Ok(LabelChanges::default()),
+        }
     }
 
     /// Refuses a key or a unique column that the server [cannot compare](is_undefined_function).

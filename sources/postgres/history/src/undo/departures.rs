@@ -148,3 +148,28 @@ pub(super) fn describe_unseen(
         "{first}; a row that got another key in that time counts as deleted, and one that took its key counts as the same row, also if it was written after an earlier undo"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_counts_after_the_first_change_and_a_deletion_after_the_last() {
+        for (moved, deleted, expected) in [
+            (5, 15, OtherChange::None),
+            (15, 0, OtherChange::MovedSince),
+            (0, 25, OtherChange::DeletedSince),
+            (15, 25, OtherChange::MovedSince),
+        ] {
+            let departure = Departure {
+                moved: WalPosition(moved),
+                deleted: WalPosition(deleted),
+            };
+            assert_eq!(
+                departure.judge(WalPosition(10), WalPosition(20)),
+                expected,
+                "{departure:?}"
+            );
+        }
+    }
+}

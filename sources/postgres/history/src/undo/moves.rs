@@ -206,10 +206,15 @@ impl RowMoves {
         let is_own = |transaction: &Transaction| commits.has(transaction.commit);
         let mut moves =
             read_leavings(history, tables, &commits.range, &is_own, Self::default()).await?;
-        for number in 0..moves.leaders.len() {
-            moves.leaders[number] = moves.find_leader(number);
-        }
+        moves.flatten();
         Ok(moves)
+    }
+
+    /// Points every key directly at its leader, as [`Self::find_group`] requires.
+    fn flatten(&mut self) {
+        for number in 0..self.leaders.len() {
+            self.leaders[number] = self.find_leader(number);
+        }
     }
 
     /// Returns the leader of a key's group. A new key forms a group of its own.
@@ -258,5 +263,27 @@ impl LeavingSink for RowMoves {
         let to = self.add_key(to);
         self.leaders[to] = from;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_moves_connect_form_one_group() {
+        let table = Oid(1);
+        let make_key = |id: u8| Key::join(&[Some(&[id])]).expect("a key");
+        let mut moves = RowMoves::default();
+        for (from, to) in [(1, 2), (3, 4), (5, 6), (2, 3)] {
+            let leaving = Leaving::Move {
+                from: (table, make_key(from)),
+                to: (table, make_key(to)),
+            };
+            moves.take(leaving, WalPosition::ZERO).expect("a move");
+        }
+        moves.flatten();
+        let groups = [1, 2, 3, 4, 5, 6, 7].map(|id| moves.find_group(table, &make_key(id)));
+        assert_eq!(groups, [1, 1, 1, 1, 5, 5, 0]);
     }
 }

@@ -184,12 +184,7 @@ impl NetSteps {
             if group > 0 && net.sides[1].is_none() && net.sides[0].is_none() {
                 net.sides[1] = net.contested.take().map(|row| (row, 1));
             }
-            let other_change = match departure.judge(first, last) {
-                OtherChange::MovedSince if group == 0 => OtherChange::MovedSince,
-                OtherChange::DeletedSince if net.sides[1].is_some() => OtherChange::DeletedSince,
-                _ if net.was_changed_between => OtherChange::ChangedBetween,
-                _ => OtherChange::None,
-            };
+            let other_change = net.choose_mark(departure.judge(first, last), group > 0);
             let mut marks = RowMarks {
                 group,
                 other_change,
@@ -223,6 +218,19 @@ struct NetStep {
     contested: Option<Tuple>,
     /// The places of the columns whose earlier values may have built on wrong ones.
     rewritten: ColumnSet,
+}
+
+impl NetStep {
+    /// Chooses the row's mark, given the mark that the later departures from its key suggest.
+    fn choose_mark(&self, departure: OtherChange, is_in_group: bool) -> OtherChange {
+        let has_row_after = self.sides[1].is_some();
+        match departure {
+            OtherChange::MovedSince if !is_in_group => OtherChange::MovedSince,
+            OtherChange::DeletedSince if has_row_after => OtherChange::DeletedSince,
+            _ if self.was_changed_between => OtherChange::ChangedBetween,
+            _ => OtherChange::None,
+        }
+    }
 }
 
 /// Reads the next entry of a key, with its commit.
@@ -411,6 +419,26 @@ mod tests {
             "{before}>{after}{}",
             if net.was_changed_between { "!" } else { "" }
         )
+    }
+
+    #[test]
+    fn a_departure_of_the_row_itself_outranks_a_change_in_between() {
+        use OtherChange::{ChangedBetween, DeletedSince, MovedSince};
+        let row = Tuple::build([Field::Null].into_iter()).expect("a row");
+        for (departure, is_in_group, has_row_after, expected) in [
+            (MovedSince, false, true, MovedSince),
+            (MovedSince, true, true, ChangedBetween),
+            (DeletedSince, false, true, DeletedSince),
+            (DeletedSince, false, false, ChangedBetween),
+        ] {
+            let net = NetStep {
+                sides: [None, has_row_after.then(|| (row.clone(), 1))],
+                was_changed_between: true,
+                contested: None,
+                rewritten: ColumnSet::default(),
+            };
+            assert_eq!(net.choose_mark(departure, is_in_group), expected);
+        }
     }
 
     #[test]

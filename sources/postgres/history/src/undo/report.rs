@@ -11,6 +11,7 @@ use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::conflict_list::add_conflicts;
 use super::live_constraints::RuleIndex;
+use super::newer_columns::{ColumnFill, NewerColumn};
 use super::staging::text_of;
 use super::triggers::TriggerMode;
 use super::writes::UndoAction;
@@ -119,34 +120,37 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
         };
         let needs_triggers = keys.any(|key| key.child.columns.contains(name))
             || table.live.indexes.iter().any(is_deferred);
-        if (new.has_default || new.added_value.is_some())
-            && needs_triggers
-            && work.silences_triggers()
-        {
-            plan.blockers.push(format!("a constraint on the new column {name} of {own} can only be checked if triggers fire: let them"));
-        } else if new.added_value.is_some() {
-            plan.notes.push(format!(
-                "column {name} of {own} is new: rows that come back get the value that it was added with"
-            ));
-        } else if new.column.not_null && !new.has_default {
-            // A default is no remedy for a returned column: the undo of the drop would take the default for a
-            // later write.
-            let remedy = if table
-                .returned_columns
-                .iter()
-                .any(|column| column.name == *name)
-            {
-                "drop its NOT NULL until the rows have their values"
-            } else {
-                "give it a default"
-            };
-            plan.blockers.push(format!(
-                "column {name} of {own} is new, and has neither a default nor nulls: {remedy}"
-            ));
-        } else {
-            plan.notes.push(format!(
+        let column = NewerColumn {
+            not_null: new.column.not_null,
+            has_default: new.has_default,
+            has_added_value: new.added_value.is_some(),
+            has_skipped_constraint: needs_triggers && work.silences_triggers(),
+        };
+        match column.choose_fill() {
+            ColumnFill::AddedValue => plan.notes.push(format!(
+                "column {name} of {own} is new: \
+                 rows that come back get the value that it was added with"
+            )),
+            ColumnFill::Default => plan.notes.push(format!(
                 "column {name} of {own} is new: rows that come back get its default"
-            ));
+            )),
+            ColumnFill::NeedsTriggers => plan.blockers.push(format!(
+                "a constraint on the new column {name} of {own} \
+                 can only be checked if triggers fire: let them"
+            )),
+            ColumnFill::NeedsValue => {
+                // A default is no remedy for a returned column: the undo of the drop would take the default for
+                // a later write.
+                let mut returned = table.returned_columns.iter();
+                let remedy = if returned.any(|column| column.name == *name) {
+                    "drop its NOT NULL until the rows have their values"
+                } else {
+                    "give it a default"
+                };
+                plan.blockers.push(format!(
+                    "column {name} of {own} is new, and has neither a default nor nulls: {remedy}"
+                ));
+            }
         }
     }
 }

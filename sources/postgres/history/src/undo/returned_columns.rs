@@ -13,6 +13,17 @@ use super::columns::ColumnMatch;
 use super::live_tables::{LiveColumn, LiveTable};
 use crate::chains::JoinedHistory;
 
+/// Whether a new column continues the dropped column of the same name. `presence` says for each layout of the
+/// table, oldest first, whether it has the old and the new column.
+///
+/// The table must have had neither column for some time. A column that took the name at once is a replacement,
+/// and may have another meaning.
+fn is_added_again(presence: impl Iterator<Item = [bool; 2]>) -> bool {
+    presence
+        .skip_while(|[has_old, _]| !has_old)
+        .any(|[has_old, has_new]| !has_old && !has_new)
+}
+
 impl LiveTable {
     /// Lets each column that was added again take the values of the dropped one. `stored` is the table after the
     /// undone changes.
@@ -21,7 +32,6 @@ impl LiveTable {
             return;
         }
         for old in &stored.columns {
-            let has_old = |layout: &Layout| layout.column(old.attnum).is_some();
             let namesake = self
                 .columns
                 .iter_mut()
@@ -29,15 +39,13 @@ impl LiveTable {
             let Some(own) = namesake else {
                 continue;
             };
-            let has_new = |layout: &Layout| layout.column(own.column.attnum).is_some();
-            // The table must have had neither column for some time. A column that took the name at once is a
-            // replacement, and may have another meaning.
-            let had_neither = history
+            let attnums = [old.attnum, own.column.attnum];
+            let presence = history
                 .list_layouts()
                 .filter(|layout| layout.oid == stored.oid)
-                .skip_while(|layout| !has_old(layout))
-                .any(|layout| !has_old(layout) && !has_new(layout));
-            if had_neither && !has_new(stored) && !own.is_generated {
+                .map(|layout| attnums.map(|attnum| layout.column(attnum).is_some()));
+            let is_stored = stored.column(own.column.attnum).is_some();
+            if is_added_again(presence) && !is_stored && !own.is_generated {
                 own.stored_attnum = old.attnum;
                 own.has_returned = true;
             }
@@ -136,5 +144,26 @@ impl UndoTable {
             )
         };
         self.returned_columns.iter().map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_column_that_takes_the_name_at_once_is_a_replacement() {
+        for (layouts, expected) in [
+            ("old - new", true),
+            ("old -", true),
+            ("old new", false),
+            ("old old+new new", false),
+            ("- old new", false),
+        ] {
+            let presence = layouts
+                .split(' ')
+                .map(|layout| ["old", "new"].map(|column| layout.contains(column)));
+            assert_eq!(is_added_again(presence), expected, "{layouts}");
+        }
     }
 }

@@ -277,3 +277,59 @@ impl UndoTable {
         Ok(!ask(session, &sql).await?.is_empty())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::values::number_column;
+    use holdfast_postgres_log::changes::ChangePosition;
+    use holdfast_postgres_server::tuple::Field;
+
+    /// Deletes a row with the value `old`, and inserts `inserted` under its key. The migration is commit 10.
+    fn is_revived([deletion, insertion]: [u64; 2], inserted: &str, is_compared: bool) -> bool {
+        let columns = [number_column("value")];
+        let key = Key::join(&[Some(b"key")]).expect("a key");
+        let make_row = |value: &str| KeyedRow {
+            key: key.clone(),
+            row: Tuple::build([Field::Value(value.as_bytes())].into_iter()).expect("a row"),
+        };
+        let mut rows = RevivedRows {
+            migration: WalPosition(10),
+            ..RevivedRows::default()
+        };
+        if is_compared {
+            rows.compared.insert(columns[0].attnum);
+        }
+        for (commit, old, new) in [
+            (deletion, Some("old"), None),
+            (insertion, None, Some(inserted)),
+        ] {
+            let step = RowStep {
+                position: ChangePosition::start_of(WalPosition(commit)),
+                old: old.map(make_row),
+                new: new.map(make_row),
+                is_truncation: false,
+                copies: 0,
+            };
+            rows.add_step(step, &columns);
+        }
+        rows.fates.get(&key) == Some(&Fate::Revived(WalPosition(deletion)))
+    }
+
+    #[test]
+    fn a_row_is_revived_if_it_returns_unchanged_after_the_migration() {
+        for (commits, inserted, is_compared, expected) in [
+            ([11, 12], "old", true, true),
+            ([11, 12], "new", true, false),
+            ([11, 12], "old", false, false),
+            ([9, 12], "old", false, true),
+            ([8, 9], "old", true, false),
+        ] {
+            assert_eq!(
+                is_revived(commits, inserted, is_compared),
+                expected,
+                "{commits:?} {inserted}"
+            );
+        }
+    }
+}

@@ -448,3 +448,19 @@ impl UndoWork {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_index_is_built_concurrently_unless_it_is_partitioned() {
+        assert_eq!(
+            avoid_index_lock("CREATE UNIQUE INDEX i ON t (a);"),
+            "CREATE UNIQUE INDEX CONCURRENTLY i ON t (a);"
+        );
+        for sql in ["CREATE INDEX i ON ONLY t (a);", "DROP INDEX i;"] {
+            assert_eq!(avoid_index_lock(sql), sql);
+        }
+    }
+}

@@ -17,6 +17,7 @@ use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::count_rules::{CountsBetweenStates, explains_difference};
 use super::migrations::list_retyped;
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
@@ -64,21 +65,15 @@ pub(super) struct TablePair<'a> {
 impl TablePair<'_> {
     /// Says why a difference cannot be that of the transaction alone, if so.
     pub(super) fn check_counts(&self, found: RowCounts) -> Option<String> {
-        let own = self.expected?;
-        let fits = match own.truncations {
-            0 if self.only_deleted => found.deleted == own.deleted && found.updated == 0,
-            0 => {
-                found.updated + found.deleted <= own.updated + own.deleted
-                    && found.inserted + own.deleted == found.deleted + own.inserted
-            }
-            _ => true,
-        };
+        if explains_difference(self.expected?, found, self.only_deleted) {
+            return None;
+        }
         let why = if self.is_exact {
             "its stored rows do not match the numbers that the log has for the transaction"
         } else {
             "the log lacks its rows, and other changes at about that time hide which they were"
         };
-        (!fits).then(|| why.to_owned())
+        Some(why.to_owned())
     }
 
     /// Lists the numbers of the columns whose values a rewrite may have changed between the states.
@@ -313,19 +308,25 @@ impl<'a> UndoneChanges<'a> {
             };
             let around = others.tables.get(&pair.name.to_string());
             let [earlier, later] = around.copied().unwrap_or_default();
-            let all = earlier.zip(later, u64::saturating_add);
+            let counts = CountsBetweenStates {
+                earlier,
+                undone: own,
+                later,
+                has_lines: has_all_lines && pair.relations()?[0].layout.is_multiset(),
+            };
             pair.expected = Some(own);
-            pair.is_emptied = own.truncations > 0 && own.inserted == 0 && earlier.weight() == 0;
-            // The states alone miss a row that came and went between them.
-            let has_lines = has_all_lines && pair.relations()?[0].layout.is_multiset();
-            pair.only_deleted =
-                own.weight() == own.deleted && all.weight() == all.inserted && !has_lines;
-            let mut is_clear =
-                is_known && (all.weight() == 0 || pair.is_emptied || pair.only_deleted);
+            pair.is_emptied = counts.is_emptied();
+            pair.only_deleted = counts.is_only_deletion();
+            let mut is_clear = is_known && counts.are_states_enough();
             if is_known && !is_clear {
                 let layout = &pair.relations()?[0].layout;
-                let finding =
-                    OwnKeys::find(history, layout, [&before, &after], transaction, [own, all]);
+                let finding = OwnKeys::find(
+                    history,
+                    layout,
+                    [&before, &after],
+                    transaction,
+                    [own, counts.sum_others()],
+                );
                 if let Some(keys) = Box::pin(finding).await? {
                     if keys.shared > 0 {
                         pair.expected = None;
@@ -405,6 +406,16 @@ impl<'a> UndoneChanges<'a> {
         if self.refused.is_empty() {
             return Ok(());
         }
+        self.pair_widened(histories, since, until).await
+    }
+
+    /// Pairs the refused tables in the whole states around a period, if those states are near enough.
+    async fn pair_widened(
+        &mut self,
+        histories: [&'a DatabaseHistory<'a>; 2],
+        since: Timestamp,
+        until: Timestamp,
+    ) -> Result<(), Fault> {
         let [before, _] = histories[0]
             .find_whole_states(&|state| state.time > since)
             .await?;

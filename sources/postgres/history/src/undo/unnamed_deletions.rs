@@ -337,6 +337,36 @@ struct RemovalCounts {
     of_parents: u64,
 }
 
+/// Decides which removed rows count for the undone transactions. Returns `None` if the numbers of rows and lines
+/// contradict each other.
+fn attribute_removals(lines: &UnnamedLines, counts: &RemovalCounts) -> Option<OwnRemovals> {
+    if let Some(truncation) = lines.truncation {
+        if lines.own.last() != Some(&truncation.position) {
+            return None;
+        }
+        // Each row that others removed before the truncation looks as if the truncation had removed it.
+        return Some(OwnRemovals {
+            is_by_parents: false,
+            surplus: truncation.others.checked_sub(counts.truncated_updates)?,
+        });
+    }
+    let own_lines = lines.own.len() as u64;
+    if counts.removals + counts.updates != own_lines + lines.others {
+        return None;
+    }
+    let own_removals = own_lines - counts.own_updates;
+    let is_by_parents = own_removals < counts.possible && own_removals <= counts.of_parents;
+    let candidates = if is_by_parents {
+        counts.of_parents
+    } else {
+        counts.possible
+    };
+    Some(OwnRemovals {
+        is_by_parents,
+        surplus: candidates.checked_sub(own_removals)?,
+    })
+}
+
 impl SortedRows {
     /// Decides which rows the undone transactions have removed. Blocking.
     pub(super) fn find_own_removals(
@@ -365,30 +395,10 @@ impl SortedRows {
             }
             Ok(())
         })?;
-        let own_lines = self.lines.own.len() as u64;
-        let own = own_lines - counts.own_updates;
-        let surplus = match truncation {
-            _ if !is_explained => None,
-            Some(line) if self.lines.own.last() == Some(&line.position) => {
-                line.others.checked_sub(counts.truncated_updates)
-            }
-            None if counts.removals + counts.updates == own_lines + self.lines.others => {
-                counts.possible.checked_sub(own)
-            }
-            _ => None,
-        };
-        let Some(surplus) = surplus else {
-            return Ok(Unavailable(UNEXPLAINED.to_owned()));
-        };
-        let is_by_parents = truncation.is_none() && surplus > 0 && own <= counts.of_parents;
-        Ok(Available(OwnRemovals {
-            is_by_parents,
-            surplus: if is_by_parents {
-                counts.of_parents - own
-            } else {
-                surplus
-            },
-        }))
+        Ok(match attribute_removals(&self.lines, &counts) {
+            Some(own) if is_explained => Available(own),
+            _ => Unavailable(UNEXPLAINED.to_owned()),
+        })
     }
 
     /// Passes on the changes of the undone transactions, those of one row in their order. Blocking.
@@ -583,5 +593,77 @@ fn make_keyed(key: &Key, row: &Tuple) -> KeyedRow {
     KeyedRow {
         key: key.clone(),
         row: row.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The undone transactions have two lines, and other transactions have three.
+    fn list_lines() -> UnnamedLines {
+        UnnamedLines {
+            own: [1, 2]
+                .map(WalPosition)
+                .map(ChangePosition::start_of)
+                .to_vec(),
+            others: 3,
+            ..UnnamedLines::default()
+        }
+    }
+
+    #[test]
+    fn parents_narrow_the_removed_rows_only_if_they_explain_every_line() {
+        let all = |surplus| {
+            Some(OwnRemovals {
+                is_by_parents: false,
+                surplus,
+            })
+        };
+        let children = |surplus| {
+            Some(OwnRemovals {
+                is_by_parents: true,
+                surplus,
+            })
+        };
+        for (removals, possible, of_parents, expected) in [
+            (5, 2, 2, all(0)),
+            (5, 5, 1, all(3)),
+            (5, 5, 2, children(0)),
+            (5, 5, 3, children(1)),
+            (5, 1, 0, None),
+            (4, 2, 2, None),
+        ] {
+            let counts = RemovalCounts {
+                removals,
+                possible,
+                of_parents,
+                ..RemovalCounts::default()
+            };
+            assert_eq!(
+                attribute_removals(&list_lines(), &counts),
+                expected,
+                "{counts:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_truncation_must_be_the_last_undone_line() {
+        let counts = RemovalCounts {
+            truncated_updates: 1,
+            ..RemovalCounts::default()
+        };
+        for (place, surplus) in [(0, None), (1, Some(2))] {
+            let mut lines = list_lines();
+            lines.truncation = Some(Truncation {
+                position: lines.own[place],
+                others: 3,
+            });
+            assert_eq!(
+                attribute_removals(&lines, &counts).map(|removals| removals.surplus),
+                surplus
+            );
+        }
     }
 }

@@ -6,6 +6,7 @@
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_types::{fail_point, undo::OnConflict};
 
+use super::actions::ActionFacts;
 use super::checks::make_block;
 use super::constraint_checks::WRITTEN;
 use super::live_tables::OwnedSequence;
@@ -46,20 +47,19 @@ impl UndoAction {
 }
 
 impl UndoTable {
-    /// Whether any target row can have an action. If not, the statement is left out, so that the role does
-    /// not need its privilege.
+    /// Whether any target row can have an action.
     pub(super) fn may(&self, action: UndoAction, work: &UndoWork) -> bool {
-        let counts = self.difference.counts;
-        let overwrites = work.on_conflict == OnConflict::Overwrite;
+        let facts = ActionFacts {
+            counts: self.difference.counts,
+            has_key: self.columns.has_key(),
+            has_whole_rows: self.has_whole_rows,
+            overwrites: work.on_conflict == OnConflict::Overwrite,
+            replaces_rows: self.replaces_rows(work),
+        };
         match action {
-            UndoAction::Delete => counts.inserted > 0 || overwrites && !self.columns.has_key(),
-            UndoAction::Update => {
-                self.columns.has_key() && (counts.updated > 0 || self.replaces_rows(work))
-            }
-            UndoAction::Insert => {
-                let revives = counts.updated > 0 && self.has_whole_rows;
-                counts.deleted > 0 || overwrites && (revives || !self.columns.has_key())
-            }
+            UndoAction::Delete => facts.may_delete(),
+            UndoAction::Update => facts.may_update(),
+            UndoAction::Insert => facts.may_insert(),
         }
     }
 

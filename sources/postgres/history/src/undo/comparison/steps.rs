@@ -2,7 +2,6 @@
 
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_types::changes::RowCounts;
 use holdfast_types::undo::OnConflict;
 use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use crate::same_values::SameValues;
 use crate::stretches::TableStretch;
 use crate::undo::UndoTable;
 use crate::undo::columns::ColumnMatch;
+use crate::undo::count_rules::explains_steps;
 use crate::undo::deleted_parents::{DeletedParents, list_references};
 use crate::undo::live_constraints::read_foreign_keys;
 use crate::undo::live_tables::LiveTable;
@@ -93,17 +93,9 @@ impl UndoComparison<'_> {
             let adding = move |_| net.add(&trails, &projection).map(|()| net);
             net = target.scratch.blocking(adding).await?;
         }
-        let found = net.counts;
-        let fits = |own: RowCounts| {
-            if has_key {
-                (own.inserted, own.updated, own.deleted)
-                    == (found.inserted, found.updated, found.deleted)
-            } else {
-                own.inserted + found.deleted == own.deleted + found.inserted
-                    && own.inserted <= found.inserted
-            }
-        };
-        if !steps.expected.is_none_or(fits) {
+        if let Some(logged) = steps.expected
+            && !explains_steps(logged, net.counts, has_key)
+        {
             let why =
                 "its stored rows do not match the numbers that the log has for the transactions";
             return Err(why.to_owned().into());
