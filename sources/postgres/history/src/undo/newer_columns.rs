@@ -37,9 +37,22 @@ impl NewerColumn {
     }
 }
 
+/// Whether a table with the columns `attnums` has dropped a column that is older than column `attnum`. The server
+/// never reuses a column's number, so a drop leaves a gap.
+pub(super) fn follows_dropped_column(attnum: i16, attnums: &[i16]) -> bool {
+    (1..attnum).any(|older| !attnums.contains(&older))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_gap_before_a_column_shows_that_it_may_have_been_added_again() {
+        assert!(follows_dropped_column(4, &[1, 3, 4]));
+        assert!(!follows_dropped_column(3, &[1, 2, 3]));
+        assert!(!follows_dropped_column(2, &[1, 2, 4]));
+    }
 
     #[test]
     fn a_row_gets_what_the_older_rows_got_unless_a_constraint_is_at_risk() {
