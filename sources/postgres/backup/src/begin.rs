@@ -117,7 +117,10 @@ async fn plan(
     let (chosen, closed) = omissions::keep_readable(backup, chosen, &report)?;
     // The parent layer also omits these databases, so nothing needs the WAL that their slots
     // retain.
-    for database in closed.iter().filter(|it| !parents.contains_key(&it.oid)) {
+    for database in closed
+        .iter()
+        .filter(|database| !parents.contains_key(&database.oid))
+    {
         let names = member.hold_names(backup.hold, database.oid)?;
         hold::drop_slot(session, &names.slot).await?;
     }
@@ -212,7 +215,10 @@ fn note_provider_databases(present: &[Database], chosen: &[Database], backup: &L
 }
 
 fn note_frozen_templates(present: &[Database], backup: &LoggedBackup) {
-    for database in present.iter().filter(|it| it.is_frozen_template()) {
+    for database in present
+        .iter()
+        .filter(|database| database.is_frozen_template())
+    {
         backup.notes.add(format!(
             "database {} is not in the backup: it is a template that accepts no connections",
             database.name.escape_debug()
@@ -329,8 +335,8 @@ fn covered(
     let own = report
         .databases
         .iter()
-        .filter(|it| it.name == database.name);
-    let relations = own.flat_map(|it| it.covered(&backup.target));
+        .filter(|checked| checked.name == database.name);
+    let relations = own.flat_map(|checked| checked.covered(&backup.target));
     relations.map(RelationSize::from).collect()
 }
 
@@ -367,7 +373,7 @@ fn plan_snapshots(
             continue;
         };
         relations.extend(named);
-        let bytes = read.iter().map(|it| it.total_bytes).sum();
+        let bytes = read.iter().map(|relation| relation.total_bytes).sum();
         let mut plan = database_plan(backup, database, identity, None);
         plan.is_exact = is_exact;
         plan.covered = by_number(backup, database, layouts());
@@ -542,7 +548,9 @@ async fn start(
         continues_alone: false,
     };
     let cut_ones = with_spans(&seen, member.limits.small_relation);
-    let spanned = seen.iter().filter(|it| cut_ones.contains(&it.layout.oid));
+    let spanned = seen
+        .iter()
+        .filter(|relation| cut_ones.contains(&relation.layout.oid));
     let spanned: Vec<&RelationSize> = spanned.collect();
     let bytes = spanned.iter().map(|relation| relation.total_bytes).sum();
     let cutter = SpanCutter::new(member, backup, &session, database.oid, start, bytes).await?;
@@ -565,15 +573,20 @@ async fn start(
             cut_ones.len() - cuts.len()
         ));
     }
-    let cut_ones: BTreeSet<Oid> = cuts.iter().map(|(it, _)| it.layout.oid).collect();
+    let cut_ones: BTreeSet<Oid> = cuts
+        .iter()
+        .map(|(relation, _)| relation.layout.oid)
+        .collect();
     relations.retain(|named| !cut_ones.contains(&split_relation_id(named.relation.id).1));
     relations.extend(cuts.into_iter().map(|(_, cut)| cut));
     let system = (identity.system_id, identity.timeline);
     let whole = seen.iter();
     let whole: Vec<&RelationSize> = whole
-        .filter(|it| !cut_ones.contains(&it.layout.oid))
+        .filter(|relation| !cut_ones.contains(&relation.layout.oid))
         .collect();
-    let read = whole.iter().filter(|it| it.layout.handling.has_rows());
+    let read = whole
+        .iter()
+        .filter(|relation| relation.layout.handling.has_rows());
     let bytes = read.map(|relation| relation.total_bytes).sum();
     let mut plan = database_plan(backup, database, system, Some(log));
     let whole = whole.iter().map(|relation| &relation.layout);

@@ -34,7 +34,7 @@ pub(crate) async fn check(
         finds_owners: scope.is_some(),
         ..Request::default()
     };
-    let names = scope.into_iter().flat_map(|it| &it.databases);
+    let names = scope.into_iter().flat_map(|scope| &scope.databases);
     let names = Vec::from_iter(names.map(String::as_str));
     let chosen = (!names.is_empty()).then_some(names.as_slice());
     let report = preflight::check(env, dsn, chosen, &request).await?;

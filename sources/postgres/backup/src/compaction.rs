@@ -51,8 +51,9 @@ pub(crate) async fn compact(
     let mut state = DatabaseState::new(read_part(layer_reader, oid).await?);
     // A relation that the last layer has in full has no changes to merge.
     let entries = state.newest()?.catalog.relations.iter();
-    let merged = entries.filter(|it| it.content == Content::Base || it.content.continues());
-    state.resolve_part(&merged.map(|it| it.layout.oid).collect())?;
+    let merged =
+        entries.filter(|entry| entry.content == Content::Base || entry.content.continues());
+    state.resolve_part(&merged.map(|entry| entry.layout.oid).collect())?;
     (compaction.steps).begin("reading the rows that changed", 0, 0);
     let scratch = member.scratch_dirs.take().await?;
     let merging = LayerMerge {
@@ -66,8 +67,11 @@ pub(crate) async fn compact(
     (compaction.steps).begin("writing the merged layer", 0, 0);
     let mut catalog = merging.catalog()?;
     let mut read = merging.rewrite(&mut catalog, layer_writer).await?;
-    let rebuilt = state.relations.iter().filter(|it| merging.is_rebuilt(it));
-    let rebuilt = BTreeSet::from_iter(rebuilt.map(|it| it.layout.oid));
+    let rebuilt = state
+        .relations
+        .iter()
+        .filter(|relation| merging.is_rebuilt(relation));
+    let rebuilt = BTreeSet::from_iter(rebuilt.map(|relation| relation.layout.oid));
     let writer = EntryWriter::new(
         merging.changes.rows().rows(),
         EntryForm::Final,
@@ -155,7 +159,7 @@ impl LayerMerge<'_> {
             unplanned: Vec::new(),
             mismatches: layers
                 .iter()
-                .flat_map(|it| it.catalog.mismatches.clone())
+                .flat_map(|layer| layer.catalog.mismatches.clone())
                 .collect(),
             ..newest.clone()
         })
@@ -216,7 +220,7 @@ impl LayerMerge<'_> {
         });
         let mut rows = items.try_filter_map(|item| {
             future::ready(match item {
-                TableItem::Rows(bytes, _) => Ok(Some(bytes).filter(|it| !it.is_empty())),
+                TableItem::Rows(bytes, _) => Ok(Some(bytes).filter(|bytes| !bytes.is_empty())),
                 // A new copy would hide a difference.
                 TableItem::End(checked) => checked.map(|_| None),
             })
@@ -233,7 +237,7 @@ impl LayerMerge<'_> {
             if bytes > 0 {
                 let blocks = small
                     .into_iter()
-                    .map(|it| block_of(it, layout.columns.len()));
+                    .map(|rows| block_of(rows, layout.columns.len()));
                 let blocks = blocks.collect::<Result<_, Fault>>()?;
                 let object = shared.relation(layout.oid, blocks, layer_writer).await?;
                 entry.content = Content::Shared { object };

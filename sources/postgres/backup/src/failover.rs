@@ -68,7 +68,7 @@ pub(crate) async fn follow_promotion(
     let log = plan
         .log
         .as_mut()
-        .filter(|it| it.continues_alone && backup.log.is_some());
+        .filter(|log| log.continues_alone && backup.log.is_some());
     let parent = DatabaseCatalog::find(&backup.parent, plan.database)?;
     let Some((log, parent)) = log.zip(parent) else {
         return Ok(false);

@@ -278,7 +278,7 @@ impl Follower {
         let mut is_new = self.removals.lock().add(removal_ends);
         for table in unusable {
             let earlier = self.unusable.lock().insert(table, end);
-            is_new |= earlier.is_none_or(|it| it <= self.base.catalog.end);
+            is_new |= earlier.is_none_or(|earlier_end| earlier_end <= self.base.catalog.end);
         }
         if is_new {
             self.spoilt_until = Some(clock(session).await?);
@@ -543,7 +543,9 @@ impl LogFollower for Follower {
     }
 
     fn is_still_at(&self, point: &CompletePoint) -> bool {
-        self.idle.as_ref().is_some_and(|it| it.has_state_of(point))
+        self.idle
+            .as_ref()
+            .is_some_and(|idle| idle.has_state_of(point))
     }
 
     async fn rest(&mut self, pause: BoxFuture<'_, ()>) -> Result<(), Fault> {

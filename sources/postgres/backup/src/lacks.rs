@@ -17,7 +17,12 @@ pub(crate) fn list(
     tool: CheckFinding,
     may_create_databases: bool,
 ) -> Vec<Lack> {
-    let mut lacks = Vec::from_iter(report.findings.iter().filter_map(|it| read(it, None)));
+    let mut lacks = Vec::from_iter(
+        report
+            .findings
+            .iter()
+            .filter_map(|finding| read(finding, None)),
+    );
     if tool.level == CheckLevel::Blocks {
         lacks.push(Lack {
             need: Need::Backup,
@@ -39,18 +44,20 @@ pub(crate) fn list(
     }
     let mut scanned = Vec::new();
     for database in &report.databases {
-        let findings = database
-            .findings
-            .iter()
-            .chain(database.relations.iter().flat_map(|it| &it.findings));
-        lacks.extend(findings.filter_map(|it| read(it, Some(&database.name))));
+        let findings = database.findings.iter().chain(
+            database
+                .relations
+                .iter()
+                .flat_map(|relation| &relation.findings),
+        );
+        lacks.extend(findings.filter_map(|finding| read(finding, Some(&database.name))));
         let is_scanned = |handling| matches!(handling, Handling::Whole(reason) if ![WholeReason::SnapshotMode, WholeReason::ExtensionConfiguration].contains(&reason));
         scanned.extend(
             database
                 .relations
                 .iter()
-                .filter(|it| is_scanned(it.layout.handling))
-                .map(|it| (&database.name, it)),
+                .filter(|relation| is_scanned(relation.layout.handling))
+                .map(|relation| (&database.name, relation)),
         );
     }
     scanned.sort_by_key(|(_, relation)| Reverse(relation.bytes));
@@ -68,18 +75,18 @@ pub(crate) fn list(
                 .findings
                 .iter()
                 .rev()
-                .find_map(|it| it.remedy.clone()),
+                .find_map(|finding| finding.remedy.clone()),
         }
     }));
     let mut seen = BTreeSet::new();
-    lacks.retain(|it| {
-        it.need == Need::FollowedTable
+    lacks.retain(|lack| {
+        lack.need == Need::FollowedTable
             || seen.insert((
-                it.database.clone(),
-                it.remedy.clone().unwrap_or(it.what.clone()),
+                lack.database.clone(),
+                lack.remedy.clone().unwrap_or(lack.what.clone()),
             ))
     });
-    lacks.sort_by_key(|it| it.need);
+    lacks.sort_by_key(|lack| lack.need);
     lacks.truncate(MAX_LACKS);
     lacks
 }

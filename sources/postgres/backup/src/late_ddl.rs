@@ -91,7 +91,7 @@ pub(crate) async fn check_names(then: &Session, now: &Session) -> Result<(), Fau
     let (old, new) = try_join!(names(then, oldest), names(now, oldest))?;
     let mut renamed = old
         .iter()
-        .filter(|(object, name)| new.get(*object).is_some_and(|it| it != *name));
+        .filter(|(object, name)| new.get(*object).is_some_and(|new_name| new_name != *name));
     let Some(((class, oid, part, _), _)) = renamed.next() else {
         return Ok(());
     };

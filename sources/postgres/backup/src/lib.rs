@@ -333,7 +333,7 @@ async fn any_database(member: &PostgresMember) -> Result<Session, Fault> {
     let mut outcome = Session::connect(&member.env, &member.dsn, Purpose::Control).await;
     for other in FALLBACK_DATABASES
         .into_iter()
-        .filter(|it| *it != member.dsn.database)
+        .filter(|name| *name != member.dsn.database)
     {
         match &outcome {
             Err(fault) if fault.code == ErrorCode::NotFound => {}

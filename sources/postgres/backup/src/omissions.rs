@@ -623,7 +623,10 @@ pub(crate) async fn note_unused_exclusions(
         notes.add(format!("{text} excludes nothing: there is no such {what}"));
     };
     for (text, pattern) in exclude.databases.iter().zip(&patterns.databases) {
-        if !present.iter().any(|it| pattern.matches(&[&it.name])) {
+        if !present
+            .iter()
+            .any(|database| pattern.matches(&[&database.name]))
+        {
             tell("database", text);
         }
     }

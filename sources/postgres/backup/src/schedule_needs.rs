@@ -101,11 +101,18 @@ pub(crate) async fn add(
 ) -> Result<(), Fault> {
     let capacity = Capacity::read(session).await?;
     let provider = Provider::find(session).await?;
-    let readable = report.databases.iter().filter(|it| it.obstacle().is_none());
+    let readable = report
+        .databases
+        .iter()
+        .filter(|database| database.obstacle().is_none());
     let databases = i64::try_from(readable.count()).unwrap_or(i64::MAX);
     let followed = if scope.is_followed { databases } else { 0 };
     let lacks = &mut check.lacks;
-    lacks.retain(|lack| !SETTINGS.iter().any(|it| lack.what.starts_with(it)));
+    lacks.retain(|lack| {
+        !SETTINGS
+            .iter()
+            .any(|setting| lack.what.starts_with(setting))
+    });
     if scope.is_followed {
         lacks.extend(check_slots(&capacity, provider, databases));
         check.costs.push(format!(
@@ -140,7 +147,7 @@ pub(crate) async fn add(
     let strays = check
         .holds
         .iter()
-        .filter(|it| !it.active && !it.name.starts_with(&own));
+        .filter(|slot| !slot.active && !slot.name.starts_with(&own));
     lacks.extend(strays.map(|slot| {
         let what = format!(
             "replication slot {}: it retains WAL for another Holdfast; if that one is lost, drop it",
@@ -149,7 +156,7 @@ pub(crate) async fn add(
         let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot.name));
         lack(Need::Safety, what, drop)
     }));
-    lacks.sort_by_key(|it| it.need);
+    lacks.sort_by_key(|lack| lack.need);
     Ok(())
 }
 
@@ -259,7 +266,12 @@ fn check_connections(
 /// Checks the locks of the schemas that can be dumped at once, for backups and for one point. A quarter
 /// of the lock table stays with the application.
 async fn check_locks(session: &Session, report: &PreflightReport) -> Result<Option<Lack>, Fault> {
-    let mut tables = Vec::from_iter(report.databases.iter().map(|it| it.relations.len()));
+    let mut tables = Vec::from_iter(
+        report
+            .databases
+            .iter()
+            .map(|database| database.relations.len()),
+    );
     tables.sort_unstable();
     let peak: usize = tables.iter().rev().take(SETTLING + 1).sum();
     let peak = i64::try_from(peak).unwrap_or(i64::MAX);
@@ -294,8 +306,14 @@ async fn check_scratch_database(member: &PostgresMember, session: &Session) -> O
 
 /// Finds the owners whose objects the role can neither restore nor repair.
 fn check_owners(report: &PreflightReport) -> Vec<Lack> {
-    let owners = BTreeSet::from_iter(report.databases.iter().flat_map(|it| &it.foreign_owners));
-    let (superusers, others): (Vec<_>, Vec<_>) = owners.into_iter().partition(|it| it.is_superuser);
+    let owners = BTreeSet::from_iter(
+        report
+            .databases
+            .iter()
+            .flat_map(|database| &database.foreign_owners),
+    );
+    let (superusers, others): (Vec<_>, Vec<_>) =
+        owners.into_iter().partition(|owner| owner.is_superuser);
     let role = &report.role;
     let describe = |names: &[&str]| {
         format!(
@@ -305,13 +323,13 @@ fn check_owners(report: &PreflightReport) -> Vec<Lack> {
     };
     let mut lacks = Vec::new();
     if !others.is_empty() {
-        let names = Vec::from_iter(others.iter().map(|it| it.name.as_str()));
-        let quoted = Vec::from_iter(names.iter().map(|it| quote(it)));
+        let names = Vec::from_iter(others.iter().map(|owner| owner.name.as_str()));
+        let quoted = Vec::from_iter(names.iter().map(|name| quote(name)));
         let remedy = format!("GRANT {} TO {};", quoted.join(", "), quote(role));
         lacks.push(lack(Need::Restore, describe(&names), remedy));
     }
     if let Some(first) = superusers.first() {
-        let names = Vec::from_iter(superusers.iter().map(|it| it.name.as_str()));
+        let names = Vec::from_iter(superusers.iter().map(|owner| owner.name.as_str()));
         let remedy = format!(
             "keep a second login for restore and undo: name the collection and its key, and add --to postgres://{}@HOST",
             first.name
@@ -342,7 +360,7 @@ mod tests {
         assert_eq!(STOCK.find_max_connections(100), None);
         assert_eq!(check_slots(&STOCK, Provider::Own, 4), []);
         let remedy = check_slots(&STOCK, Provider::Own, 5).remove(0).remedy;
-        assert!(remedy.is_some_and(|it| it.contains("max_replication_slots = 12;")));
+        assert!(remedy.is_some_and(|remedy| remedy.contains("max_replication_slots = 12;")));
     }
 
     #[test]

@@ -282,7 +282,7 @@ async fn settle_database(
             plan.name
         ));
         let unread = std::mem::take(&mut *settling.unread()).into_values();
-        let bad_pages = unread.filter_map(|it| Some((it.layout.oid, it.page?)));
+        let bad_pages = unread.filter_map(|relation| Some((relation.layout.oid, relation.page?)));
         settling.bad_pages.lock().extend(bad_pages);
         tokio::time::sleep(PAUSE).await;
         settling.check().await?;
@@ -429,7 +429,11 @@ impl SettleContext<'_> {
                     fault.message
         ));
                 gathered
-                    .skip_to(&self.member.env, upto, layouts.iter().map(|it| it.oid))
+                    .skip_to(
+                        &self.member.env,
+                        upto,
+                        layouts.iter().map(|layout| layout.oid),
+                    )
                     .await
             }
             collected => collected,
@@ -461,19 +465,24 @@ impl SettleContext<'_> {
                 content: match (layout.handling.has_rows(), is_kept) {
                     (false, _) => Content::Definition,
                     (true, true) if log.is_some_and(|log| log.continues) => {
-                        changes.map_or(Content::Continued, |it| it.content_of(layout.oid))
+                        changes.map_or(Content::Continued, |changes| changes.content_of(layout.oid))
                     }
                     (true, true) => Content::Base,
                     (true, false) => Content::Whole {
                         objects: Vec::new(),
                     },
                 },
-                truncated: truncated.filter(|_| is_kept).map(|it| it.position),
+                truncated: truncated
+                    .filter(|_| is_kept)
+                    .map(|truncation| truncation.position),
                 standing: seen.map_or_else(RelationStamp::default, |seen| RelationStamp {
                     lag: self.find_lag(layout.oid, &seen.standing, before, view.server_version),
                     ..seen.standing.clone()
                 }),
-                equal: self.window.parent_table(layout.oid).and_then(|it| it.equal),
+                equal: self
+                    .window
+                    .parent_table(layout.oid)
+                    .and_then(|table| table.equal),
                 rows: None,
                 row_estimate: None,
                 sum: None,

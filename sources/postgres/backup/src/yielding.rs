@@ -202,7 +202,7 @@ impl<'a> Lookout<'a> {
             }
             wait = Box::pin(self.wait_until_in_the_way(work, earlier)) => wait?,
         };
-        if let Some(dump) = wait.holder.as_ref().filter(|it| work.is_dump(it)) {
+        if let Some(dump) = wait.holder.as_ref().filter(|holder| work.is_dump(holder)) {
             self.cancel(dump.pid).await;
         }
         if work.is_cheap {
@@ -245,7 +245,7 @@ impl<'a> Lookout<'a> {
                 }
                 Err(_) => failures += 1,
             }
-            if let Some(wait) = last.waits.iter().find(|it| work.hinders(it, yields)) {
+            if let Some(wait) = last.waits.iter().find(|wait| work.hinders(wait, yields)) {
                 return Ok(wait.clone());
             }
         }
@@ -265,7 +265,8 @@ impl<'a> Lookout<'a> {
         let rows = session.query(WAITS, &[]).await?;
         last.waits = rows.iter().map(Wait::from_row).collect();
         last.at = Some(now);
-        let wants_own = |it: &Wait| it.holder.is_none() && it.database == session.info().database;
+        let wants_own =
+            |wait: &Wait| wait.holder.is_none() && wait.database == session.info().database;
         if !last.waits.iter().any(wants_own) {
             last.session = Some(session);
         }

@@ -117,7 +117,8 @@ impl HoldPlacer<'_> {
         self.names.publication_for(self.plugin)?;
         let spanned = with_spans(seen, self.member.limits.small_relation);
         let layouts = seen.iter().map(|relation| &relation.layout);
-        let published = layouts.filter(|it| self.backup.keeps_hold || spanned.contains(&it.oid));
+        let published =
+            layouts.filter(|layout| self.backup.keeps_hold || spanned.contains(&layout.oid));
         Some(published.cloned().collect())
     }
 

@@ -62,7 +62,7 @@ impl AlertCandidates {
         let dropped = transaction
             .schema
             .iter()
-            .filter(|(_, it)| **it == SchemaChange::DroppedTable);
+            .filter(|(_, change)| **change == SchemaChange::DroppedTable);
         dropped.for_each(|(table, _)| note(table, None, "dropped"));
     }
 
@@ -88,8 +88,8 @@ impl AlertCandidates {
             }
         }
         let mut found = Vec::from_iter(self.largest.into_values());
-        found.sort_by_key(|(rows, it)| (it.time, rows.map(std::cmp::Reverse)));
-        found.dedup_by_key(|(_, it)| (it.time, it.transaction));
+        found.sort_by_key(|(rows, change)| (change.time, rows.map(std::cmp::Reverse)));
+        found.dedup_by_key(|(_, change)| (change.time, change.transaction));
         let date = |mut change: LargeChange| {
             if change.time == Timestamp::default() {
                 change.time = now;

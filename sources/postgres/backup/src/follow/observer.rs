@@ -155,7 +155,7 @@ impl Observer {
 
     /// Returns the tables that the last round lost, each with its last restorable time.
     pub(crate) fn dropped(&self) -> Vec<(String, Timestamp)> {
-        let name = |it: &RelationState| format!("{}.{}", it.schema, it.name);
+        let name = |relation: &RelationState| format!("{}.{}", relation.schema, relation.name);
         let tables = self.details.dropped.values();
         tables
             .map(|table| (name(&table.relation), table.until))
@@ -318,7 +318,10 @@ impl Observer {
                 // A sequence has the name of its column, which may not be valid UTF-8.
                 name: String::from_utf8_lossy(row.get(2)).into_owned(),
                 is_table: row.get(3),
-                stamp: stamps.relations.remove(&oid).map(|it| it.standing),
+                stamp: stamps
+                    .relations
+                    .remove(&oid)
+                    .map(|stamped| stamped.standing),
             };
             relations.insert(oid, state);
         }
@@ -334,7 +337,9 @@ impl Observer {
         let readable: Vec<_> = listed
             .filter(|facts| facts.schema && facts.select && !facts.is_elsewhere)
             .collect();
-        let directions = readable.iter().map(|it| (it.oid(), it.is_descending()));
+        let directions = readable
+            .iter()
+            .map(|sequence| (sequence.oid(), sequence.is_descending()));
         self.is_descending = directions.collect();
         (self.last_values).retain(|oid, _| self.is_descending.contains_key(oid));
         self.sequences = (readable.iter())

@@ -44,7 +44,8 @@ impl IdleRound {
     pub(super) fn has_state_of(&self, point: &CompletePoint) -> bool {
         let snapshot = self.state.snapshot.parse::<SnapshotIds>().ok();
         point.time >= self.since
-            && PointDetails::decode(&point.details).is_ok_and(|it| Some(it.snapshot) == snapshot)
+            && PointDetails::decode(&point.details)
+                .is_ok_and(|details| Some(details.snapshot) == snapshot)
     }
 }
 
@@ -56,7 +57,8 @@ impl Follower {
         round: &mut LogRound,
     ) -> Result<(), Fault> {
         let snapshot = self.observer.snapshot();
-        let is_same = |it: &StillRounds| it.end == self.position && it.snapshot == snapshot;
+        let is_same =
+            |still: &StillRounds| still.end == self.position && still.snapshot == snapshot;
         let still = self.still.take().filter(is_same);
         // A standby cannot tell an idle primary from a stream that has stalled.
         if !round.is_quiet || round.is_behind || self.must_unpublish || session.info().in_recovery {

@@ -43,7 +43,7 @@ impl Summaries {
         self.rollup.window.end = end;
         let previous = self
             .until
-            .replace(self.until.map_or(until, |it| it.max(until)))?;
+            .replace(self.until.map_or(until, |latest| latest.max(until)))?;
         let next = Rollup {
             window: end..end,
             since: until,

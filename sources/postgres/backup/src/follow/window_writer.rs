@@ -199,7 +199,8 @@ impl WindowWriter<'_> {
         if let Some(last_changes) = &mut self.last_changes {
             last_changes.note(message, self.summary.latest);
         }
-        let is_new = |it: &TransactionSummary| it.commit >= Some(self.window.start.0);
+        let is_new =
+            |transaction: &TransactionSummary| transaction.commit >= Some(self.window.start.0);
         if let Some(counted) = self.counter.count(message)?.filter(is_new) {
             self.summary.alerts.add(&counted);
             self.summary.commits.add(&counted);

@@ -248,7 +248,7 @@ async fn read_catalog(
     relations: Vec<RelationEntry>,
     left_out: Omissions,
 ) -> Result<DatabaseCatalog, Fault> {
-    let shapes = read_recorded_shapes(session, relations.iter().map(|it| &it.layout)).await?;
+    let shapes = read_recorded_shapes(session, relations.iter().map(|entry| &entry.layout)).await?;
     Ok(DatabaseCatalog {
         shapes: Some(shapes),
         lacks: BTreeSet::new(),

@@ -42,7 +42,8 @@ impl Sampler {
         tables: &[Layout],
     ) -> Result<BTreeMap<Oid, RowSum>, Fault> {
         self.allowance = MAX_BYTES.min(self.allowance + BYTES_PER_POINT);
-        let (earlier, later) = tables.split_at(tables.partition_point(|it| it.oid <= self.last));
+        let (earlier, later) =
+            tables.split_at(tables.partition_point(|table| table.oid <= self.last));
         let mut sums = BTreeMap::new();
         for layout in later.iter().chain(earlier).take(TABLES) {
             self.last = layout.oid;

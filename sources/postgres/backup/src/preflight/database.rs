@@ -255,7 +255,9 @@ async fn sequences(
     report: &mut DatabaseReport,
 ) -> Result<(), Fault> {
     let covered = report.covered(target);
-    let tables: BTreeSet<String> = covered.map(|it| it.layout.display_name()).collect();
+    let tables: BTreeSet<String> = covered
+        .map(|relation| relation.layout.display_name())
+        .collect();
     let target = TargetIndex::of(target);
     for facts in sequences::list(session).await? {
         let own = TableName {

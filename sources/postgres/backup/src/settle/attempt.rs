@@ -322,7 +322,7 @@ impl<'a> Attempt<'a> {
         let database = settling.plan.name.as_str();
         self.omitted.report(notes, database)?;
         Box::pin(settling.report_unseen(view, &self.omitted)).await?;
-        if view.sequences.iter().any(|it| it.is_unknown) {
+        if view.sequences.iter().any(|sequence| sequence.is_unknown) {
             settling.note_lack("sequences");
         }
         report_unknown_sequences(
@@ -367,7 +367,7 @@ impl<'a> Attempt<'a> {
         for entry in catalog
             .relations
             .iter_mut()
-            .filter(|it| it.content.is_whole())
+            .filter(|entry| entry.content.is_whole())
         {
             entry.equal = Some(end);
         }
@@ -492,7 +492,8 @@ async fn write_changed_rows(
     // The page ranges of a table that nobody wrote to are the server's own rows.
     let end = catalog.layer_end();
     for entry in &mut catalog.relations {
-        let is_unchanged = entry.truncated.is_none() && entry.changes.is_none_or(|it| it.rows == 0);
+        let is_unchanged =
+            entry.truncated.is_none() && entry.changes.is_none_or(|changes| changes.rows == 0);
         if entry.content == Content::Base && is_unchanged {
             entry.equal = Some(end);
         }

@@ -344,15 +344,22 @@ impl SettleContext<'_> {
         let (logged, outweighed) = self.find_outweighed(logged, &rest).await?;
         replaced.extend(outweighed);
         let mut doubted = doubts.scanned;
-        let untrusted = doubted.iter().filter(|it| it.trust != Trust::Whole);
+        let untrusted = doubted.iter().filter(|table| table.trust != Trust::Whole);
         // Their scans will find the added values.
-        let carried = BTreeMap::from_iter(untrusted.map(|it| (it.now.oid, Vec::new())));
+        let carried = BTreeMap::from_iter(untrusted.map(|table| (table.now.oid, Vec::new())));
 
-        let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, Arc::clone(it))));
+        let now = BTreeMap::from_iter(
+            view.relations
+                .iter()
+                .map(|layout| (layout.oid, Arc::clone(layout))),
+        );
         let env = &self.member.env;
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
-        let directory = self.scratch.blocking(|it| it.part("fixes")).await?;
+        let directory = self
+            .scratch
+            .blocking(|scratch| scratch.part("fixes"))
+            .await?;
         self.backup.steps.begin("reading changed rows again", 0, 0);
         let fixes = Sorter::new(
             KeepVersions::Last,
@@ -435,7 +442,7 @@ impl SettleContext<'_> {
             self.window
                 .planned
                 .get(oid)
-                .is_some_and(|it| it.layout.logs_old_rows())
+                .is_some_and(|planned| planned.layout.logs_old_rows())
         };
         let tables = Vec::from_iter(rest.tallies.keys().copied().filter(logs_old_rows));
         if tables.is_empty() || rest.history.is_some() {
@@ -444,9 +451,9 @@ impl SettleContext<'_> {
         let sizes = system_catalog::sizes(&self.session, &tables).await?;
         let comparing = move || {
             let changes = folded.relations()?;
-            let smaller = sizes
-                .iter()
-                .filter(|(oid, (_, bytes))| changes.get(oid).is_some_and(|it| it.bytes > *bytes));
+            let smaller = sizes.iter().filter(|(oid, (_, bytes))| {
+                changes.get(oid).is_some_and(|range| range.bytes > *bytes)
+            });
             Ok((folded, smaller.map(|(oid, _)| *oid).collect()))
         };
         self.member.env.blocking(comparing).await

@@ -71,8 +71,10 @@ impl SettleContext<'_> {
             let start = gathered.upto();
             // Read the slot first. Whatever it has released was in the collection before.
             let slot = hold::state(&self.session, &log.names.slot).await?;
-            let before = std::mem::replace(&mut confirmed, slot.as_ref().map(|it| it.confirmed));
-            let may_wait = confirmed == before && confirmed.is_some_and(|it| it <= start);
+            let before =
+                std::mem::replace(&mut confirmed, slot.as_ref().map(|slot| slot.confirmed));
+            let may_wait =
+                confirmed == before && confirmed.is_some_and(|position| position <= start);
             let mut segments = Vec::new();
             if !may_wait || waited >= next_listing {
                 segments = collected.segments(database, timeline, start.0).await?;

@@ -159,7 +159,7 @@ impl SettleContext<'_> {
         self.backup
             .steps
             .begin("finding the rows that are gone", 0, 0);
-        let tables = BTreeSet::from_iter(scans.iter().map(|it| it.table.now.oid));
+        let tables = BTreeSet::from_iter(scans.iter().map(|scan| scan.table.now.oid));
         // Without this window's changes, the draft has the parent's rows in the present columns.
         let older = self
             .join_changes(&changes.folded, tables.clone(), Vec::new(), "older")
@@ -204,7 +204,7 @@ impl SettleContext<'_> {
             if let Some(entry) = catalog
                 .relations
                 .iter_mut()
-                .find(|it| it.layout.oid == layout.oid)
+                .find(|entry| entry.layout.oid == layout.oid)
             {
                 entry.content = changes.content_of(layout.oid);
                 entry.rows = u64::try_from(merged.counts.on_server).ok();
@@ -350,11 +350,15 @@ impl SettleContext<'_> {
             let is_unchanged = entry.content == Content::Continued
                 && entry.truncated.is_none()
                 && !changed.contains_key(&oid);
-            let known = self.window.parent_table(oid).and_then(|it| it.sum);
+            let known = self.window.parent_table(oid).and_then(|table| table.sum);
             // On request, the objects themselves are read, which also finds lost ones.
             let known = known.filter(|_| !self.backup.job_options.compare);
-            let is_equal =
-                |sum: &_| is_unchanged && evidence.get(&oid).is_some_and(|it| it.has(sum));
+            let is_equal = |sum: &_| {
+                is_unchanged
+                    && evidence
+                        .get(&oid)
+                        .is_some_and(|on_server| on_server.has(sum))
+            };
             equal.extend(known.filter(is_equal).map(|sum| (oid, sum)));
         }
         let others = evidence.keys().filter(|oid| !equal.contains_key(oid));
@@ -468,7 +472,7 @@ impl SettleContext<'_> {
         let entries = catalog
             .relations
             .iter()
-            .filter(|it| tables.contains(&it.layout.oid));
+            .filter(|entry| tables.contains(&entry.layout.oid));
         let sums = Vec::from_iter(entries.map(sum));
         stream::iter(sums).buffer_unordered(AT_ONCE).collect().await
     }
@@ -485,9 +489,9 @@ impl SettleContext<'_> {
             },
         ) in self.differences.lock().clone()
         {
-            let equal = self.window.parent_table(oid).and_then(|it| it.equal);
+            let equal = self.window.parent_table(oid).and_then(|table| table.equal);
             let table = name.escape_debug();
-            let period = equal.map_or("the chain's start".to_owned(), |it| it.time.to_string());
+            let period = equal.map_or("the chain's start".to_owned(), |end| end.time.to_string());
             let notes = &self.backup.notes;
             match scope {
                 DifferenceScope::Period => notes.warn(format!(
@@ -505,7 +509,7 @@ impl SettleContext<'_> {
                 relation: catalog.relation_id(oid),
                 name,
                 equal: if is_of_carried {
-                    self.window.parent.as_ref().map(|it| it.end)
+                    self.window.parent.as_ref().map(|parent| parent.end)
                 } else {
                     equal
                 },

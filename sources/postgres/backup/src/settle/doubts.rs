@@ -76,7 +76,7 @@ impl SettleContext<'_> {
         let excused = self.excuse_large_tables(&altered, history, view).await?;
         let unfit = self.find_unfit(folded, &excused, view);
         let renamed = self.list_renamed(view);
-        let now = BTreeMap::from_iter(view.relations.iter().map(|it| (it.oid, it)));
+        let now = BTreeMap::from_iter(view.relations.iter().map(|layout| (layout.oid, layout)));
         let is_published = view.stamps.publication == log.publication;
         let must_copy = self.must_copy.lock().clone();
         let mut doubts = Doubts::default();
@@ -93,7 +93,7 @@ impl SettleContext<'_> {
             let truncation = folded.truncated().get(oid);
             let may_hide_keys = stamp.may_hide_key_updates(&then.standing)
                 && history.tally(*oid).has_plain_updates
-                && truncation.is_none_or(|it| it.xid != seen.file_node_xid);
+                && truncation.is_none_or(|truncation| truncation.xid != seen.file_node_xid);
             let name = then.layout.name.as_str();
             let has_stray_namesake = strays.contains(name);
             let has_own_lines = is_published
@@ -141,7 +141,7 @@ impl SettleContext<'_> {
                 doubts.leave_unscanned(&table);
             }
         }
-        let oids = Vec::from_iter(candidates.iter().map(|it| it.now.oid));
+        let oids = Vec::from_iter(candidates.iter().map(|table| table.now.oid));
         let sizes = system_catalog::sizes(&self.session, &oids).await?;
         for table in candidates {
             let oid = table.now.oid;
@@ -197,16 +197,16 @@ impl SettleContext<'_> {
             let now = view.stamps.relations.get(oid);
             now.is_none_or(|now| !now.standing.continues(&then.standing, &then.layout))
         });
-        let renamed = renamed.map(|(_, it)| it.layout.name.as_str());
+        let renamed = renamed.map(|(_, then)| then.layout.name.as_str());
         let copied = self.window.unplanned.iter().filter(|then| {
             let now = view.stamps.relations.get(&then.layout.oid);
             let names = now
-                .and_then(|it| it.standing.named)
+                .and_then(|now| now.standing.named)
                 .zip(then.standing.named);
             names.is_some_and(|(now, then)| !now.has_name_of(&then))
         });
         renamed
-            .chain(copied.map(|it| it.layout.name.as_str()))
+            .chain(copied.map(|then| then.layout.name.as_str()))
             .collect()
     }
 
@@ -220,7 +220,7 @@ impl SettleContext<'_> {
         let planned = self.window.planned.iter();
         let layouts = planned
             .clone()
-            .map(|(oid, it)| (*oid, Arc::clone(&it.layout)));
+            .map(|(oid, then)| (*oid, Arc::clone(&then.layout)));
         let in_snapshot = view.relations.iter().filter_map(|layout| {
             let in_snapshot = SnapshotRelation {
                 layout: Arc::clone(layout),
@@ -243,7 +243,7 @@ impl SettleContext<'_> {
             .window
             .parent
             .as_ref()
-            .and_then(|it| it.definitions.as_ref());
+            .and_then(|parent| parent.definitions.as_ref());
         let both = view.definitions.as_ref().zip(then);
         let changed = both.map(|(now, then)| now.changed_since(then));
         let parts = changed.iter().flatten().filter_map(|key| key.parts());
@@ -265,11 +265,11 @@ impl SettleContext<'_> {
             .window
             .parent
             .as_ref()
-            .and_then(|it| it.snapshot.as_ref());
+            .and_then(|parent| parent.snapshot.as_ref());
         let snapshot = view
             .definitions
             .as_ref()
-            .and_then(|it| it.snapshot.parse::<SnapshotIds>().ok());
+            .and_then(|definitions| definitions.snapshot.parse::<SnapshotIds>().ok());
         before
             .zip(snapshot)
             .is_some_and(|(before, now)| now.is_near(before.xmin))
@@ -292,7 +292,7 @@ impl SettleContext<'_> {
             .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version));
         let then = self.window.planned.get(&table);
         let is_settled = self.window.name_versions.has_all_of(now)
-            && then.is_none_or(|it| it.standing.lag != Some(NameLag::OpenTransaction));
+            && then.is_none_or(|then| then.standing.lag != Some(NameLag::OpenTransaction));
         // Decoding starts after a full backup.
         let is_stale = is_stale && self.window.parent.is_some();
         (is_stale && !is_settled).then_some(NameLag::StaleCache)
@@ -334,9 +334,9 @@ fn may_have_been_renamed(
 /// that of any table with this name.
 fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> BTreeSet<&'a str> {
     let strays = history.unplanned.iter();
-    let strays = strays.filter(|it| it.oid == Oid(0) && !view.has_schema(&it.schema));
+    let strays = strays.filter(|table| table.oid == Oid(0) && !view.has_schema(&table.schema));
     let strays = strays.filter(|_| !fail_point::is_active("trusts-names"));
-    strays.map(|it| it.name.as_str()).collect()
+    strays.map(|table| table.name.as_str()).collect()
 }
 
 /// The versions of the schemas, labels and types that a database's tables had at one moment.
@@ -355,12 +355,13 @@ impl NameVersions {
         stamps
             .relations
             .values()
-            .for_each(|it| all.add(&it.standing));
+            .for_each(|relation| all.add(&relation.standing));
         all
     }
 
     pub(super) fn add(&mut self, stamp: &RelationStamp) {
-        self.schemas.extend(stamp.named.map(|it| it.schema_xid));
+        self.schemas
+            .extend(stamp.named.map(|named| named.schema_xid));
         if let Some(content) = stamp.content {
             self.schema_contents
                 .insert(content.schema.row.meaning, content.schema);

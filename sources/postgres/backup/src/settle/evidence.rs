@@ -45,9 +45,13 @@ impl SettleContext<'_> {
         let Some(parent) = &self.window.parent else {
             return Ok(Evidence::new());
         };
-        let continued =
-            Vec::from_iter(catalog.relations.iter().filter(|it| it.content.continues()));
-        let oids = Vec::from_iter(continued.iter().map(|it| it.layout.oid));
+        let continued = Vec::from_iter(
+            catalog
+                .relations
+                .iter()
+                .filter(|entry| entry.content.continues()),
+        );
+        let oids = Vec::from_iter(continued.iter().map(|entry| entry.layout.oid));
         let sizes = system_catalog::sizes(&self.session, &oids).await?;
         let is_requested = self.backup.job_options.compare;
         // A locked table has no size.
@@ -63,7 +67,9 @@ impl SettleContext<'_> {
         // The next chain would not learn of a later difference. It compares for itself.
         let has_turns = self.backup.job_options.next_full.is_none();
         let turn = choose_turn(
-            candidates.filter(|it| has_turns || it.is_urgent).collect(),
+            candidates
+                .filter(|table| has_turns || table.is_urgent)
+                .collect(),
             parent.allowance,
             catalog.ended_at.since(parent.end.time),
         );
@@ -92,7 +98,7 @@ impl SettleContext<'_> {
             .iter()
             .filter(|entry| !compared_early.contains_key(&entry.layout.oid))
             .filter(|entry| !evidence.contains_key(&entry.layout.oid));
-        let skipped = Vec::from_iter(skipped.map(|it| it.layout.display_name()));
+        let skipped = Vec::from_iter(skipped.map(|entry| entry.layout.display_name()));
         if is_requested && !skipped.is_empty() {
             let what = format!(
                 "database {}: not compared, because they were locked, altered or unreadable, or a statement waited for the backup: {}",
@@ -101,8 +107,10 @@ impl SettleContext<'_> {
             );
             self.backup.notes.warn(what);
         }
-        let unread = open.iter().filter(|it| !evidence.contains_key(&it.oid));
-        let refund: u64 = unread.map(|it| view.total_bytes(it)).sum();
+        let unread = open
+            .iter()
+            .filter(|layout| !evidence.contains_key(&layout.oid));
+        let refund: u64 = unread.map(|layout| view.total_bytes(layout)).sum();
         catalog.allowance = turn.allowance + refund;
         Ok(evidence)
     }
@@ -148,7 +156,7 @@ impl SettleContext<'_> {
         if tables.is_empty() {
             return Ok(evidence);
         }
-        let bytes = tables.iter().map(|it| view.total_bytes(it)).sum();
+        let bytes = tables.iter().map(|layout| view.total_bytes(layout)).sum();
         self.backup
             .steps
             .begin("reading tables to compare them", 0, bytes);
@@ -161,9 +169,9 @@ impl SettleContext<'_> {
 
         let small = tables
             .iter()
-            .filter(|it| view.total_bytes(it) <= self.member.limits.small_relation);
-        let small = small.map(|it| (Arc::clone(it), view.forms_of(it)));
-        for group in groups(small, &expressive, |it| view.total_bytes(it)) {
+            .filter(|layout| view.total_bytes(layout) <= self.member.limits.small_relation);
+        let small = small.map(|layout| (Arc::clone(layout), view.forms_of(layout)));
+        for group in groups(small, &expressive, |layout| view.total_bytes(layout)) {
             match self.sum_group(held, view, Arc::new(group)).await {
                 Ok(sums) => evidence.extend(sums),
                 // Its tables are read one by one.
@@ -217,12 +225,12 @@ impl SettleContext<'_> {
         session.execute("COMMIT").await?;
         self.member.idle.give_back(session);
         let rows = group.split(&self.member.env, blocks).await?;
-        let bytes = rows.iter().map(|it| it.sum.bytes.0).sum();
+        let bytes = rows.iter().map(|relation| relation.sum.bytes.0).sum();
         self.pass_throttle(bytes, ReadPatience::Optional).await?;
         let sinks = group
             .relations
             .iter()
-            .map(|it| EvidenceSink::new(Arc::clone(it), view.forms_of(it)));
+            .map(|layout| EvidenceSink::new(Arc::clone(layout), view.forms_of(layout)));
         let sinks = Vec::from_iter(sinks);
         let summing = move || {
             let mut sums = Evidence::new();

@@ -76,19 +76,20 @@ impl DatabaseSnapshot {
                 None => Ok((schema, DatabaseStamps::default())),
             }
         };
-        let relations = system_catalog::read_measuring(&session, settling.plugin(), |it| {
-            !settling.window.tracks(it)
+        let relations = system_catalog::read_measuring(&session, settling.plugin(), |layout| {
+            !settling.window.tracks(layout)
         });
         let (relations, (schema, stamps)) = try_join!(relations, others)?;
         let all = relations.iter().map(|facts| &facts.layout);
         let oids = all
-            .map(|it| ((it.schema.clone(), it.name.clone()), it.oid))
+            .map(|layout| ((layout.schema.clone(), layout.name.clone()), layout.oid))
             .collect();
         let mut sizes = BTreeMap::new();
         let covered = settling.covered(&relations);
         let detached = relations.iter().map(|facts| &facts.layout);
-        let detached = detached
-            .filter(|it| settling.window.known.contains(&it.oid) && !covered.contains(&it.oid));
+        let detached = detached.filter(|layout| {
+            settling.window.known.contains(&layout.oid) && !covered.contains(&layout.oid)
+        });
         let detached: Vec<String> = detached.map(Layout::display_name).collect();
         notes::detached(settling.backup, &settling.plan.name, &detached);
         let relations: Vec<_> = relations
@@ -161,7 +162,10 @@ pub(super) async fn read_stamps(
 impl DatabaseSnapshot {
     /// Gives the relations that the log only names the OIDs that their names have now.
     pub(super) fn identify(&self, unplanned: &mut [UnplannedRelation]) {
-        for relation in unplanned.iter_mut().filter(|it| it.oid == Oid(0)) {
+        for relation in unplanned
+            .iter_mut()
+            .filter(|relation| relation.oid == Oid(0))
+        {
             let name = (relation.schema.clone(), relation.name.clone());
             relation.oid = self.oids.get(&name).copied().unwrap_or_default();
         }

@@ -46,7 +46,7 @@ pub fn must_be_read_whole(
     file_node_xid: u32,
     truncated: Option<&LastTruncation>,
 ) -> bool {
-    let is_explained = truncated.is_some_and(|it| it.xid == file_node_xid)
+    let is_explained = truncated.is_some_and(|truncation| truncation.xid == file_node_xid)
         || fail_point::is_active("trusts-new-files");
     !planned.same_form(in_snapshot)
         || planned.handling != in_snapshot.handling

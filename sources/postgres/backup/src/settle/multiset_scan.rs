@@ -39,12 +39,17 @@ impl SettleContext<'_> {
         };
         // An update removes one row, and adds another.
         let mut changes = 2 * lines;
-        for entry in chain.layers.iter().rev().map_while(|it| it.relation(table)) {
+        for entry in chain
+            .layers
+            .iter()
+            .rev()
+            .map_while(|layer| layer.relation(table))
+        {
             if entry.content.is_whole() {
                 let suitable = changes * ROWS_PER_CHANGE..=MAX_ROWS;
                 return Ok(entry.rows.is_some_and(|rows| suitable.contains(&rows)));
             }
-            changes += entry.changes.map_or(0, |it| it.rows);
+            changes += entry.changes.map_or(0, |stored| stored.rows);
         }
         Ok(false)
     }

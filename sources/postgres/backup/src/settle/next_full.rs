@@ -64,7 +64,12 @@ impl SettleContext<'_> {
         let Some(old) = self.open_chain_at(&end, log).await? else {
             return Ok(());
         };
-        let tables = BTreeSet::from_iter(old.state.relations.iter().map(|it| it.layout.oid));
+        let tables = BTreeSet::from_iter(
+            old.state
+                .relations
+                .iter()
+                .map(|relation| relation.layout.oid),
+        );
         let mut state = DatabaseState::new(vec![LayerCatalog::new(0, end)]);
         state.resolve_part(&tables)?;
         let new = self.open_side(state, full).await?;
@@ -87,7 +92,7 @@ impl SettleContext<'_> {
         log: &'a dyn LogReader,
     ) -> Result<Option<ComparedChain<'a>>, Fault> {
         let chain = self.read_chain().await?;
-        let Some(newest) = chain.layers.last().map(|it| &it.catalog) else {
+        let Some(newest) = chain.layers.last().map(|layer| &layer.catalog) else {
             return Ok(None);
         };
         let is_same_history =
@@ -99,7 +104,10 @@ impl SettleContext<'_> {
         let segments = log
             .segments(database, newest.timeline, newest.end.0)
             .await?;
-        let Some(last) = segments.iter().position(|it| it.end >= full.end.0) else {
+        let Some(last) = segments
+            .iter()
+            .position(|segment| segment.end >= full.end.0)
+        else {
             return Ok(None);
         };
         let reader = ChainReader {
@@ -143,7 +151,9 @@ impl SettleContext<'_> {
     ) -> Result<(), Fault> {
         let shapes = new.state.newest()?.catalog.shapes.as_ref();
         let sum = async |side: &ComparedChain<'_>, table: &SelectedRelation| {
-            let forms = RowForms::new(&table.layout, |it| ValueShape::of_column(it, shapes));
+            let forms = RowForms::new(&table.layout, |column| {
+                ValueShape::of_column(column, shapes)
+            });
             let scratch_dirs = &self.member.scratch_dirs;
             let stored = Some(&side.stored);
             let opening =

@@ -152,7 +152,7 @@ impl ObjectChanges {
         let (first, last) = bounds(page).unwrap_or_default();
         let earlier = self.earlier.partition_point(|oid| *oid <= last);
         let then = BTreeSet::from_iter(self.earlier.drain(..earlier));
-        let now = page.iter().map(|it| it.oid).collect();
+        let now = page.iter().map(|object| object.oid).collect();
         self.changed.extend(then.symmetric_difference(&now));
         // If a page is damaged, reading the objects finds out which.
         let written = session

@@ -90,8 +90,10 @@ impl SettleContext<'_> {
             return Ok(false);
         }
         let present = hold::published(&self.session, &log.names.publication).await?;
-        let is_sound = present.iter().all(|it| it.identified && !it.narrowed);
-        let present: BTreeSet<Oid> = present.iter().map(|it| it.oid).collect();
+        let is_sound = present
+            .iter()
+            .all(|table| table.identified && !table.narrowed);
+        let present: BTreeSet<Oid> = present.iter().map(|table| table.oid).collect();
         let planned = &self.window.planned;
         if !is_sound || !planned.keys().all(|oid| present.contains(oid)) {
             return Ok(false);

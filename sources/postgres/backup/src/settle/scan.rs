@@ -63,7 +63,11 @@ impl SettleContext<'_> {
         doubted.sort_by_key(|table| table.trust == Trust::Whole);
         for table in &doubted {
             let oid = table.now.oid;
-            let Some(entry) = catalog.relations.iter_mut().find(|it| it.layout.oid == oid) else {
+            let Some(entry) = catalog
+                .relations
+                .iter_mut()
+                .find(|entry| entry.layout.oid == oid)
+            else {
                 continue;
             };
             match Box::pin(self.scan(held, view, table, early_tables.get(&oid))).await {
@@ -96,7 +100,7 @@ impl SettleContext<'_> {
             .window
             .parent
             .as_ref()
-            .and_then(|it| it.snapshot.as_ref());
+            .and_then(|parent| parent.snapshot.as_ref());
         let parent = parent.ok_or_else(|| Fault::internal("a scan has no earlier snapshot"))?;
         let layout = &table.now;
         let name = layout.display_name();
@@ -122,7 +126,7 @@ impl SettleContext<'_> {
         } else if layout.is_multiset() {
             let oid = layout.oid;
             let identity = RowIdentity::new(layout, self.plugin(), Some(&view.shapes));
-            let creating = move |it| MultisetRows::new(&it, "server", oid, identity);
+            let creating = move |scratch| MultisetRows::new(&scratch, "server", oid, identity);
             let sink = MultisetSink {
                 layout: Arc::clone(layout),
                 is_recent: is_recent_condition(recent_from),
@@ -141,7 +145,7 @@ impl SettleContext<'_> {
                 recent_from,
                 end: held.lsn(),
                 fold: scratch
-                    .blocking(|it| new_fold(&it, KeepVersions::Last, "server"))
+                    .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "server"))
                     .await?,
             };
             let sink = self.read_ranges(held, view, layout, need, sink).await?;

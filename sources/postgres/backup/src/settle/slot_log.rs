@@ -70,7 +70,7 @@ impl SettleContext<'_> {
         gathered
             .take_window(env, &mut stream, window.clone(), layer_writer)
             .await?;
-        let bad_pages = decoder.map(|it| it.bad_pages).unwrap_or_default();
+        let bad_pages = decoder.map(|decoder| decoder.bad_pages).unwrap_or_default();
         gathered
             .skip_to(env, window.end, bad_pages.keys().copied())
             .await?;

@@ -39,11 +39,11 @@ pub(crate) fn choose_turn(
     saved: u64,
     elapsed: Millis,
 ) -> Turn {
-    let total: u64 = candidates.iter().map(|it| it.bytes).sum();
+    let total: u64 = candidates.iter().map(|table| table.bytes).sum();
     let rate = total.div_ceil(CYCLE.0).min(MAX_RATE);
     let earned = BYTES_PER_LAYER.saturating_add(rate.saturating_mul(elapsed.0));
     let mut allowance = saved.saturating_add(earned).min(total);
-    candidates.sort_by_key(|it| (!it.is_urgent, it.equal, it.bytes));
+    candidates.sort_by_key(|table| (!table.is_urgent, table.equal, table.bytes));
     let mut tables = Vec::new();
     for candidate in candidates {
         if !candidate.is_urgent {
@@ -97,7 +97,7 @@ mod tests {
                 saved = turn.allowance;
                 for table in &mut tables {
                     assert!(
-                        hour - table.equal.map_or(0, |it| it.position) <= 7 * 24,
+                        hour - table.equal.map_or(0, |end| end.position) <= 7 * 24,
                         "{sizes:?}"
                     );
                     if turn.tables.contains(&table.oid) {

@@ -46,7 +46,7 @@ pub(super) async fn leave_out(
         return Err(fault);
     }
     let present = databases(&session).await?;
-    let is_there = present.iter().any(|it| it.oid == plan.database);
+    let is_there = present.iter().any(|database| database.oid == plan.database);
     let why = if is_there {
         fault.message
     } else {

@@ -82,7 +82,7 @@ impl ParentState {
             snapshot: catalog
                 .definitions
                 .as_ref()
-                .and_then(|it| it.snapshot.parse().ok()),
+                .and_then(|definitions| definitions.snapshot.parse().ok()),
             definitions: catalog.definitions.clone(),
             allowance: catalog.allowance,
             tables: tables.collect(),
@@ -131,7 +131,8 @@ impl WindowStart {
             .insert(ParentState::of(&parent))
             .snapshot
             .clone();
-        window.parent_objects = snapshot.map(|it| (std::mem::take(&mut parent.large_objects), it));
+        window.parent_objects =
+            snapshot.map(|snapshot| (std::mem::take(&mut parent.large_objects), snapshot));
         window.parent_schema = ParentSchema::take(&mut parent);
         for entry in parent.relations {
             if !entry.is_only_a_partition {
