@@ -35,7 +35,7 @@ pub(crate) async fn check(
         ..Request::default()
     };
     let names = scope.into_iter().flat_map(|scope| &scope.databases);
-    let names = Vec::from_iter(names.map(String::as_str));
+    let names: Vec<_> = names.map(String::as_str).collect();
     let chosen = (!names.is_empty()).then_some(names.as_slice());
     let report = preflight::check(env, dsn, chosen, &request).await?;
     let major = report.version / 10_000;

@@ -71,7 +71,7 @@ pub(crate) async fn compact(
         .relations
         .iter()
         .filter(|relation| merging.is_rebuilt(relation));
-    let rebuilt = BTreeSet::from_iter(rebuilt.map(|relation| relation.layout.oid));
+    let rebuilt: BTreeSet<_> = rebuilt.map(|relation| relation.layout.oid).collect();
     let writer = EntryWriter::new(
         merging.changes.rows().rows(),
         EntryForm::Final,

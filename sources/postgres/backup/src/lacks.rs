@@ -17,12 +17,11 @@ pub(crate) fn list(
     tool: CheckFinding,
     may_create_databases: bool,
 ) -> Vec<Lack> {
-    let mut lacks = Vec::from_iter(
-        report
-            .findings
-            .iter()
-            .filter_map(|finding| read(finding, None)),
-    );
+    let mut lacks: Vec<_> = report
+        .findings
+        .iter()
+        .filter_map(|finding| read(finding, None))
+        .collect();
     if tool.level == CheckLevel::Blocks {
         lacks.push(Lack {
             need: Need::Backup,

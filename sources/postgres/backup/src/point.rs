@@ -112,7 +112,8 @@ impl DatabasePoints {
             .application_name
             .chars()
             .filter(char::is_ascii_graphic);
-        server.dsn.application_name = format!("{}-point", String::from_iter(own.take(NAME_CHARS)));
+        let shortened: String = own.take(NAME_CHARS).collect();
+        server.dsn.application_name = format!("{shortened}-point");
         Self {
             server,
             request,
@@ -397,7 +398,7 @@ impl DatabasePoints {
         let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
         let pages = (definitions.large_object_pages.iter()).filter(|_| has_large_objects);
         let tables = definitions.scanned.iter().chain(pages);
-        let tables = BTreeMap::from_iter(tables.map(|table| (table.layout.oid, table)));
+        let tables: BTreeMap<_, _> = tables.map(|table| (table.layout.oid, table)).collect();
         self.scanner.keep_only(|oid| tables.contains_key(&oid));
         for (oid, table) in &tables {
             let began = meter.cost();

@@ -266,12 +266,11 @@ fn check_connections(
 /// Checks the locks of the schemas that can be dumped at once, for backups and for one point. A quarter
 /// of the lock table stays with the application.
 async fn check_locks(session: &Session, report: &PreflightReport) -> Result<Option<Lack>, Fault> {
-    let mut tables = Vec::from_iter(
-        report
-            .databases
-            .iter()
-            .map(|database| database.relations.len()),
-    );
+    let mut tables: Vec<_> = report
+        .databases
+        .iter()
+        .map(|database| database.relations.len())
+        .collect();
     tables.sort_unstable();
     let peak: usize = tables.iter().rev().take(SETTLING + 1).sum();
     let peak = i64::try_from(peak).unwrap_or(i64::MAX);
@@ -306,12 +305,11 @@ async fn check_scratch_database(member: &PostgresMember, session: &Session) -> O
 
 /// Finds the owners whose objects the role can neither restore nor repair.
 fn check_owners(report: &PreflightReport) -> Vec<Lack> {
-    let owners = BTreeSet::from_iter(
-        report
-            .databases
-            .iter()
-            .flat_map(|database| &database.foreign_owners),
-    );
+    let owners: BTreeSet<_> = report
+        .databases
+        .iter()
+        .flat_map(|database| &database.foreign_owners)
+        .collect();
     let (superusers, others): (Vec<_>, Vec<_>) =
         owners.into_iter().partition(|owner| owner.is_superuser);
     let role = &report.role;
@@ -323,13 +321,13 @@ fn check_owners(report: &PreflightReport) -> Vec<Lack> {
     };
     let mut lacks = Vec::new();
     if !others.is_empty() {
-        let names = Vec::from_iter(others.iter().map(|owner| owner.name.as_str()));
-        let quoted = Vec::from_iter(names.iter().map(|name| quote(name)));
+        let names: Vec<_> = others.iter().map(|owner| owner.name.as_str()).collect();
+        let quoted: Vec<_> = names.iter().map(|name| quote(name)).collect();
         let remedy = format!("GRANT {} TO {};", quoted.join(", "), quote(role));
         lacks.push(lack(Need::Restore, describe(&names), remedy));
     }
     if let Some(first) = superusers.first() {
-        let names = Vec::from_iter(superusers.iter().map(|owner| owner.name.as_str()));
+        let names: Vec<_> = superusers.iter().map(|owner| owner.name.as_str()).collect();
         let remedy = format!(
             "keep a second login for restore and undo: name the collection and its key, and add --to postgres://{}@HOST",
             first.name

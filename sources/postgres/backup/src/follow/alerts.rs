@@ -73,7 +73,7 @@ impl AlertCandidates {
         now: Timestamp,
     ) -> Result<Vec<LargeChange>, Fault> {
         if let (Some(AlertRule::Percent(share)), false) = (self.rule, self.largest.is_empty()) {
-            let tables = Vec::from_iter(self.largest.keys().cloned());
+            let tables: Vec<_> = self.largest.keys().cloned().collect();
             for row in session.query(ESTIMATES, &[&tables]).await? {
                 let (table, total): (&str, i64) = (row.get(0), row.get(1));
                 let allowed = u64::try_from(total).unwrap_or_default() * u64::from(share) / 100;
@@ -87,7 +87,7 @@ impl AlertCandidates {
                 }
             }
         }
-        let mut found = Vec::from_iter(self.largest.into_values());
+        let mut found: Vec<_> = self.largest.into_values().collect();
         found.sort_by_key(|(rows, change)| (change.time, rows.map(std::cmp::Reverse)));
         found.dedup_by_key(|(_, change)| (change.time, change.transaction));
         let date = |mut change: LargeChange| {

@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn one_quiet_follower_leaves_for_a_busy_one_and_all_leave_for_the_application() {
         let seats = Arc::new(Seats::default());
-        let mut taken = Vec::from_iter(std::iter::from_fn(|| seats.take(FREE)));
+        let mut taken: Vec<_> = std::iter::from_fn(|| seats.take(FREE)).collect();
         assert_eq!(taken.len(), 3);
         let start = Duration::ZERO;
         let later = 2 * QUIET_TIME;

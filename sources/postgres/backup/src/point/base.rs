@@ -115,7 +115,7 @@ impl PointBase {
             .map(|then| marks.changed_since(then));
         let since = low_bits(self.snapshot.xmin).to_string();
         let new_keys = session.query(NEW_KEYS, &[&since]).await?;
-        let new_keys = BTreeSet::from_iter(new_keys.iter().map(|row| Oid(row.get(0))));
+        let new_keys: BTreeSet<_> = new_keys.iter().map(|row| Oid(row.get(0))).collect();
         let sizes = self.measure_tables(session, stamps).await?;
         let limits = self.find_doubts(stamps, &sizes);
         self.doubted.extend(limits.keys());

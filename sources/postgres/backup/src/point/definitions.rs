@@ -88,7 +88,7 @@ impl PointDefinitions {
         let covered = covered_relations(&request.target, &name, &by_number, &relations);
         relations
             .retain(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid));
-        let layouts = Vec::from_iter(relations.iter().map(|facts| &facts.layout));
+        let layouts: Vec<_> = relations.iter().map(|facts| &facts.layout).collect();
 
         let hold = then
             .hold
@@ -202,7 +202,7 @@ async fn find_omitted(
             page: None,
         })
     });
-    let unread = Vec::from_iter(unread);
+    let unread: Vec<_> = unread.collect();
     if !unread.is_empty() {
         omitted.add(session, &request.target, name, unread).await?;
     }

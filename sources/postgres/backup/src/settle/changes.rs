@@ -346,13 +346,13 @@ impl SettleContext<'_> {
         let mut doubted = doubts.scanned;
         let untrusted = doubted.iter().filter(|table| table.trust != Trust::Whole);
         // Their scans will find the added values.
-        let carried = BTreeMap::from_iter(untrusted.map(|table| (table.now.oid, Vec::new())));
+        let carried: BTreeMap<_, _> = untrusted.map(|table| (table.now.oid, Vec::new())).collect();
 
-        let now = BTreeMap::from_iter(
-            view.relations
-                .iter()
-                .map(|layout| (layout.oid, Arc::clone(layout))),
-        );
+        let now: BTreeMap<_, _> = view
+            .relations
+            .iter()
+            .map(|layout| (layout.oid, Arc::clone(layout)))
+            .collect();
         let env = &self.member.env;
         let session = self.member.data(&self.plan.name).await?;
         import(&session, held.id()?).await?;
@@ -444,7 +444,7 @@ impl SettleContext<'_> {
                 .get(oid)
                 .is_some_and(|planned| planned.layout.logs_old_rows())
         };
-        let tables = Vec::from_iter(rest.tallies.keys().copied().filter(logs_old_rows));
+        let tables: Vec<_> = rest.tallies.keys().copied().filter(logs_old_rows).collect();
         if tables.is_empty() || rest.history.is_some() {
             return Ok((folded, Vec::new()));
         }

@@ -159,7 +159,7 @@ impl SettleContext<'_> {
         self.backup
             .steps
             .begin("finding the rows that are gone", 0, 0);
-        let tables = BTreeSet::from_iter(scans.iter().map(|scan| scan.table.now.oid));
+        let tables: BTreeSet<_> = scans.iter().map(|scan| scan.table.now.oid).collect();
         // Without this window's changes, the draft has the parent's rows in the present columns.
         let older = self
             .join_changes(&changes.folded, tables.clone(), Vec::new(), "older")
@@ -362,7 +362,7 @@ impl SettleContext<'_> {
             equal.extend(known.filter(is_equal).map(|sum| (oid, sum)));
         }
         let others = evidence.keys().filter(|oid| !equal.contains_key(oid));
-        let others = BTreeSet::from_iter(others.copied());
+        let others: BTreeSet<_> = others.copied().collect();
         let mut outcomes: BTreeMap<_, _> = equal
             .into_iter()
             .map(|(oid, sum)| (oid, Ok(ComparisonOutcome::Equal(sum))))
@@ -473,7 +473,7 @@ impl SettleContext<'_> {
             .relations
             .iter()
             .filter(|entry| tables.contains(&entry.layout.oid));
-        let sums = Vec::from_iter(entries.map(sum));
+        let sums: Vec<_> = entries.map(sum).collect();
         stream::iter(sums).buffer_unordered(AT_ONCE).collect().await
     }
 

@@ -76,7 +76,11 @@ impl SettleContext<'_> {
         let excused = self.excuse_large_tables(&altered, history, view).await?;
         let unfit = self.find_unfit(folded, &excused, view);
         let renamed = self.list_renamed(view);
-        let now = BTreeMap::from_iter(view.relations.iter().map(|layout| (layout.oid, layout)));
+        let now: BTreeMap<_, _> = view
+            .relations
+            .iter()
+            .map(|layout| (layout.oid, layout))
+            .collect();
         let is_published = view.stamps.publication == log.publication;
         let must_copy = self.must_copy.lock().clone();
         let mut doubts = Doubts::default();
@@ -141,7 +145,7 @@ impl SettleContext<'_> {
                 doubts.leave_unscanned(&table);
             }
         }
-        let oids = Vec::from_iter(candidates.iter().map(|table| table.now.oid));
+        let oids: Vec<_> = candidates.iter().map(|table| table.now.oid).collect();
         let sizes = system_catalog::sizes(&self.session, &oids).await?;
         for table in candidates {
             let oid = table.now.oid;

@@ -45,13 +45,12 @@ impl SettleContext<'_> {
         let Some(parent) = &self.window.parent else {
             return Ok(Evidence::new());
         };
-        let continued = Vec::from_iter(
-            catalog
-                .relations
-                .iter()
-                .filter(|entry| entry.content.continues()),
-        );
-        let oids = Vec::from_iter(continued.iter().map(|entry| entry.layout.oid));
+        let continued: Vec<_> = catalog
+            .relations
+            .iter()
+            .filter(|entry| entry.content.continues())
+            .collect();
+        let oids: Vec<_> = continued.iter().map(|entry| entry.layout.oid).collect();
         let sizes = system_catalog::sizes(&self.session, &oids).await?;
         let is_requested = self.backup.job_options.compare;
         // A locked table has no size.
@@ -98,7 +97,7 @@ impl SettleContext<'_> {
             .iter()
             .filter(|entry| !compared_early.contains_key(&entry.layout.oid))
             .filter(|entry| !evidence.contains_key(&entry.layout.oid));
-        let skipped = Vec::from_iter(skipped.map(|entry| entry.layout.display_name()));
+        let skipped: Vec<_> = skipped.map(|entry| entry.layout.display_name()).collect();
         if is_requested && !skipped.is_empty() {
             let what = format!(
                 "database {}: not compared, because they were locked, altered or unreadable, or a statement waited for the backup: {}",
@@ -231,7 +230,7 @@ impl SettleContext<'_> {
             .relations
             .iter()
             .map(|layout| EvidenceSink::new(Arc::clone(layout), view.forms_of(layout)));
-        let sinks = Vec::from_iter(sinks);
+        let sinks: Vec<_> = sinks.collect();
         let summing = move || {
             let mut sums = Evidence::new();
             for (mut sink, rows) in sinks.into_iter().zip(rows) {

@@ -144,7 +144,7 @@ pub async fn fix_up(
         let layout = layouts
             .get(&relation)
             .ok_or_else(|| Fault::internal(format!("relation {relation} was not planned")))?;
-        let keys = Vec::from_iter(batch.into_iter().map(|entry| entry.version.key));
+        let keys: Vec<_> = batch.into_iter().map(|entry| entry.version.key).collect();
         let is_new = read.insert(relation);
         if is_new {
             // An error in one relation must not abort the transaction. The rollback releases the
@@ -261,7 +261,7 @@ async fn reread(
     let rows = session.within(STATEMENT_DEADLINE, query).await?;
     let rows = rows.map_err(|error| fault(&error));
     pin_mut!(rows);
-    let mut pending_keys = BTreeSet::from_iter(&keys);
+    let mut pending_keys: BTreeSet<_> = keys.iter().collect();
     let mut batch = Vec::new();
     let mut bytes = 0;
     loop {

@@ -64,12 +64,12 @@ impl SettleContext<'_> {
         let Some(old) = self.open_chain_at(&end, log).await? else {
             return Ok(());
         };
-        let tables = BTreeSet::from_iter(
-            old.state
-                .relations
-                .iter()
-                .map(|relation| relation.layout.oid),
-        );
+        let tables: BTreeSet<_> = old
+            .state
+            .relations
+            .iter()
+            .map(|relation| relation.layout.oid)
+            .collect();
         let mut state = DatabaseState::new(vec![LayerCatalog::new(0, end)]);
         state.resolve_part(&tables)?;
         let new = self.open_side(state, full).await?;
@@ -79,7 +79,8 @@ impl SettleContext<'_> {
             pairs.filter_map(|before| Some((before, new.state.relation(before.layout.oid)?)));
         let comparing =
             pairs.map(|(before, after)| self.compare_table((&old, before), (&new, after)));
-        let compared = stream::iter(Vec::from_iter(comparing)).buffer_unordered(AT_ONCE);
+        let comparing: Vec<_> = comparing.collect();
+        let compared = stream::iter(comparing).buffer_unordered(AT_ONCE);
         // One unreadable table does not stop the others.
         compared.collect::<Vec<_>>().await.into_iter().collect()
     }

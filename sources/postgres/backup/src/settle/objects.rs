@@ -151,7 +151,7 @@ impl ObjectChanges {
         let bounds = |objects: &[LargeObject]| Some((objects.first()?.oid, objects.last()?.oid));
         let (first, last) = bounds(page).unwrap_or_default();
         let earlier = self.earlier.partition_point(|oid| *oid <= last);
-        let then = BTreeSet::from_iter(self.earlier.drain(..earlier));
+        let then: BTreeSet<_> = self.earlier.drain(..earlier).collect();
         let now = page.iter().map(|object| object.oid).collect();
         self.changed.extend(then.symmetric_difference(&now));
         // If a page is damaged, reading the objects finds out which.

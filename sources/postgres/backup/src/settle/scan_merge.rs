@@ -321,7 +321,7 @@ fn merge(
 
 /// Whether a row has the values that the log knows of it, in the columns of the window's start.
 fn has_values_of(scan: &TableScan, forms: &RowForms, logged: &Tuple, row: &Tuple) -> bool {
-    let values = Vec::from_iter(row.fields());
+    let values: Vec<_> = row.fields().collect();
     scan.table
         .then
         .columns
