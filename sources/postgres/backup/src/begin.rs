@@ -73,8 +73,8 @@ pub(crate) async fn begin(
             _ => return Err(fault),
         }
     };
-    if let (Some(PublicationReason::Refused(message)), false) =
-        (request.publication, request.is_pgoutput_refused)
+    if let Some(PublicationReason::Refused(message)) = request.publication
+        && !request.is_pgoutput_refused
     {
         backup
             .notes

@@ -24,12 +24,15 @@ pub(crate) async fn check(
     let env = &member.env;
     let dsn = &member.dsn;
     let refusal = preflight::find_refusal(env, dsn, Plugin::TestDecoding).await;
+    let is_pgoutput_refused = match refusal {
+        Some(_) => preflight::find_refusal(env, dsn, Plugin::Pgoutput)
+            .await
+            .is_some(),
+        None => false,
+    };
     let request = Request {
         connections: throttle::max_member_sessions(member.limits.streams),
-        is_pgoutput_refused: refusal.is_some()
-            && preflight::find_refusal(env, dsn, Plugin::Pgoutput)
-                .await
-                .is_some(),
+        is_pgoutput_refused,
         publication: refusal.map(PublicationReason::Refused),
         finds_owners: scope.is_some(),
         ..Request::default()

@@ -54,7 +54,9 @@ pub(crate) async fn compact(
     let merged =
         entries.filter(|entry| entry.content == Content::Base || entry.content.continues());
     state.resolve_part(&merged.map(|entry| entry.layout.oid).collect())?;
-    (compaction.steps).begin("reading the rows that changed", 0, 0);
+    compaction
+        .steps
+        .begin("reading the rows that changed", 0, 0);
     let scratch = member.scratch_dirs.take().await?;
     let merging = LayerMerge {
         scratch_dirs: &member.scratch_dirs,
@@ -64,7 +66,7 @@ pub(crate) async fn compact(
         part_size: compaction.part_size.0,
         small_bytes: member.limits.small_relation,
     };
-    (compaction.steps).begin("writing the merged layer", 0, 0);
+    compaction.steps.begin("writing the merged layer", 0, 0);
     let mut catalog = merging.catalog()?;
     let mut read = merging.rewrite(&mut catalog, layer_writer).await?;
     let rebuilt = state
@@ -134,14 +136,17 @@ impl LayerMerge<'_> {
             let Some(relation) = self.state.relation(oid) else {
                 continue;
             };
-            let is_rebuilt = self.is_rebuilt(relation);
-            let net_rows = sum_net_rows(layers, oid, &relation.base, &relation.changes);
-            entry.truncated = relation.truncated.filter(|_| !is_rebuilt);
-            entry.net_rows = net_rows.filter(|_| !is_rebuilt);
-            entry.content = match added_values(layers, oid) {
-                _ if is_rebuilt => Content::Whole {
+            if self.is_rebuilt(relation) {
+                entry.truncated = None;
+                entry.net_rows = None;
+                entry.content = Content::Whole {
                     objects: Vec::new(),
-                },
+                };
+                continue;
+            }
+            entry.truncated = relation.truncated;
+            entry.net_rows = sum_net_rows(layers, oid, &relation.base, &relation.changes);
+            entry.content = match added_values(layers, oid) {
                 Some(added) if entry.truncated.is_none() => Content::Carried { added },
                 _ => Content::Continued,
             };
@@ -188,10 +193,11 @@ impl LayerMerge<'_> {
                     .await?;
                 continue;
             }
-            let copied = self
+            let (names, copied_bytes) = self
                 .copy(last, objects, &entry.layout, layer_writer)
                 .await?;
-            (*objects, bytes) = (copied.0, bytes + copied.1);
+            *objects = names;
+            bytes += copied_bytes;
         }
         catalog.shared = shared.finish(layer_writer).await?;
         Ok(bytes)

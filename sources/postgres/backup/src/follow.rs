@@ -252,11 +252,8 @@ impl Follower {
         // Unflushed log can be lost in a crash, and other records then take its positions.
         wait_until_flushed(session, server_end).await?;
 
-        if let Some(decoder) = self
-            .feed
-            .decoder
-            .as_mut()
-            .filter(|_| server_end > self.position)
+        if let Some(decoder) = &mut self.feed.decoder
+            && server_end > self.position
         {
             let scope = KeptScope {
                 target: &self.request.target,
@@ -264,7 +261,9 @@ impl Follower {
             };
             Box::pin(self.kept.update(session, scope, decoder)).await?;
         }
-        let reading = (self.feed).read(session, self.position..server_end, &open, sink, read);
+        let reading = self
+            .feed
+            .read(session, self.position..server_end, &open, sink, read);
         let end = Box::pin(reading).await?;
         let window = std::mem::replace(&mut self.position, end)..end;
         let mut unusable = BTreeSet::new();
@@ -320,7 +319,9 @@ impl Follower {
         };
         let changes = &mut self.feed.last_changes;
         let base = &self.base.catalog;
-        let ending = (self.observer).end_round(session, base, &read_end, &changes.times, &mut read);
+        let ending = self
+            .observer
+            .end_round(session, base, &read_end, &changes.times, &mut read);
         let observation = Box::pin(ending).await?;
         let relations = &self.observer.description().schema.relations;
         changes.end_round(|table| relations.contains_key(&table));
@@ -329,11 +330,10 @@ impl Follower {
         if self.must_unpublish {
             self.must_unpublish = !Box::pin(unpublish_unidentified(session, base)).await?;
         }
-        let known = self
-            .gaps
-            .take()
-            .filter(|_| !observation.has_new_description);
-        let gaps = match known {
+        if observation.has_new_description {
+            self.gaps = None;
+        }
+        let gaps = match self.gaps.take() {
             Some(gaps) => gaps,
             None => {
                 let mut gaps =
@@ -435,11 +435,13 @@ impl Follower {
         if self.is_busy(&round) {
             self.busy_at = now;
         }
-        if !self.server.is_seated()
-            || member
-                .seats
-                .must_leave(Connections::read(&seated.session).await?, self.busy_at, now)
-        {
+        let must_leave = if self.server.is_seated() {
+            let connections = Connections::read(&seated.session).await?;
+            member.seats.must_leave(connections, self.busy_at, now)
+        } else {
+            true
+        };
+        if must_leave {
             self.server.set_seated(false);
             self.reopen_feed(&seated.session).await?;
             self.still = None;
@@ -501,7 +503,11 @@ impl LogFollower for Follower {
             let message = "the chain continues on a promoted standby";
             return Err(Fault::unavailable(message));
         }
-        let has_lag = (base.catalog.relations.iter()).any(|entry| entry.standing.lag.is_some());
+        let has_lag = base
+            .catalog
+            .relations
+            .iter()
+            .any(|entry| entry.standing.lag.is_some());
         // The segment that reaches the new layer may still be to come, and needs those since the old one.
         if let Some(revisions) = &mut self.observer.ddl.revisions
             && self.base.catalog.end < base.catalog.end
@@ -511,7 +517,10 @@ impl LogFollower for Follower {
         self.removals.lock().forget_before(self.base.catalog.end);
         self.base = base;
         self.still = None;
-        if let Some(seated) = self.seated.take_if(|_| has_lag && self.idle.is_none()) {
+        if has_lag
+            && self.idle.is_none()
+            && let Some(seated) = self.seated.take()
+        {
             // A new WAL sender has no old names in its caches.
             self.reopen_feed(&seated.session).await?;
             self.seated = Some(seated);

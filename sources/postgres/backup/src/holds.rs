@@ -93,7 +93,10 @@ pub(crate) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
     let is_unplaced = member.unplaced.remove(hold);
     // An idle session may be with a former primary, which only matters if there is a slot.
     let idle = if is_unplaced {
-        (member.idle.take(&member.dsn.database, Purpose::Control)).await
+        member
+            .idle
+            .take(&member.dsn.database, Purpose::Control)
+            .await
     } else {
         None
     };

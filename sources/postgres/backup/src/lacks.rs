@@ -77,17 +77,27 @@ pub(crate) fn list(
                 .find_map(|finding| finding.remedy.clone()),
         }
     }));
-    let mut seen = BTreeSet::new();
-    lacks.retain(|lack| {
-        lack.need == Need::FollowedTable
-            || seen.insert((
-                lack.database.clone(),
-                lack.remedy.clone().unwrap_or(lack.what.clone()),
-            ))
-    });
+    let mut lacks = remove_repeated_remedies(lacks);
     lacks.sort_by_key(|lack| lack.need);
     lacks.truncate(MAX_LACKS);
     lacks
+}
+
+/// Keeps the first lack of each remedy in each database, and every lack of a scanned table.
+fn remove_repeated_remedies(lacks: Vec<Lack>) -> Vec<Lack> {
+    let mut seen = BTreeSet::new();
+    let mut distinct = Vec::new();
+    for lack in lacks {
+        if lack.need != Need::FollowedTable {
+            let remedy = lack.remedy.as_ref().unwrap_or(&lack.what);
+            let is_new = seen.insert((lack.database.clone(), remedy.clone()));
+            if !is_new {
+                continue;
+            }
+        }
+        distinct.push(lack);
+    }
+    distinct
 }
 
 fn read(finding: &Finding, database: Option<&str>) -> Option<Lack> {

@@ -150,7 +150,9 @@ impl LoggedSource for PostgresMember {
         layer_reader: &dyn LayerReader,
         progress: &mut dyn LoadProgress,
     ) -> Result<(), Fault> {
-        let loading = (self.restorer).load(restore, relation, range, layer_reader, progress);
+        let loading = self
+            .restorer
+            .load(restore, relation, range, layer_reader, progress);
         watched(self, restore, loading).await
     }
 

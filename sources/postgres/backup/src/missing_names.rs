@@ -72,7 +72,8 @@ async fn missing_tables(
     if patterns.is_empty() && tables.is_empty() {
         return Ok(Vec::new());
     }
-    let prefixes: Vec<&str> = (patterns.iter())
+    let prefixes: Vec<&str> = patterns
+        .iter()
         .map(|pattern| pattern.trim_end_matches('*'))
         .collect();
     let session = member.control(database).await?;

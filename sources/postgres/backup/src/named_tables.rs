@@ -46,7 +46,8 @@ pub(crate) fn list_markers<'a>(
         let table = table_name(&database.name, layout);
         let before = patterns.len();
         patterns.retain(|name| !name.covers(&table));
-        if tables.remove(&table) || patterns.len() < before {
+        let is_named = tables.remove(&table);
+        if is_named || patterns.len() < before {
             found.insert(layout.oid, table);
         }
     }

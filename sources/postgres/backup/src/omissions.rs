@@ -187,7 +187,9 @@ impl OmittedObjects {
             self.relations.insert(layout.oid);
             let name = layout.display_name();
             self.left_out.unread_ids.push((layout.oid, name));
-            (self.left_out.bad_pages).extend(page.map(|page| (layout.oid, page)));
+            self.left_out
+                .bad_pages
+                .extend(page.map(|page| (layout.oid, page)));
             self.findings.push(finding(database, &layout, fault));
             self.names.push((layout.schema, layout.name));
         }

@@ -147,7 +147,8 @@ impl DatabasePoints {
             let reading =
                 PointBase::read(&self.server, self.request.database, layer_reader, removals);
             self.base = Some(reading.await?);
-            (self.definitions, self.previous) = (None, None);
+            self.definitions = None;
+            self.previous = None;
         }
         if let Some(point) = &self.inherited {
             let reading = async {
@@ -175,8 +176,10 @@ impl DatabasePoints {
             }
         };
         let login_digest = control.info().login_digest;
-        if std::mem::replace(&mut self.login_digest, login_digest) != login_digest {
-            (self.definitions, self.previous) = (None, None);
+        if self.login_digest != login_digest {
+            self.login_digest = login_digest;
+            self.definitions = None;
+            self.previous = None;
         }
         let member = self.server.member.clone();
         let work = YieldingWork {
@@ -192,7 +195,11 @@ impl DatabasePoints {
         if made.as_ref().is_err_and(is_lock_timeout) {
             meter.refund(control.brief_wait());
         }
-        if made.is_ok() || !control.is_spoilt() && control.execute("ROLLBACK").await.is_ok() {
+        let mut is_reusable = made.is_ok();
+        if made.is_err() && !control.is_spoilt() {
+            is_reusable = control.execute("ROLLBACK").await.is_ok();
+        }
+        if is_reusable {
             if let Some(seen) = &self.digest
                 && made.is_err()
                 && !is_spoilt
@@ -224,7 +231,10 @@ impl DatabasePoints {
             self.previous = None;
         }
         // Nothing but sequences can differ under an equal snapshot.
-        let same = (self.previous.take()).filter(|(details, _)| details.snapshot == snapshot);
+        let same = self
+            .previous
+            .take()
+            .filter(|(details, _)| details.snapshot == snapshot);
         if same.is_none() {
             self.update_definitions(control, &snapshot, meter).await?;
         }
@@ -235,7 +245,10 @@ impl DatabasePoints {
         ));
         let values = sequences::read_briefly(control, &definitions.sequences, UNLOCK).await?;
         let (mut details, mut contents) = match same {
-            Some(same) => control.execute("COMMIT").await.map(|()| same)?,
+            Some(same) => {
+                control.execute("COMMIT").await?;
+                same
+            }
             None => {
                 Box::pin(self.store_changes(control, snapshot, exported.as_deref(), meter)).await?
             }
@@ -271,7 +284,11 @@ impl DatabasePoints {
         let began = meter.cost();
         let digest = definitions::digest(control).await?;
         self.digest = Some(digest.clone());
-        if (self.definitions.as_ref()).is_none_or(|known| known.digest != digest) {
+        if self
+            .definitions
+            .as_ref()
+            .is_none_or(|known| known.digest != digest)
+        {
             self.definitions = None;
             let reading = PointDefinitions::read(control, &self.request, base, digest);
             let definitions = Box::pin(reading).await?;
@@ -396,7 +413,11 @@ impl DatabasePoints {
         meter: &mut Meter<'_>,
     ) -> Result<(), Fault> {
         let definitions = self.definitions.as_ref().ok_or_else(out_of_order)?;
-        let pages = (definitions.large_object_pages.iter()).filter(|_| has_large_objects);
+        let pages = if has_large_objects {
+            definitions.large_object_pages.as_ref()
+        } else {
+            None
+        };
         let tables = definitions.scanned.iter().chain(pages);
         let tables: BTreeMap<_, _> = tables.map(|table| (table.layout.oid, table)).collect();
         self.scanner.keep_only(|oid| tables.contains_key(&oid));

@@ -66,7 +66,9 @@ impl<'a> RangeSessions<'a> {
                 Ok(reading @ OpenOutcome::Reading(_)) => return Ok(reading),
                 // The replica may lack DDL that the plan has.
                 Ok(OpenOutcome::Changed(..)) => {}
-                Err(fault) => drop(replica.report_failure(&fault)),
+                Err(fault) => {
+                    let _ = replica.report_failure(&fault);
+                }
             }
             self.replica = None;
         }

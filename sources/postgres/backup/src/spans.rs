@@ -73,13 +73,17 @@ pub(crate) fn with_spans(relations: &[RelationSize], small_relation: u64) -> BTr
     let mut published: Vec<&RelationSize> = published.collect();
     published.sort_by_key(|relation| (relation.total_bytes, relation.layout.oid));
     let mut together = 0;
-    let is_small = |relation: &&RelationSize| {
+    let mut small = 0;
+    for relation in &published {
         together += relation.heap_bytes;
-        relation.total_bytes <= small_relation
+        let is_small = relation.total_bytes <= small_relation
             && together <= MAX_SMALL_RELATIONS_BYTES
-            && small_relation > 0
-    };
-    let small = published.iter().copied().take_while(is_small).count();
+            && small_relation > 0;
+        if !is_small {
+            break;
+        }
+        small += 1;
+    }
     let cut = published.into_iter().skip(small);
     cut.map(|relation| relation.layout.oid).collect()
 }
@@ -92,12 +96,14 @@ pub(crate) fn keep_largest(cuts: &mut Vec<(&RelationSize, LoggedRelation)>, take
     let mut largest: Vec<(u64, Oid, usize)> = sizes.collect();
     largest.sort_unstable();
     let mut planned = taken;
-    let fits = |(.., bytes): &&(u64, Oid, usize)| {
+    let mut kept = BTreeSet::new();
+    for (_, oid, bytes) in largest.into_iter().rev() {
         planned += bytes;
-        planned <= PLANNED_BYTES
-    };
-    let kept = largest.iter().rev().take_while(fits);
-    let kept: BTreeSet<Oid> = kept.map(|(_, oid, _)| *oid).collect();
+        if planned > PLANNED_BYTES {
+            break;
+        }
+        kept.insert(oid);
+    }
     cuts.retain(|(size, _)| kept.contains(&size.layout.oid));
 }
 

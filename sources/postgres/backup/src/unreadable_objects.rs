@@ -61,8 +61,10 @@ pub(crate) fn is_of_database(backup: &LoggedBackup, fault: &Fault) -> bool {
 pub(crate) async fn give_up_ranges(
     member: &PostgresMember,
     backup: &LoggedBackup,
-    (database, hold): (&str, &HoldNames),
-    (layout, page): (&Layout, u32),
+    database: &str,
+    hold: &HoldNames,
+    layout: &Layout,
+    page: u32,
     fault: Fault,
 ) -> Result<(), Fault> {
     let fault = of_relation(backup, fault)?;

@@ -135,7 +135,9 @@ impl HoldPlacer<'_> {
             covered_relations(&self.backup.target, self.database, &BTreeSet::new(), &facts);
         facts.retain(|facts| covered.contains(&facts.layout.oid));
         let omitted = OmittedObjects::of_backup(session, self.backup, self.database).await?;
-        let left = (facts.into_iter()).filter(|facts| !omitted.has(facts.layout.oid));
+        let left = facts
+            .into_iter()
+            .filter(|facts| !omitted.has(facts.layout.oid));
         Ok((left.map(RelationSize::from).collect(), stamps))
     }
 }

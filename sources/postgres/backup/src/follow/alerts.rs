@@ -59,11 +59,11 @@ impl AlertCandidates {
                 _ => note(table, Some(rows), "updated or deleted"),
             }
         }
-        let dropped = transaction
-            .schema
-            .iter()
-            .filter(|(_, change)| **change == SchemaChange::DroppedTable);
-        dropped.for_each(|(table, _)| note(table, None, "dropped"));
+        for (table, change) in &transaction.schema {
+            if *change == SchemaChange::DroppedTable {
+                note(table, None, "dropped");
+            }
+        }
     }
 
     /// Returns the changes that are too large, one for each transaction. `now` dates replicated ones.
@@ -72,7 +72,9 @@ impl AlertCandidates {
         session: &Session,
         now: Timestamp,
     ) -> Result<Vec<LargeChange>, Fault> {
-        if let (Some(AlertRule::Percent(share)), false) = (self.rule, self.largest.is_empty()) {
+        if let Some(AlertRule::Percent(share)) = self.rule
+            && !self.largest.is_empty()
+        {
             let tables: Vec<_> = self.largest.keys().cloned().collect();
             for row in session.query(ESTIMATES, &[&tables]).await? {
                 let (table, total): (&str, i64) = (row.get(0), row.get(1));

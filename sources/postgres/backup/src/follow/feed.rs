@@ -194,7 +194,11 @@ impl Feed {
             is_in_transaction: false,
             begun: None,
             summary,
-            last_changes: Some(&mut self.last_changes).filter(|_| !is_text),
+            last_changes: if is_text {
+                None
+            } else {
+                Some(&mut self.last_changes)
+            },
         };
         let decoder = self.decoder.as_mut();
         let request = WindowRequest::of(&self.names, self.plugin, writer.window.clone());

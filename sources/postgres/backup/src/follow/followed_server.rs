@@ -119,7 +119,10 @@ impl FollowedServer {
 
     /// Checks that no object was renamed since the snapshot of `then`.
     pub(crate) async fn check_names(&self, then: &Session) -> Result<(), Fault> {
-        let now = (self.member.pooled(&self.dsn.database, Purpose::Control)).await?;
+        let now = self
+            .member
+            .pooled(&self.dsn.database, Purpose::Control)
+            .await?;
         check_names(then, &now).await?;
         self.member.idle.give_back(now);
         Ok(())

@@ -49,8 +49,11 @@ impl KeptTables {
         let earlier = std::mem::replace(&mut self.current, current.clone());
         let layouts = scope.base.relations.iter().map(|entry| &entry.layout);
         let of_layer = layouts.filter(|layout| is_kept(layout)).cloned();
-        let kept: Vec<Arc<Layout>> =
-            (of_layer.map(Arc::new).chain(earlier).chain(current)).collect();
+        let kept: Vec<Arc<Layout>> = of_layer
+            .map(Arc::new)
+            .chain(earlier)
+            .chain(current)
+            .collect();
         self.digest = digest;
         if scope.has_all_tables() {
             decoder.keep_unknown_tables(tables.names);

@@ -26,13 +26,17 @@ impl LastChanges {
         let table = message.get(1..).and_then(<[u8]>::first_chunk::<4>);
         let table = table.map(|oid| Oid(u32::from_be_bytes(*oid)));
         match (message.first(), table) {
-            (Some(b'R'), Some(table)) => drop(self.described.entry(table).or_default()),
+            (Some(b'R'), Some(table)) => {
+                self.described.entry(table).or_default();
+            }
             (Some(b'I' | b'U' | b'D'), _) => self.changed.extend(table),
             (Some(b'C'), _) => {
                 for table in std::mem::take(&mut self.changed) {
                     match self.described.get_mut(&table) {
                         Some(unproven) => *unproven = Some(latest),
-                        None => drop(self.times.insert(table, latest)),
+                        None => {
+                            self.times.insert(table, latest);
+                        }
                     }
                 }
             }
@@ -43,7 +47,8 @@ impl LastChanges {
     /// Ends a round. Its description vouches for all changes so far to the tables that `exist`.
     pub(super) fn end_round(&mut self, exists: impl Fn(Oid) -> bool) {
         let described = std::mem::take(&mut self.described).into_iter();
-        (self.times).extend(described.filter_map(|(table, time)| Some((table, time?))));
+        self.times
+            .extend(described.filter_map(|(table, time)| Some((table, time?))));
         self.times.retain(|table, _| exists(*table));
     }
 }

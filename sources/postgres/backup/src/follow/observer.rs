@@ -185,7 +185,9 @@ impl Observer {
                 for (oid, relation) in before.relations {
                     let mark = before.marks.get(&ObjectKey::new(PG_CLASS, oid));
                     let is_lost = relation.is_table && !now.contains_key(&oid);
-                    if let Some(mark) = mark.filter(|_| is_lost) {
+                    if let Some(mark) = mark
+                        && is_lost
+                    {
                         self.lost.insert(oid, (*mark, relation));
                     }
                 }
@@ -239,7 +241,9 @@ impl Observer {
             self.encoded = to_json(&self.description)?;
         }
         let known = &self.description.sequences;
-        let moved = (known.keys().chain(values.keys()))
+        let moved = known
+            .keys()
+            .chain(values.keys())
             .filter(|oid| known.get(*oid) != values.get(*oid))
             .map(|oid| (*oid, values.get(oid).copied()));
         let sequences: BTreeMap<_, _> = moved.collect();
@@ -341,8 +345,10 @@ impl Observer {
             .iter()
             .map(|sequence| (sequence.oid(), sequence.is_descending()));
         self.is_descending = directions.collect();
-        (self.last_values).retain(|oid, _| self.is_descending.contains_key(oid));
-        self.sequences = (readable.iter())
+        self.last_values
+            .retain(|oid, _| self.is_descending.contains_key(oid));
+        self.sequences = readable
+            .iter()
             .map(|facts| qualified(facts.name().0, facts.name().1))
             .collect();
         self.digest = digest;
@@ -355,10 +361,12 @@ impl Observer {
         let mut present = system_catalog::databases(session).await?;
         present.retain(|database| database.is_ordinary() && !database.is_providers);
         let role = &session.info().user;
-        let closed = (present.iter())
+        let closed = present
+            .iter()
             .filter_map(|database| Some((database.name.clone(), database.find_closure(role)?)))
             .collect();
-        let databases: BTreeMap<_, _> = (present.into_iter())
+        let databases: BTreeMap<_, _> = present
+            .into_iter()
             .map(|database| (database.oid, database.name))
             .collect();
         let globals = match self.scope {
@@ -367,10 +375,11 @@ impl Observer {
         };
         let has_large_objects = session.query_one(HAS_LARGE_OBJECTS, &[]).await?.get(0);
         let known = &mut self.description;
-        Ok(replace(&mut known.databases, databases)
-            | replace(&mut self.closed_databases, closed)
-            | replace(&mut known.globals, globals)
-            | replace(&mut known.has_large_objects, has_large_objects))
+        let mut has_changed = replace(&mut known.databases, databases);
+        has_changed |= replace(&mut self.closed_databases, closed);
+        has_changed |= replace(&mut known.globals, globals);
+        has_changed |= replace(&mut known.has_large_objects, has_large_objects);
+        Ok(has_changed)
     }
 }
 
@@ -398,7 +407,10 @@ async fn names(
     base: &DatabaseCatalog,
 ) -> BTreeMap<ObjectKey, String> {
     let then = |key: &ObjectKey| base.definitions.as_ref()?.objects.get(key);
-    let changed = (schema.marks.iter()).filter(|(key, mark)| then(key) != Some(*mark));
+    let changed = schema
+        .marks
+        .iter()
+        .filter(|(key, mark)| then(key) != Some(*mark));
     let objects = changed.filter_map(|(key, _)| key.parts());
     let objects = objects.filter(|(catalog, row)| *catalog != PG_CLASS && *row != Oid(0));
     let (catalogs, rows): (Vec<u32>, Vec<u32>) = objects

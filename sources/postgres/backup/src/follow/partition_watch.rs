@@ -52,11 +52,10 @@ impl PartitionWatch {
 
     /// Returns whether a partition may have come or gone since the read began.
     pub(super) async fn poll(&mut self, session: &Session) -> Result<bool, Fault> {
-        if let Some(watch) = &mut self.watch
-            && watch.is_analysed_again(session).await?
-        {
-            self.is_round_unsteady = true;
-            self.is_read_unsteady = true;
+        if let Some(watch) = &mut self.watch {
+            let is_analysed_again = watch.is_analysed_again(session).await?;
+            self.is_round_unsteady |= is_analysed_again;
+            self.is_read_unsteady |= is_analysed_again;
         }
         Ok(self.is_read_unsteady)
     }

@@ -81,7 +81,11 @@ impl Follower {
         let may_close = state.end == self.position
             && state.snapshot == snapshot
             && !state.invalidates_idle_slots;
-        if may_close && claim_slot(session, self.feed.slot()).await? {
+        if !may_close {
+            return Ok(());
+        }
+        let is_claimed = claim_slot(session, self.feed.slot()).await?;
+        if is_claimed {
             self.feed.close(&self.server, session).await?;
             round.is_idle = true;
             self.idle = Some(IdleRound {
@@ -112,9 +116,8 @@ impl Follower {
             self.still = None;
             self.server.set_seated(has_room);
             self.reopen_feed(session).await?;
-            return release_claim(session, self.feed.slot())
-                .await
-                .map(|()| None);
+            release_claim(session, self.feed.slot()).await?;
+            return Ok(None);
         }
         self.observer.ddl.skip_to(activity.time);
         idle.round.until = activity.time;
@@ -130,12 +133,11 @@ impl Follower {
         loop {
             self.probe_server(session).await?;
             let is_over = if let Some(idle) = &self.idle {
-                self.server
-                    .read_activity(session, CHECK_INTERVAL)
-                    .await?
-                    .state
-                    != idle.state
-                    || tokio::time::timeout(IDLE_POLL, &mut pause).await.is_ok()
+                let activity = self.server.read_activity(session, CHECK_INTERVAL).await?;
+                if activity.state != idle.state {
+                    return Ok(());
+                }
+                tokio::time::timeout(IDLE_POLL, &mut pause).await.is_ok()
             } else {
                 let waiting = tokio::time::timeout(BACKUP_INTERVAL, &mut pause);
                 self.feed.rest(session, waiting).await?.is_ok()

@@ -100,10 +100,11 @@ impl Seats {
     pub(super) fn take(self: &Arc<Self>, connections: Connections) -> Option<Seat> {
         let mut state = self.state.lock();
         let has_room = connections.available >= 2 * SEAT_CONNECTIONS;
-        (has_room && state.taken < count_seats(connections.usable)).then(|| {
-            state.taken += 1;
-            Seat(Arc::clone(self))
-        })
+        if !has_room || state.taken >= count_seats(connections.usable) {
+            return None;
+        }
+        state.taken += 1;
+        Some(Seat(Arc::clone(self)))
     }
 
     /// Records that a busy follower has found no seat.
@@ -118,10 +119,16 @@ impl Seats {
         busy_at: Duration,
         now: Duration,
     ) -> bool {
+        if connections.available < 0 {
+            return true;
+        }
+        if now < busy_at + QUIET_TIME {
+            return false;
+        }
+        // The request is removed, so that only one follower leaves for each request.
         let is_recent = |at: &mut Duration| now < *at + QUIET_TIME;
-        connections.available < 0
-            || now >= busy_at + QUIET_TIME
-                && self.state.lock().wanted_at.take_if(is_recent).is_some()
+        let request = self.state.lock().wanted_at.take_if(is_recent);
+        request.is_some()
     }
 
     /// Waits for a visitor's turn to run a round.

@@ -44,13 +44,15 @@ impl Summaries {
         let previous = self
             .until
             .replace(self.until.map_or(until, |latest| latest.max(until)))?;
+        if Rollup::period_of(until) <= Rollup::period_of(previous) {
+            return None;
+        }
         let next = Rollup {
             window: end..end,
             since: until,
             summary: Summary::default(),
         };
-        (Rollup::period_of(until) > Rollup::period_of(previous))
-            .then(|| std::mem::replace(&mut self.rollup, next))
-            .filter(|rollup| rollup.summary != Summary::default())
+        let complete = std::mem::replace(&mut self.rollup, next);
+        (complete.summary != Summary::default()).then_some(complete)
     }
 }

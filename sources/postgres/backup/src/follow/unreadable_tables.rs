@@ -38,7 +38,8 @@ impl UnreadableTables {
         }
         for (table, reason) in &self.0 {
             // Another reason, such as damage, would keep it out of the next layer too.
-            if base.left_out.unread.get(table) == Some(reason) && now.insert(table) {
+            if base.left_out.unread.get(table) == Some(reason) && !now.contains(table) {
+                now.insert(table);
                 first.push((table.clone(), "not in the last backup".to_owned()));
                 gaps.needs_layer = true;
             }

@@ -106,7 +106,9 @@ impl WindowWriter<'_> {
         let mut turns = MessageTurns::default();
         loop {
             turns.count().await;
-            if let Some((decoder, _)) = decoding.as_mut().filter(|_| ahead.is_none()) {
+            if let Some((decoder, _)) = &mut decoding
+                && ahead.is_none()
+            {
                 ahead = decoder.pop().await?;
             }
             if let Some(message) = ahead.take() {
@@ -142,8 +144,8 @@ impl WindowWriter<'_> {
                     if matches!(event, StreamEvent::Ping(_)) {
                         stream.keep_alive().await?;
                     }
-                    if let Some((decoder, control)) =
-                        decoding.as_mut().filter(|_| sent >= self.window.end)
+                    if let Some((decoder, control)) = decoding
+                        && sent >= self.window.end
                     {
                         Box::pin(decoder.convert(control)).await?;
                     }

@@ -132,10 +132,10 @@ impl PointBase {
             let content = match self.layer.relation(oid).zip(stamps.relations.get(&oid)) {
                 Some((then, now)) if is_possible => {
                     let size = sizes.get(&oid).copied().unwrap_or_default();
-                    let is_followed = then.is_followed()
-                        || then.logs_only_insertions()
-                            && size != TableSize::Small
-                            && self.watch_removals(then);
+                    let mut is_followed = then.is_followed();
+                    if !is_followed && then.logs_only_insertions() && size != TableSize::Small {
+                        is_followed = self.watch_removals(then);
+                    }
                     let last = self.stamps.insert(oid, now.standing.clone());
                     if is_followed && last.is_none_or(|last| now.standing.has_types_of(&last)) {
                         continue_table(session, then, (layout, &now.standing), size, &since).await?
@@ -146,8 +146,12 @@ impl PointBase {
                 _ => None,
             };
             match content {
-                Some(content) => drop(logged.insert(oid, content)),
-                None => drop(self.uncovered.insert(oid)),
+                Some(content) => {
+                    logged.insert(oid, content);
+                }
+                None => {
+                    self.uncovered.insert(oid);
+                }
             }
         }
         Ok(logged)
@@ -180,10 +184,10 @@ impl PointBase {
         sizes: &BTreeMap<Oid, TableSize>,
     ) -> BTreeMap<Oid, u64> {
         let doubts = stamps.relations.iter().filter_map(|(oid, now)| {
-            let entry = self
-                .layer
-                .relation(*oid)
-                .filter(|_| !self.uncovered.contains(oid))?;
+            if self.uncovered.contains(oid) {
+                return None;
+            }
+            let entry = self.layer.relation(*oid)?;
             let then = &entry.standing;
             let ends_with_truncation = now.ends_with_truncation;
             let now = &now.standing;
@@ -221,8 +225,11 @@ impl PointBase {
         for entry in &self.layer.catalog.relations {
             let oid = entry.layout.oid;
             let is_continued = self.stamps.contains_key(&oid) && !self.uncovered.contains(&oid);
-            if is_continued && entry.logs_only_insertions() && !self.watch_removals(entry) {
-                self.uncovered.insert(oid);
+            if is_continued && entry.logs_only_insertions() {
+                let has_only_insertions = self.watch_removals(entry);
+                if !has_only_insertions {
+                    self.uncovered.insert(oid);
+                }
             }
         }
         self.uncovered.len() > known

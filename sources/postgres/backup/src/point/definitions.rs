@@ -168,7 +168,8 @@ impl PointDefinitions {
     pub(super) fn encode_catalog(&mut self, schema: &str, globals: &str) -> Result<Bytes, Fault> {
         let catalog = &mut self.catalog;
         if catalog.schema != schema || catalog.globals != globals {
-            (catalog.schema, catalog.globals) = (schema.to_owned(), globals.to_owned());
+            catalog.schema = schema.to_owned();
+            catalog.globals = globals.to_owned();
             self.encoded = catalog.encode()?;
         }
         Ok(self.encoded.clone())
@@ -188,21 +189,26 @@ async fn find_omitted(
         OmittedObjects::find(session, &request.target, &left_out.exclude, name).await?;
     let reasons = left_out.unread_ids.iter();
     let reasons = reasons.map(|(oid, table)| (*oid, left_out.unread.get(table)));
-    let mut unread = reasons
+    let mut faults: BTreeMap<_, _> = reasons
         .map(|(oid, why)| (oid, Fault::precondition(why.cloned().unwrap_or_default())))
-        .collect::<BTreeMap<_, _>>();
-    unread.extend((base.unreadable.iter()).map(|table| (table.layout.oid, table.fault.clone())));
-    let unread = relations.iter().filter_map(|RelationFacts { layout, .. }| {
-        let fault = unread
-            .remove(&layout.oid)
-            .filter(|_| !omitted.has(layout.oid))?;
-        Some(UnreadRelation {
-            layout: layout.clone(),
-            fault,
-            page: None,
-        })
-    });
-    let unread: Vec<_> = unread.collect();
+        .collect();
+    faults.extend(
+        base.unreadable
+            .iter()
+            .map(|table| (table.layout.oid, table.fault.clone())),
+    );
+    let mut unread = Vec::new();
+    for RelationFacts { layout, .. } in relations {
+        if let Some(fault) = faults.remove(&layout.oid)
+            && !omitted.has(layout.oid)
+        {
+            unread.push(UnreadRelation {
+                layout: layout.clone(),
+                fault,
+                page: None,
+            });
+        }
+    }
     if !unread.is_empty() {
         omitted.add(session, &request.target, name, unread).await?;
     }

@@ -239,10 +239,14 @@ impl KnownTable {
                 .iter()
                 .all(|copy| copy.level == level)
         {
-            (kept, level) = (kept + 1 - FAN_IN, level + 1);
+            kept -= FAN_IN - 1;
+            level += 1;
         }
         let mut ranges: BTreeSet<u32> = match &self.digests {
-            Some(known) => (known.keys().chain(digests.keys()).copied())
+            Some(known) => known
+                .keys()
+                .chain(digests.keys())
+                .copied()
                 .filter(|range| known.get(range) != digests.get(range))
                 .collect(),
             None => ranges_of(copies).chain(digests.keys().copied()).collect(),
@@ -312,10 +316,9 @@ impl ScanWriter<'_, '_> {
                 let began = self.meter.now();
                 self.member.throttle.pass(encoder.bytes.len() as u64).await;
                 self.meter.refund(self.meter.now().saturating_sub(began));
-                (self
-                    .bundles
-                    .append(&encoder.bytes, &mut self.pieces, self.meter))
-                .await?;
+                self.bundles
+                    .append(&encoder.bytes, &mut self.pieces, self.meter)
+                    .await?;
                 encoder.bytes.clear();
             }
             if !has_more {

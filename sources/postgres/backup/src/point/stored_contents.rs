@@ -29,11 +29,12 @@ impl StoredContents {
         let present = std::mem::replace(&mut contents.sequences, self.sequences.clone());
         let known = self.object.find(&to_json(contents)?);
         contents.sequences = present;
-        if let Some(name) = known
-            && details.move_sequences(&self.sequences, &contents.sequences)
-        {
-            details.contents = name;
-            return Ok(());
+        if let Some(name) = known {
+            let are_few_moved = details.move_sequences(&self.sequences, &contents.sequences);
+            if are_few_moved {
+                details.contents = name;
+                return Ok(());
+            }
         }
         details.contents = self.object.store(to_json(contents)?, meter).await?;
         self.sequences.clone_from(&contents.sequences);

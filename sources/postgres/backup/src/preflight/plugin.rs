@@ -72,7 +72,10 @@ pub(crate) async fn find_refusal(env: &Env, dsn: &Dsn, plugin: Plugin) -> Option
         .await
     {
         // The following check counts the free slots.
-        Ok(_) => session.drop_slot(&name).await.ok().and(None),
+        Ok(_) => {
+            let _ = session.drop_slot(&name).await;
+            None
+        }
         Err(fault) => (Plugin::refused_by(&fault) == Some(plugin)).then_some(fault.message),
     }
 }

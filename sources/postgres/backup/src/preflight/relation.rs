@@ -27,8 +27,9 @@ pub(super) fn check_relation(
     findings.extend(rights(&facts, role));
     if facts.layout.handling.has_rows() {
         let layout = &facts.layout;
-        let is_hidden = facts.access.row_security;
-        findings.extend(is_hidden.then(|| hidden(&layout.schema, &layout.name, role)));
+        if facts.access.row_security {
+            findings.push(hidden(&layout.schema, &layout.name, role));
+        }
         columns(&facts, &mut findings);
     }
     if facts.layout.handling == Handling::Definition(DefinitionReason::UnloggedOnStandby) {

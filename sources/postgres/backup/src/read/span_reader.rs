@@ -92,9 +92,16 @@ impl<'a> SpanReader<'a> {
         // No backup waits for a comparison, so it is only tried again while it gets somewhere.
         let is_stuck = fault.code == ErrorCode::Unavailable && self.rest.start == first_page;
         if self.plan.purpose == ReadPurpose::Base {
-            let of = (self.database(), &self.hold);
-            let at = (&self.plan.layout, self.rest.start);
-            unreadable_objects::give_up_ranges(self.member, self.backup, of, at, fault).await?;
+            unreadable_objects::give_up_ranges(
+                self.member,
+                self.backup,
+                self.database(),
+                &self.hold,
+                &self.plan.layout,
+                self.rest.start,
+                fault,
+            )
+            .await?;
         } else if is_permanent_read_error(&fault) || is_stuck && self.plan.purpose.is_comparison() {
             tracing::info!(table = %self.relation.name, %fault, "an early read is given up");
         } else {
@@ -198,10 +205,11 @@ impl<'a> SpanReader<'a> {
                 OpenOutcome::Changed(_, change) => change,
             };
             let may_be_renamed = matches!(change, LayoutChange::Gone | LayoutChange::ColumnNames);
-            if !may_be_renamed
-                || self.plan.purpose != ReadPurpose::Base
-                || !self.follow_rename().await?
-            {
+            if !may_be_renamed || self.plan.purpose != ReadPurpose::Base {
+                return Ok(None);
+            }
+            let still_exists = self.follow_rename().await?;
+            if !still_exists {
                 return Ok(None);
             }
         }

@@ -181,7 +181,9 @@ fn pick_chain_keys(
         let key = table.identity.find_key(row, &mut key_buffers)?;
         let mut is_chosen = matches!(choice, KeyChoice::All);
         for keys in &mut sets {
-            is_chosen = is_chosen || keys.contains(relation, key)?;
+            if !is_chosen {
+                is_chosen = keys.contains(relation, key)?;
+            }
         }
         if !is_chosen {
             others.add(hash_bytes(key));

@@ -149,7 +149,9 @@ impl SmallCopies {
                         let layout = Arc::clone(layout);
                         let bytes = size(&layout);
                         let changing = SmallRelation { layout, bytes };
-                        (settling.lock_changing()).insert(changing.layout.oid, changing);
+                        settling
+                            .lock_changing()
+                            .insert(changing.layout.oid, changing);
                         continue;
                     }
                     // An extension may add rows to a query. The size of a changing one is outdated.

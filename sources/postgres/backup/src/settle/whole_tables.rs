@@ -130,9 +130,15 @@ pub(super) async fn copy_tables<'a>(
     let pieces = split_into_parts(tables, page_bytes, &settling.bad_pages.lock());
     let count = pieces.len();
     let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
-    (settling.backup.steps).begin("copying relations whole", count as u64, bytes);
+    settling
+        .backup
+        .steps
+        .begin("copying relations whole", count as u64, bytes);
     let usable = if held.is_exported() { MORE_STREAMS } else { 0 };
-    let more = (settling.member.throttle).idle_streams(usable.min(count.saturating_sub(1)));
+    let more = settling
+        .member
+        .throttle
+        .idle_streams(usable.min(count.saturating_sub(1)));
     let mut idle = Vec::new();
     for _ in 0..=more.len() {
         idle.push(CopyStream {
@@ -309,7 +315,10 @@ impl CopyPool<'_> {
             };
             let forms = Arc::clone(&forms);
             let own = rows.clone();
-            let summing = (settling.member.env).blocking(move || sum_of(&forms, &own, columns));
+            let summing = settling
+                .member
+                .env
+                .blocking(move || sum_of(&forms, &own, columns));
             let (sum, ()) = futures::try_join!(summing, writer.push(rows))?;
             copied.sum.merge(&sum);
             if writer.bytes() >= settling.backup.part_size.0 {

@@ -146,7 +146,8 @@ impl WindowStart {
 
     /// Whether a relation is backed up by its changes, unless they turn out to be incomplete.
     pub(super) fn tracks(&self, layout: &Layout) -> bool {
-        (self.planned.get(&layout.oid))
+        self.planned
+            .get(&layout.oid)
             .is_some_and(|planned| planned.layout.handling == layout.handling)
     }
 

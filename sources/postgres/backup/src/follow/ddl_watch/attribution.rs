@@ -251,7 +251,9 @@ impl SeenDdl {
         has_empty: bool,
         summary: &mut Summary,
     ) {
-        let suspects: Vec<LoggedCommit> = (round.commits.iter())
+        let suspects: Vec<LoggedCommit> = round
+            .commits
+            .iter()
             .filter(|logged| self.commits.contains(&logged.commit))
             .filter(|logged| {
                 logged.content != Content::Rows || self.writers.contains_key(&logged.xid)
@@ -292,7 +294,9 @@ impl SeenDdl {
 
     fn add_migration(&mut self, logged: LoggedCommit, round: &RoundCommits, summary: &mut Summary) {
         let xid = logged.xid;
-        let made = (self.alterations).extract_if(.., |written| written.writers.contains(&xid));
+        let made = self
+            .alterations
+            .extract_if(.., |written| written.writers.contains(&xid));
         let alterations = group_by_table(made);
         let mut own = Vec::new();
         for WrittenObject { object, writers } in &self.objects {
