@@ -6,73 +6,74 @@
 
 mod attempt;
 mod balances;
+mod change_reader;
 mod changes;
 mod checks;
 mod collected_log;
 mod comparison;
 mod doubts;
+mod draft_catalog;
 mod drained_log;
 mod early_tables;
 mod evidence;
 mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
+mod hold_guard;
 mod multiset_scan;
+mod name_lag;
 mod next_full;
 mod objects;
+mod parent_chain;
 mod publishing;
 mod range_reads;
+mod repairs;
 mod replica_snapshot;
+mod resolution;
 mod row_estimates;
 mod scan;
 mod scan_merge;
+mod scan_results;
 mod schema;
+mod settler;
 mod slot_log;
 mod small_tables;
+mod source_database;
 pub(crate) mod standby_source;
 pub(crate) mod turns;
 mod unreadable;
+mod unreadable_relations;
 mod whole_tables;
 pub(crate) mod window;
 
-use holdfast_postgres_layer::catalog::{
-    Content, DatabaseCatalog, HoldState, RelationEntry, RelationStamp, table_name,
-};
-use holdfast_postgres_layer::omissions::Omissions;
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_log::snapshot::{HeldSnapshot, SnapshotAccess, log_end};
 use holdfast_postgres_schema::coverage::covered_relations;
 use holdfast_postgres_schema::system_catalog::RelationFacts;
 use holdfast_postgres_server::dsn::Dsn;
-use holdfast_postgres_server::layout::{Handling, Layout, Oid, WalPosition, WholeReason};
+use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
-use holdfast_types::{ErrorCode, Fault, Opaque, Relation, TargetIndex};
+use holdfast_types::{ErrorCode, Fault, Opaque, Relation};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-
-use crate::failover::follow_promotion;
-use crate::log_drain::is_drained;
-use crate::omissions::OmittedObjects;
-use crate::plan::{DatabasePlan, LogPlan, database_plan};
-use crate::unreadable_objects::UnreadRelation;
-use crate::yielding::{Lookout, WorkSessions, YieldingWork};
-use crate::{PostgresMember, any_database, unreadable_objects};
-
-use attempt::settle_once;
-use changes::{ChangeCollector, WindowChanges};
-use collected_log::Reach;
-use comparison::{Difference, ParentChain};
-use doubts::NameVersions;
-use early_tables::{list_early_reads, make_missing_reads};
-use final_snapshot::DatabaseSnapshot;
 use tokio::sync::OnceCell;
 
+use crate::failover::follow_promotion;
+use crate::plan::{DatabasePlan, database_plan};
+use crate::unreadable_objects::{self, UnreadRelation};
+use crate::yielding::{Lookout, WorkSessions, YieldingWork};
+use crate::{PostgresMember, any_database};
+
+use early_tables::{list_early_reads, make_missing_reads};
+use parent_chain::ParentChain;
+use repairs::Difference;
+use settler::settle_once;
 use small_tables::SmallRelation;
 use window::WindowStart;
 
@@ -290,36 +291,6 @@ async fn settle_database(
 }
 
 impl SettleContext<'_> {
-    /// Returns the plugin. Without a log, it makes no difference.
-    fn plugin(&self) -> Plugin {
-        self.plan
-            .log
-            .as_ref()
-            .map_or(Plugin::TestDecoding, LogPlan::plugin)
-    }
-
-    /// Returns the names of the publication, if there is one, and of the slot, which is empty in
-    /// snapshot mode.
-    fn hold_names(&self) -> (Option<&str>, &str) {
-        match &self.plan.log {
-            Some(log) => (log.names.publication_for(log.plugin()), &log.names.slot),
-            None => (None, ""),
-        }
-    }
-
-    /// Returns a session inside the final snapshot.
-    async fn enter(&self, snapshot: &SnapshotAccess, purpose: Purpose) -> Result<Session, Fault> {
-        let connect = self.member.pooled(&self.plan.name, purpose);
-        snapshot.enter(purpose, connect).await
-    }
-
-    /// Takes a session out of the final snapshot, and keeps the session for reuse.
-    async fn leave(&self, session: Session) -> Result<(), Fault> {
-        session.end_read().await?;
-        self.member.idle.give_back(session);
-        Ok(())
-    }
-
     /// Records that the layer lacks some objects of a kind, so that it does not replace an older one.
     fn note_lack(&self, kind: &str) {
         self.lacks.lock().insert(kind.to_owned());
@@ -337,206 +308,6 @@ impl SettleContext<'_> {
             &self.window.by_number,
             relations,
         )
-    }
-
-    /// Determines the currently omitted objects.
-    async fn find_omitted(&self) -> Result<OmittedObjects, Fault> {
-        OmittedObjects::of_backup(&self.session, self.backup, &self.plan.name).await
-    }
-
-    /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
-    /// only briefly.
-    async fn collect_changes_so_far(
-        &self,
-        log: &LogPlan,
-        layer_writer: &mut dyn LayerWriter,
-    ) -> Result<ChangeCollector, Fault> {
-        let history = self.backup.history && log.continues;
-        let mut gathered = ChangeCollector::new(
-            &self.scratch,
-            self.member.limits.fold_memory,
-            log.start,
-            history,
-            self.backup.steps.clone(),
-        )
-        .await?;
-        self.catch_up(
-            log,
-            &self.window.list_layouts(),
-            &mut gathered,
-            layer_writer,
-        )
-        .await?;
-        Ok(gathered)
-    }
-
-    /// Collects the changes that are there by now.
-    async fn catch_up(
-        &self,
-        log: &LogPlan,
-        layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
-        layer_writer: &mut dyn LayerWriter,
-    ) -> Result<(), Fault> {
-        if is_drained(self.backup) {
-            // Folding the log of a long backup takes a while itself.
-            let now = log_end(&self.session).await?;
-            let folding = self.collect_drained(log, layouts, gathered, now, layer_writer);
-            self.drain().run_beside(Box::pin(folding)).await?;
-        }
-        let now = log_end(&self.session).await?;
-        self.collect_changes(log, layouts, gathered, now, Reach::Available, layer_writer)
-            .await
-    }
-
-    async fn collect_changes(
-        &self,
-        log: &LogPlan,
-        layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
-        upto: WalPosition,
-        reach: Reach,
-        layer_writer: &mut dyn LayerWriter,
-    ) -> Result<(), Fault> {
-        self.check_wal_budget().await?;
-        // The log is only needed for planned relations and for commit times.
-        if layouts.is_empty() && !(self.backup.history && log.continues) {
-            return Ok(());
-        }
-        let collecting = async {
-            if is_drained(self.backup) {
-                return self
-                    .collect_from_drained_slot(log, layouts, gathered, upto, layer_writer)
-                    .await;
-            }
-            let Some(collected) = self.backup.log.as_deref() else {
-                return self
-                    .collect_from_slot(log, layouts, gathered, upto, layer_writer)
-                    .await;
-            };
-            let logs = (log, collected);
-            let end = (upto, reach);
-            self.collect_from_log(logs, layouts, gathered, end, layer_writer)
-                .await
-        };
-        match Box::pin(collecting).await {
-            Err(fault) if log.plugin().cannot_print(&fault) => {
-                self.backup.notes.add(format!(
-            "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
-                    self.plan.name,
-                    log.plugin().name(),
-                    log.plugin().advise_on_printing(),
-                    fault.message
-        ));
-                gathered
-                    .skip_to(
-                        &self.member.env,
-                        upto,
-                        layouts.iter().map(|layout| layout.oid),
-                    )
-                    .await
-            }
-            collected => collected,
-        }
-    }
-
-    /// Builds the catalog before the full copies are made, so those have no objects yet. The caller
-    /// sets the end time.
-    fn draft_catalog(
-        &self,
-        held: &HeldSnapshot,
-        view: &DatabaseSnapshot,
-        schema: String,
-        changes: Option<&WindowChanges>,
-        before: &NameVersions,
-    ) -> DatabaseCatalog {
-        let log = self.plan.log.as_ref();
-        let target = TargetIndex::of(&self.backup.target);
-        let entry = |layout: &Arc<Layout>| {
-            let mut layout = Layout::clone(layout);
-            if !held.is_exact() && layout.handling == Handling::Keyed {
-                layout.handling = Handling::Whole(WholeReason::SnapshotMode);
-            }
-            let seen = view.stamps.relations.get(&layout.oid);
-            let is_kept = self.window.tracks(&layout)
-                && changes.is_some_and(|changes| !changes.replaced.contains(&layout.oid));
-            let truncated = changes.and_then(|changes| changes.folded.truncated().get(&layout.oid));
-            RelationEntry {
-                content: match (layout.handling.has_rows(), is_kept) {
-                    (false, _) => Content::Definition,
-                    (true, true) if log.is_some_and(|log| log.continues) => {
-                        changes.map_or(Content::Continued, |changes| changes.content_of(layout.oid))
-                    }
-                    (true, true) => Content::Base,
-                    (true, false) => Content::Whole {
-                        objects: Vec::new(),
-                    },
-                },
-                truncated: truncated
-                    .filter(|_| is_kept)
-                    .map(|truncation| truncation.position),
-                standing: seen.map_or_else(RelationStamp::default, |seen| RelationStamp {
-                    lag: self.find_lag(layout.oid, &seen.standing, before, view.server_version),
-                    ..seen.standing.clone()
-                }),
-                equal: self
-                    .window
-                    .parent_table(layout.oid)
-                    .and_then(|table| table.equal),
-                rows: None,
-                row_estimate: None,
-                sum: None,
-                changes: None,
-                net_rows: changes
-                    .filter(|_| {
-                        is_kept && layout.is_tracked() && !self.plugin().needs_publication()
-                    })
-                    .map(|changes| changes.rest.tally(layout.oid).net_rows),
-                is_only_a_partition: !self.window.by_number.contains(&layout.oid)
-                    && !target.covers(&table_name(&self.plan.name, &layout)),
-                layout,
-            }
-        };
-        DatabaseCatalog {
-            version: 0,
-            system_id: self.plan.system_id,
-            timeline: self.plan.timeline,
-            server_version: view.server_version,
-            database: self.plan.database,
-            facts: view.facts.clone(),
-            hold: log.map(|log| HoldState {
-                names: log.names.clone(),
-                publication: view.stamps.publication.or(log.publication),
-            }),
-            start: log.map_or(held.lsn(), |log| log.start),
-            end: held.lsn(),
-            ended_at: holdfast_types::Timestamp::default(),
-            continues: log.is_some_and(|log| log.continues),
-            history: changes.is_some_and(|changes| changes.rest.history.is_some()),
-            relations: view.relations.iter().map(entry).collect(),
-            rows: Vec::new(),
-            has_linked_rows: false,
-            shared: Vec::new(),
-            versions: Vec::new(),
-            truncations: Vec::new(),
-            commit_times: Vec::new(),
-            transactions: Vec::new(),
-            unplanned: Vec::new(),
-            schema,
-            schema_digest: None,
-            globals: String::new(),
-            sequences: String::new(),
-            matviews: view.matviews.clone(),
-            large_objects: holdfast_postgres_layer::catalog::LargeObjectParts::default(),
-            partitions: view.partitions.clone(),
-            expressions: Some(view.expressions.clone()),
-            left_out: Omissions::default(),
-            definitions: None,
-            lacks: BTreeSet::new(),
-            allowance: 0,
-            mismatches: Vec::new(),
-            shapes: Some(view.shapes.clone()),
-        }
     }
 
     fn settled(&self, catalog: &DatabaseCatalog) -> SettledDatabase {

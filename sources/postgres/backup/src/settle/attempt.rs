@@ -1,157 +1,28 @@
 //! One attempt to settle a database, under one final snapshot.
 
 use futures::{FutureExt, try_join};
-use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog};
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::changes::wait_until_flushed;
-use holdfast_postgres_log::hold::{HoldWait, WaitReporter};
 use holdfast_postgres_log::snapshot::{HeldSnapshot, clock};
-use holdfast_postgres_server::plugin::Plugin;
-use holdfast_source::{LayerWriter, SettledDatabase};
-use holdfast_types::{ByteCount, Fault, Target, Timestamp};
-use std::sync::Arc;
+use holdfast_source::LayerWriter;
+use holdfast_types::{Fault, Target, Timestamp};
 
 use super::changes::{self, ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
-use super::doubts::NameVersions;
-use super::early_tables::{
-    EarlyReads, EarlyTables, LateLog, list_usable_comparisons, write_early_copies,
-};
-use super::final_snapshot::DatabaseSnapshot;
+use super::early_tables::{EarlyTables, LateLog};
+use super::final_snapshot::{DatabaseSnapshot, take_snapshot};
+use super::name_lag::NameVersions;
 use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
 use super::small_tables::SmallCopies;
 use super::{SettleContext, objects, standby_source, whole_tables};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
-use crate::plan::ReadPurpose;
-use crate::{late_ddl, notes, stamps};
-use std::collections::BTreeMap;
-
-/// Settles a database. Returns `None` if more relations must be copied, which needs another attempt
-/// under a newer snapshot. An error may ask for one too.
-pub(super) async fn settle_once(
-    settling: &SettleContext<'_>,
-    early_reads: &EarlyReads,
-    writer: &mut dyn LayerWriter,
-) -> Result<Option<SettledDatabase>, Fault> {
-    let copied = settling.must_copy.lock().len();
-    let mut collector = None;
-    let mut late_logs = Vec::new();
-    if let Some(log) = &settling.plan.log {
-        collector = Some(Box::pin(settling.collect_changes_so_far(log, writer)).await?);
-        late_logs = Box::pin(LateLog::begin_all(settling, log, early_reads, writer)).await?;
-    }
-    let mut attempt = Attempt::begin(settling, writer).await?;
-    let (mut view, dump) = Box::pin(attempt.read_snapshot(collector.as_mut(), writer)).await?;
-    let schema = attempt.write_schema(dump.archive, writer).await?;
-    let changes = Box::pin(attempt.resolve_changes(collector, &mut view, writer)).await?;
-    let early_tables = Box::pin(attempt.finish_late_logs(late_logs, &view, writer)).await?;
-    attempt.report_omissions(&view).await?;
-    if let Some(changes) = &changes {
-        view.measure(&settling.session, &changes.replaced).await?;
-        request_early_copies(settling, &view, changes, early_reads);
-        if settling.must_copy.lock().len() > copied {
-            return Ok(None);
-        }
-        attempt
-            .copy_replaced_tables(&mut view, changes, writer)
-            .await?;
-    }
-    let mut catalog = attempt.build_catalog(&mut view, schema, changes.as_ref());
-    catalog.schema_digest = dump.digest;
-    let mut read = attempt
-        .copy_whole_tables(&mut view, &early_tables, &mut catalog, writer)
-        .await?;
-    read += attempt
-        .write_last_objects(&view, &mut catalog, writer)
-        .await?;
-    let mut net_rows = BTreeMap::new();
-    if let Some(mut changes) = changes {
-        // These come last, because a table that is copied may be truncated at any time.
-        Box::pin(settling.scan_doubted(
-            &mut attempt.held,
-            &view,
-            &early_tables,
-            &mut changes,
-            &mut catalog,
-        ))
-        .await?;
-        if settling.must_copy.lock().len() > copied {
-            return Ok(None);
-        }
-        let mut compared = list_usable_comparisons(early_reads, &view, &changes, &catalog);
-        let gathering = settling.gather_evidence(
-            &mut attempt.held,
-            &mut view,
-            &mut catalog,
-            &changes.touched,
-            &compared,
-        );
-        let mut evidence = Box::pin(gathering).await?;
-        drop(attempt);
-        Box::pin(settling.apply_scans(&view, &mut changes, &mut catalog)).await?;
-        evidence.retain(|oid, _| !settling.must_copy.lock().contains(oid));
-        Box::pin(settling.compare(&view, evidence, &changes.folded, &mut catalog)).await?;
-        compared.retain(|oid, _| !settling.must_copy.lock().contains(oid));
-        Box::pin(settling.compare_early(&view, &compared, &changes, &mut catalog)).await?;
-        Box::pin(settling.check_balances(&changes, &catalog)).await?;
-        Box::pin(settling.compare_with_next_full()).await?;
-        if settling.must_copy.lock().len() > copied {
-            return Ok(None);
-        }
-        Box::pin(write_early_copies(
-            settling,
-            &view,
-            &early_tables,
-            &mut catalog,
-            writer,
-        ))
-        .await?;
-        settling.record_differences(&mut catalog);
-        // A table that was scanned has changes that the log did not count.
-        let logged = catalog.relations.iter().filter(|entry| entry.is_followed());
-        net_rows.extend(logged.map(|entry| {
-            (
-                entry.layout.oid,
-                changes.rest.tally(entry.layout.oid).net_rows,
-            )
-        }));
-        read += write_changed_rows(settling, &view, changes, &mut catalog, writer).await?;
-    } else {
-        drop(attempt);
-    }
-    Box::pin(settling.estimate_rows(&mut catalog, &net_rows)).await?;
-    catalog.lacks.clone_from(&settling.lacks.lock());
-    writer.catalog(catalog.encode()?).await?;
-    writer.advance(None, ByteCount(read)).await?;
-    Ok(Some(settling.settled(&catalog)))
-}
-
-/// Adds the large tables to `must_copy` that need a copy for a reason that only their lines have shown. The
-/// next attempt reads them before its snapshot.
-fn request_early_copies(
-    settling: &SettleContext<'_>,
-    view: &DatabaseSnapshot,
-    changes: &WindowChanges,
-    early_reads: &EarlyReads,
-) {
-    let limits = &settling.member.limits;
-    for layout in &view.relations {
-        let purpose = early_reads.get(&layout.oid).map(|read| read.plan.purpose);
-        if changes.replaced.contains(&layout.oid)
-            && layout.is_tracked()
-            && view.total_bytes(layout) > limits.snapshot_bytes
-            && purpose != Some(ReadPurpose::Copy)
-            && !settling.bad_pages.lock().contains_key(&layout.oid)
-        {
-            settling.must_copy.lock().insert(layout.oid);
-        }
-    }
-}
+use crate::{late_ddl, stamps};
 
 /// The state of an attempt while it holds its final snapshot.
-struct Attempt<'a> {
+pub(super) struct Attempt<'a> {
     settling: &'a SettleContext<'a>,
-    held: HeldSnapshot,
+    pub(super) held: HeldSnapshot,
     replica: ReplicaSnapshot<'a>,
     /// The schemas and types before the snapshot was requested. No transaction that is open in it had
     /// begun then.
@@ -165,15 +36,15 @@ struct Attempt<'a> {
 }
 
 /// A database's schema under the final snapshot.
-struct SchemaDump {
-    archive: bytes::Bytes,
+pub(super) struct SchemaDump {
+    pub(super) archive: bytes::Bytes,
     /// The digest of the system catalogs that it was made from.
-    digest: Option<String>,
+    pub(super) digest: Option<String>,
 }
 
 impl<'a> Attempt<'a> {
     /// Takes the final snapshot, and waits until all that it shows is durable.
-    async fn begin(
+    pub(super) async fn begin(
         settling: &'a SettleContext<'a>,
         writer: &mut dyn LayerWriter,
     ) -> Result<Self, Fault> {
@@ -212,7 +83,7 @@ impl<'a> Attempt<'a> {
 
     /// Reads the schema, the system catalogs, the rest of the changes and the new small relations.
     /// They are independent, and reading them at once releases the snapshot sooner.
-    async fn read_snapshot(
+    pub(super) async fn read_snapshot(
         &mut self,
         collector: Option<&mut ChangeCollector>,
         writer: &mut dyn LayerWriter,
@@ -269,7 +140,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Writes the schema, unless later DDL shows in it. Returns the name of its object.
-    async fn write_schema(
+    pub(super) async fn write_schema(
         &mut self,
         archive: bytes::Bytes,
         writer: &mut dyn LayerWriter,
@@ -280,7 +151,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Ends the fold, and finds the rows and relations that the changes do not make exact.
-    async fn resolve_changes(
+    pub(super) async fn resolve_changes(
         &mut self,
         collector: Option<ChangeCollector>,
         view: &mut DatabaseSnapshot,
@@ -297,7 +168,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns the early copies and scans that are exact at this snapshot.
-    async fn finish_late_logs(
+    pub(super) async fn finish_late_logs(
         &self,
         late_logs: Vec<LateLog>,
         view: &DatabaseSnapshot,
@@ -316,7 +187,7 @@ impl<'a> Attempt<'a> {
         Ok(tables)
     }
 
-    async fn report_omissions(&self, view: &DatabaseSnapshot) -> Result<(), Fault> {
+    pub(super) async fn report_omissions(&self, view: &DatabaseSnapshot) -> Result<(), Fault> {
         let settling = self.settling;
         let notes = &settling.backup.notes;
         let database = settling.plan.name.as_str();
@@ -334,7 +205,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Copies the small ones among the tracked relations that need a full copy after all.
-    async fn copy_replaced_tables(
+    pub(super) async fn copy_replaced_tables(
         &mut self,
         view: &mut DatabaseSnapshot,
         changes: &WindowChanges,
@@ -351,7 +222,7 @@ impl<'a> Attempt<'a> {
         self.small.check(settling, &self.held, view).await
     }
 
-    fn build_catalog(
+    pub(super) fn build_catalog(
         &self,
         view: &mut DatabaseSnapshot,
         schema: String,
@@ -380,7 +251,7 @@ impl<'a> Attempt<'a> {
 
     /// Copies the remaining relations that are stored in full, and omits those that cannot be read.
     /// Returns the bytes of all full copies.
-    async fn copy_whole_tables(
+    pub(super) async fn copy_whole_tables(
         &mut self,
         view: &mut DatabaseSnapshot,
         early_tables: &EarlyTables,
@@ -411,7 +282,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Writes the globals, sequences and large objects. Returns the bytes that were read.
-    async fn write_last_objects(
+    pub(super) async fn write_last_objects(
         &mut self,
         view: &DatabaseSnapshot,
         catalog: &mut DatabaseCatalog,
@@ -428,75 +299,9 @@ impl<'a> Attempt<'a> {
     }
 
     /// Replaces a lost session of the snapshot.
-    async fn keep_snapshot(&mut self) -> Result<(), Fault> {
+    pub(super) async fn keep_snapshot(&mut self) -> Result<(), Fault> {
         self.held
             .keep(&self.settling.member.env, &self.settling.dsn)
             .await
     }
-}
-
-pub(super) async fn take_snapshot<'a>(
-    settling: &'a SettleContext<'a>,
-    replica: &mut ReplicaSnapshot<'a>,
-) -> Result<HeldSnapshot, Fault> {
-    let env = &settling.member.env;
-    let dsn = &settling.dsn;
-    let held = if settling.plan.log.is_some() || settling.plan.is_exact {
-        let notes = &settling.backup.notes;
-        let steps = &settling.backup.steps;
-        steps.begin("taking the final snapshot", 0, 0);
-        let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
-        let show = |waiting: &HoldWait| reporter.report(waiting);
-        match replica.take_final(settling, &show).await {
-            Err(fault) if settling.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
-                notes.add(format!(
-                    "snapshot mode is used, because output_plugin_libraries allows no plugin: {}",
-                    fault.message
-                ));
-                HeldSnapshot::plain(env, dsn).await?
-            }
-            taken => taken?,
-        }
-    } else {
-        HeldSnapshot::plain(env, dsn).await?
-    };
-    if !held.is_exported() {
-        settling.backup.notes.add(format!(
-            "database {}: one session reads all tables, because a standby cannot share a snapshot safely while its primary has open transactions",
-            settling.plan.name.escape_debug()
-        ));
-    }
-    if let Some(system_id) = held.system_id() {
-        settling.check_server(system_id)?;
-    }
-    Ok(held)
-}
-
-/// Writes the changed rows, which needs no snapshot. Returns their bytes.
-async fn write_changed_rows(
-    settling: &SettleContext<'_>,
-    view: &DatabaseSnapshot,
-    changes: WindowChanges,
-    catalog: &mut DatabaseCatalog,
-    writer: &mut dyn LayerWriter,
-) -> Result<u64, Fault> {
-    let backup = settling.backup;
-    notes::replaced(
-        backup,
-        &settling.plan.name,
-        &view.relations,
-        &changes.replaced,
-    );
-    backup.steps.begin("writing the rows that changed", 0, 0);
-    let bytes = changes::write(settling, changes, catalog, writer).await?;
-    // The page ranges of a table that nobody wrote to are the server's own rows.
-    let end = catalog.layer_end();
-    for entry in &mut catalog.relations {
-        let is_unchanged =
-            entry.truncated.is_none() && entry.changes.is_none_or(|changes| changes.rows == 0);
-        if entry.content == Content::Base && is_unchanged {
-            entry.equal = Some(end);
-        }
-    }
-    Ok(bytes)
 }

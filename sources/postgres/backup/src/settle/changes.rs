@@ -9,11 +9,9 @@ use holdfast_postgres_log::carry::AddedValue;
 use holdfast_postgres_log::changes::{
     ChangePosition, ChangeStream, Event, RowTally, Transaction, UnplannedRelation,
 };
-use holdfast_postgres_log::fold::{Fold, History, KeepVersions, NetChanges, Sorter};
+use holdfast_postgres_log::fold::{Fold, History, KeepVersions, NetChanges};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
-use holdfast_postgres_schema::system_catalog;
-use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_source::{LayerWriter, Steps};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,12 +19,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SettleContext;
-use super::doubts::{DoubtedTable, Trust};
-use super::final_snapshot::DatabaseSnapshot;
-use super::fixup::{FixUpLimits, fix_up};
+use super::doubts::DoubtedTable;
 use super::scan::TableScan;
-use crate::late_ddl::ColumnTypes;
-use crate::plan::LogPlan;
 
 /// The maximum number of events in one batch for the fold. `BATCH_BYTES` limits their size.
 const BATCH_EVENTS: usize = 8192;
@@ -326,137 +320,6 @@ impl Times {
             latest: self.latest,
         });
         Ok(())
-    }
-}
-
-impl SettleContext<'_> {
-    /// Decides which relations to copy in full or to scan, and completes the changed rows of the others.
-    pub(super) async fn resolve(
-        &self,
-        log: &LogPlan,
-        (logged, mut rest): (NetChanges, WindowHistory),
-        view: &mut DatabaseSnapshot,
-        held: &mut HeldSnapshot,
-    ) -> Result<WindowChanges, Fault> {
-        view.identify(&mut rest.unplanned);
-        let doubts = self.find_doubts(log, &logged, &rest, view).await?;
-        let mut replaced = doubts.replaced;
-        let (logged, outweighed) = self.find_outweighed(logged, &rest).await?;
-        replaced.extend(outweighed);
-        let mut doubted = doubts.scanned;
-        let untrusted = doubted.iter().filter(|table| table.trust != Trust::Whole);
-        // Their scans will find the added values.
-        let carried: BTreeMap<_, _> = untrusted.map(|table| (table.now.oid, Vec::new())).collect();
-
-        let now: BTreeMap<_, _> = view
-            .relations
-            .iter()
-            .map(|layout| (layout.oid, Arc::clone(layout)))
-            .collect();
-        let env = &self.member.env;
-        let session = self.member.data(&self.plan.name).await?;
-        import(&session, held.id()?).await?;
-        let directory = self
-            .scratch
-            .blocking(|scratch| scratch.part("fixes"))
-            .await?;
-        self.backup.steps.begin("reading changed rows again", 0, 0);
-        let fixes = Sorter::new(
-            KeepVersions::Last,
-            Arc::clone(&env.disk),
-            &directory,
-            self.member.limits.fold_memory,
-        );
-        let limits = FixUpLimits {
-            replaced: replaced.iter().chain(carried.keys()).copied().collect(),
-            linkable: self.list_linkable(&logged, view),
-            throttle: Some(&self.member.throttle),
-        };
-        let fixed = fix_up(
-            env,
-            &session,
-            &now,
-            logged.clone(),
-            limits,
-            fixes,
-            held.lsn(),
-        );
-        let (folded, failed) = fixed.await?;
-        let kept = self
-            .window
-            .planned
-            .keys()
-            .filter(|oid| !replaced.contains(oid));
-        let kept: Vec<&Layout> = kept
-            .filter_map(|oid| now.get(oid))
-            .map(AsRef::as_ref)
-            .collect();
-        let types = ColumnTypes::of(&session, kept).await?;
-        types.check(&self.session).await?;
-        for (oid, fault) in failed {
-            let name = now.get(&oid).map(|layout| layout.display_name());
-            self.backup.notes.add(format!(
-                "database {}: {} is copied whole, because its changed rows cannot be looked up by key: {}",
-                self.plan.name,
-                name.unwrap_or_default(),
-                fault.message
-            ));
-            replaced.insert(oid);
-        }
-        doubted.retain(|table| !replaced.contains(&table.now.oid));
-        Ok(WindowChanges {
-            folded,
-            rest,
-            replaced,
-            carried,
-            doubted,
-            scans: Vec::new(),
-            logged,
-            touched: doubts.touched,
-            counted: doubts.counted,
-        })
-    }
-
-    /// Lists the tables whose unchanged values are certainly in the parent layer, under the same keys. A
-    /// full has none, because a row that moved may be in no page range.
-    fn list_linkable(&self, logged: &NetChanges, view: &DatabaseSnapshot) -> BTreeSet<Oid> {
-        if self.window.parent.is_none() {
-            return BTreeSet::new();
-        }
-        let linkable = self.window.planned.iter().filter(|(oid, then)| {
-            let now = view.stamps.relations.get(oid);
-            now.is_some_and(|now| !now.standing.may_hide_key_updates(&then.standing))
-                && !logged.truncated().contains_key(oid)
-        });
-        linkable.map(|(oid, _)| *oid).collect()
-    }
-
-    /// Finds the tables without a key that are smaller than their changes, which never cancel out in a
-    /// layer. A history needs those changes anyway.
-    async fn find_outweighed(
-        &self,
-        folded: NetChanges,
-        rest: &WindowHistory,
-    ) -> Result<(NetChanges, Vec<Oid>), Fault> {
-        let logs_old_rows = |oid: &Oid| {
-            self.window
-                .planned
-                .get(oid)
-                .is_some_and(|planned| planned.layout.logs_old_rows())
-        };
-        let tables: Vec<_> = rest.tallies.keys().copied().filter(logs_old_rows).collect();
-        if tables.is_empty() || rest.history.is_some() {
-            return Ok((folded, Vec::new()));
-        }
-        let sizes = system_catalog::sizes(&self.session, &tables).await?;
-        let comparing = move || {
-            let changes = folded.relations()?;
-            let smaller = sizes.iter().filter(|(oid, (_, bytes))| {
-                changes.get(oid).is_some_and(|range| range.bytes > *bytes)
-            });
-            Ok((folded, smaller.map(|(oid, _)| *oid).collect()))
-        };
-        self.member.env.blocking(comparing).await
     }
 }
 

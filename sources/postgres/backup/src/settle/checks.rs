@@ -9,10 +9,10 @@ use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::error::SqlState;
 
 use super::SettleContext;
+use crate::PostgresMember;
 use crate::begin::system;
 use crate::holds::needed_from;
 use crate::plan::DatabasePlan;
-use crate::{PostgresMember, wal_budget};
 
 /// Reads the server's system id in the same way as planning did. A managed service may deny access
 /// to the SQL function.
@@ -99,24 +99,5 @@ impl SettleContext<'_> {
         let message = format!("the chain's publication {publication} was dropped");
         Err(Fault::new(ErrorCode::HistoryGone, message)
             .hint("take a full backup: it starts a new chain"))
-    }
-
-    /// Checks the hold's retained WAL against its budget.
-    pub(super) async fn check_wal_budget(&self) -> Result<(), Fault> {
-        let Some(log) = &self.plan.log else {
-            return Ok(());
-        };
-        let member = self.member;
-        let hold = self.backup.hold;
-        let session = &self.session;
-        let notes = &self.backup.notes;
-        let checked =
-            wal_budget::check_now_and_then(member, session, hold, &log.names, notes).await;
-        if let Err(fault) = &checked
-            && fault.code == ErrorCode::HistoryGone
-        {
-            self.given_up.get_or_init(|| fault.clone());
-        }
-        checked
     }
 }

@@ -4,7 +4,6 @@
 //! running follower is asked to store the rest. Without one, the rest is read from the slot. A
 //! follower may start at any moment and advance the slot, so each such read is checked afterwards.
 
-use super::slot_log::next_read;
 use holdfast_postgres_layer::catalog::relation_id;
 use holdfast_postgres_log::changes::{
     ChangeStream, SlotMessages, WindowRequest, wait_until_flushed,
@@ -18,6 +17,7 @@ use std::time::Duration;
 
 use super::SettleContext;
 use super::changes::ChangeCollector;
+use super::slot_log::next_read;
 use crate::follow::idle::is_slot_followed;
 use crate::follow::waiting_backup::ask_for_segments;
 use crate::plan::LogPlan;
@@ -132,17 +132,5 @@ impl SettleContext<'_> {
             waited += POLL;
         }
         Ok(())
-    }
-
-    /// Ends the chain if an error means that the collected log is missing or damaged. The server no
-    /// longer has those changes, so neither a retry nor a layer without the database can help.
-    pub(super) fn unusable_log(&self, fault: Fault) -> Fault {
-        if !matches!(fault.code, ErrorCode::NotFound | ErrorCode::Corrupted) {
-            return fault;
-        }
-        let message = format!("the collected log is incomplete: {}", fault.message);
-        let gone = Fault::new(ErrorCode::HistoryGone, message)
-            .hint("take a full backup: it starts a new chain");
-        self.given_up.get_or_init(|| gone).clone()
     }
 }

@@ -5,7 +5,7 @@
 //! itself is asked: by a [scan](super::scan) if its older rows still stand, and else by a copy.
 //! Harmless DDL on a large table is [excused](crate::stamps::excuses).
 
-use holdfast_postgres_layer::catalog::{NameLag, RelationStamp, SchemaContent};
+use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_log::carry::can_carry;
 use holdfast_postgres_log::fold::NetChanges;
 use holdfast_postgres_log::visibility::SnapshotIds;
@@ -21,12 +21,7 @@ use super::final_snapshot::DatabaseSnapshot;
 use super::fixup::{SnapshotRelation, replaced};
 use super::window::PlannedRelation;
 use crate::plan::LogPlan;
-use crate::stamps::DatabaseStamps;
 use crate::stamps::excuses::TableSize;
-
-/// For each major version, the first minor release whose decoding sees a rename after a transaction
-/// that was open during it.
-const FRESH_CACHES: [u32; 4] = [140_018, 150_013, 160_009, 170_005];
 
 /// How far the log is believed for a table that DDL has touched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -279,28 +274,6 @@ impl SettleContext<'_> {
             .is_some_and(|(before, now)| now.is_near(before.xmin))
             && stamp.has_types_of(&then.standing)
     }
-
-    /// Returns why the next window's lines may show old names of a table, whose stamp is `now`.
-    pub(super) fn find_lag(
-        &self,
-        table: Oid,
-        now: &RelationStamp,
-        before: &NameVersions,
-        version: u32,
-    ) -> Option<NameLag> {
-        if !before.has_all_of(now) {
-            return Some(NameLag::OpenTransaction);
-        }
-        let is_stale = FRESH_CACHES
-            .iter()
-            .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version));
-        let then = self.window.planned.get(&table);
-        let is_settled = self.window.name_versions.has_all_of(now)
-            && then.is_none_or(|then| then.standing.lag != Some(NameLag::OpenTransaction));
-        // Decoding starts after a full backup.
-        let is_stale = is_stale && self.window.parent.is_some();
-        (is_stale && !is_settled).then_some(NameLag::StaleCache)
-    }
 }
 
 impl Doubts {
@@ -341,51 +314,4 @@ fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> 
     let strays = strays.filter(|table| table.oid == Oid(0) && !view.has_schema(&table.schema));
     let strays = strays.filter(|_| !fail_point::is_active("trusts-names"));
     strays.map(|table| table.name.as_str()).collect()
-}
-
-/// The versions of the schemas, labels and types that a database's tables had at one moment.
-#[derive(Debug, Default)]
-pub(super) struct NameVersions {
-    schemas: BTreeSet<u32>,
-    /// The contents of those schemas, by the hashes of their names.
-    schema_contents: BTreeMap<i64, SchemaContent>,
-    /// Both labels and types, by their OIDs.
-    parts: BTreeSet<(String, String)>,
-}
-
-impl NameVersions {
-    pub(super) fn of(stamps: &DatabaseStamps) -> Self {
-        let mut all = Self::default();
-        stamps
-            .relations
-            .values()
-            .for_each(|relation| all.add(&relation.standing));
-        all
-    }
-
-    pub(super) fn add(&mut self, stamp: &RelationStamp) {
-        self.schemas
-            .extend(stamp.named.map(|named| named.schema_xid));
-        if let Some(content) = stamp.content {
-            self.schema_contents
-                .insert(content.schema.row.meaning, content.schema);
-        }
-        self.parts.extend(list_parts(stamp));
-    }
-
-    fn has_all_of(&self, stamp: &RelationStamp) -> bool {
-        let is_excused = stamp.content.is_some_and(|now| {
-            let then = self.schema_contents.get(&now.schema.row.meaning);
-            then.is_some_and(|then| now.schema.explains_write_since(*then))
-        });
-        stamp
-            .named
-            .is_none_or(|named| is_excused || self.schemas.contains(&named.schema_xid))
-            && list_parts(stamp).all(|part| self.parts.contains(&part))
-    }
-}
-
-fn list_parts(stamp: &RelationStamp) -> impl Iterator<Item = (String, String)> {
-    let parts = stamp.labels.iter().chain(&stamp.types);
-    parts.map(|(oid, version)| (oid.clone(), version.clone()))
 }

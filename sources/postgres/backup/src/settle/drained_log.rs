@@ -13,20 +13,10 @@ use std::sync::Arc;
 use super::SettleContext;
 use super::changes::ChangeCollector;
 use super::slot_log::next_read;
-use crate::log_drain::{DrainScope, LogDrain, log_folder, read_bad_pages};
+use crate::log_drain::{log_folder, read_bad_pages};
 use crate::plan::LogPlan;
 
 impl SettleContext<'_> {
-    /// Returns the drain for long work. It must end before the final snapshot is taken.
-    pub(super) fn drain(&self) -> LogDrain<'_> {
-        LogDrain {
-            member: self.member,
-            backup: self.backup,
-            database: &self.plan.name,
-            scope: DrainScope::OwnDatabase,
-        }
-    }
-
     /// Collects the changes up to `upto`.
     pub(super) async fn collect_from_drained_slot(
         &self,

@@ -14,7 +14,7 @@ use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::{Layout, Oid};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -134,15 +134,6 @@ impl SettleContext<'_> {
             kept.push(Arc::clone(layout));
         }
         kept
-    }
-
-    /// Ignores the error of an optional read, unless the backup cannot go on anyway.
-    pub(super) fn tolerate(&self, fault: &Fault) -> Result<(), Fault> {
-        if self.given_up.get().is_some() || fault.code == ErrorCode::Cancelled {
-            return Err(fault.clone());
-        }
-        tracing::info!(database = self.plan.name.as_str(), %fault, "a comparison is left to a later layer");
-        Ok(())
     }
 
     async fn sum_tables(

@@ -4,29 +4,30 @@ use bytes::Bytes;
 use futures::try_join;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::changes::UnplannedRelation;
+use holdfast_postgres_log::hold::{HoldWait, WaitReporter};
 use holdfast_postgres_log::snapshot::{HeldSnapshot, moved_since, oldest_running};
-use holdfast_postgres_schema::definition_marks::DefinitionState;
-use holdfast_postgres_schema::expressions::Expression;
+use holdfast_postgres_schema::definition_marks::{self, DefinitionState};
+use holdfast_postgres_schema::expressions::{self, Expression};
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::pg_dump::money;
-use holdfast_postgres_schema::sequences::{SequenceFacts, SequenceValue};
-use holdfast_postgres_schema::{
-    DumpOptions, MaterializedView, definition_marks, expressions, sequences, system_catalog,
-};
+use holdfast_postgres_schema::sequences::{self, SequenceFacts, SequenceValue};
+use holdfast_postgres_schema::{DumpOptions, MaterializedView, system_catalog};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::{Layout, Oid};
+use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{LockBackoff, Purpose, Session};
 use holdfast_postgres_server::value_shape::{ValueShape, read_recorded_shapes};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
 use super::{SettleContext, standby_source};
+use crate::notes;
 use crate::omissions::OmittedObjects;
-use crate::stamps::DatabaseStamps;
+use crate::stamps::{self, DatabaseStamps};
 use crate::yielding_dump::dump_yielding;
-use crate::{notes, stamps};
 
 /// A database as the final snapshot shows it.
 pub(super) struct DatabaseSnapshot {
@@ -321,4 +322,41 @@ async fn is_renamed(session: &Session) -> Result<bool, Fault> {
         )
         .await?;
     Ok(!rows.is_empty())
+}
+
+pub(super) async fn take_snapshot<'a>(
+    settling: &'a SettleContext<'a>,
+    replica: &mut ReplicaSnapshot<'a>,
+) -> Result<HeldSnapshot, Fault> {
+    let env = &settling.member.env;
+    let dsn = &settling.dsn;
+    let held = if settling.plan.log.is_some() || settling.plan.is_exact {
+        let notes = &settling.backup.notes;
+        let steps = &settling.backup.steps;
+        steps.begin("taking the final snapshot", 0, 0);
+        let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
+        let show = |waiting: &HoldWait| reporter.report(waiting);
+        match replica.take_final(settling, &show).await {
+            Err(fault) if settling.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
+                notes.add(format!(
+                    "snapshot mode is used, because output_plugin_libraries allows no plugin: {}",
+                    fault.message
+                ));
+                HeldSnapshot::plain(env, dsn).await?
+            }
+            taken => taken?,
+        }
+    } else {
+        HeldSnapshot::plain(env, dsn).await?
+    };
+    if !held.is_exported() {
+        settling.backup.notes.add(format!(
+            "database {}: one session reads all tables, because a standby cannot share a snapshot safely while its primary has open transactions",
+            settling.plan.name.escape_debug()
+        ));
+    }
+    if let Some(system_id) = held.system_id() {
+        settling.check_server(system_id)?;
+    }
+    Ok(held)
 }

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::SettleContext;
-use super::comparison::{AT_ONCE, DifferenceScope, describe_difference};
+use super::comparison::{AT_ONCE, describe_difference};
+use super::repairs::DifferenceScope;
 
 /// One side of the comparison.
 struct ComparedChain<'a> {

@@ -14,8 +14,7 @@
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, to_json};
 use holdfast_postgres_log::snapshot::HeldSnapshot;
-use holdfast_postgres_schema::definition_marks;
-use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
+use holdfast_postgres_schema::definition_marks::{self, DefinitionMark, ObjectKey};
 use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::{Digest, Fault};

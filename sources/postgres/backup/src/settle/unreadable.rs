@@ -5,20 +5,18 @@ use holdfast_postgres_layer::catalog::{DatabaseCatalog, last_before, no_catalog,
 use holdfast_postgres_log::snapshot::{HeldSnapshot, clock, log_end};
 use holdfast_postgres_schema::system_catalog::databases;
 use holdfast_postgres_schema::try_connection;
-use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
+use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerWriter, LoggedBackup, SettledDatabase};
 use holdfast_types::{
     ByteCount, ErrorCode, Fault, Hlc, MemberEnd, MissingObjects, Relation, TableName, Target,
 };
-use parking_lot::MutexGuard;
-use std::collections::BTreeMap;
 
 use super::checks::system_id;
 use super::{SettleContext, final_snapshot};
 use crate::omissions::OmittedObjects;
 use crate::plan::DatabasePlan;
-use crate::unreadable_objects::{UnreadRelation, of_relation, server_session};
+use crate::unreadable_objects::server_session;
 use crate::{PostgresMember, late_ddl};
 
 /// Ends the settling of a failed database. Its slot stays, because this layer may never be
@@ -101,27 +99,6 @@ pub(super) async fn record(
 }
 
 impl SettleContext<'_> {
-    /// Returns the relations that cannot be read under the current snapshot.
-    pub(super) fn unread(&self) -> MutexGuard<'_, BTreeMap<Oid, UnreadRelation>> {
-        self.unread.lock()
-    }
-
-    /// Omits a relation that failed, unless the error is transient or not specific to the relation.
-    pub(super) fn leave_out(
-        &self,
-        layout: &Layout,
-        page: Option<u32>,
-        fault: Fault,
-    ) -> Result<(), Fault> {
-        let unread = UnreadRelation {
-            layout: layout.clone(),
-            fault: of_relation(self.backup, fault)?,
-            page,
-        };
-        self.unread().entry(layout.oid).or_insert(unread);
-        Ok(())
-    }
-
     /// Removes the unreadable relations from an otherwise complete catalog, and reports them.
     pub(super) async fn leave_out_unread(
         &self,

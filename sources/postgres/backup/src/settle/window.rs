@@ -12,7 +12,7 @@ use holdfast_types::{Fault, LayerEnd, Relation, RowSum, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::doubts::NameVersions;
+use super::name_lag::NameVersions;
 use super::schema::ParentSchema;
 use crate::plan::{DatabasePlan, relation_plan};
 

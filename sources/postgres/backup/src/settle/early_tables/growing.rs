@@ -16,7 +16,7 @@ use crate::early_reads::find_snapshot_limit;
 use crate::log_drain::is_drained;
 use crate::plan::{ReadPurpose, RelationPlan};
 use crate::settle::SettleContext;
-use crate::settle::attempt::take_snapshot;
+use crate::settle::final_snapshot::take_snapshot;
 use crate::settle::replica_snapshot::ReplicaSnapshot;
 use crate::settle::whole_tables::{CopiedPart, copy_tables};
 use crate::spans::RelationSize;

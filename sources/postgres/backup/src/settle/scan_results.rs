@@ -1,0 +1,206 @@
+//! Replaces the logged changes of each scanned table by the changes that its scan has found.
+
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_log::fold::{KeepVersions, NetChanges, RelationRange, Sorter};
+use holdfast_postgres_log::row_identity::RowIdentity;
+use holdfast_postgres_server::layout::Oid;
+use holdfast_types::Fault;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::SettleContext;
+use super::changes::WindowChanges;
+use super::doubts::Trust;
+use super::early_tables::merge_early_scan;
+use super::final_snapshot::DatabaseSnapshot;
+use super::multiset_scan::merge_multiset;
+use super::parent_chain::Draft;
+use super::repairs::DifferenceScope;
+use super::scan::{ServerRows, TableScan};
+use super::scan_merge::{KeyChoice, LogAgreement, ScanMerge, ScannedChanges};
+use crate::early_reads::scan_rows::narrow_to_key;
+
+impl SettleContext<'_> {
+    /// Gives the scanned tables their changes. One that needs a copy after all is added to `must_copy`.
+    pub(super) async fn apply_scans(
+        &self,
+        view: &DatabaseSnapshot,
+        changes: &mut WindowChanges,
+        catalog: &mut DatabaseCatalog,
+    ) -> Result<(), Fault> {
+        let scans = std::mem::take(&mut changes.scans);
+        if scans.is_empty() {
+            return Ok(());
+        }
+        self.backup
+            .steps
+            .begin("finding the rows that are gone", 0, 0);
+        let tables: BTreeSet<_> = scans.iter().map(|scan| scan.table.now.oid).collect();
+        // Without this window's changes, the draft has the parent's rows in the present columns.
+        let older = self
+            .join_changes(&changes.folded, tables.clone(), Vec::new(), "older")
+            .await?;
+        let draft = self.open_draft(catalog, &older, &tables).await;
+        let logged = changes.logged.clone();
+        let ranges = self.member.env.blocking(move || logged.relations()).await?;
+        let mut found = Vec::new();
+        let mut superseded = BTreeSet::new();
+        for scan in scans.into_iter().map(Arc::new) {
+            let layout = &scan.table.now;
+            let range = ranges.get(&layout.oid).copied().unwrap_or_default();
+            let merged = match &draft {
+                Ok(draft) => {
+                    self.merge_scan(draft, view, &scan, (&changes.logged, range))
+                        .await
+                }
+                Err(fault) => Err(fault.clone()),
+            };
+            let merged = match merged {
+                Ok(Some(merged)) => merged,
+                Ok(None) => {
+                    self.must_copy.lock().insert(layout.oid);
+                    continue;
+                }
+                Err(fault) => {
+                    if self.note_unread(layout, fault)? || scan.table.trust != Trust::Whole {
+                        self.must_copy.lock().insert(layout.oid);
+                    }
+                    continue;
+                }
+            };
+            let agreement = merged.counts.judge(&scan, changes.rest.tally(layout.oid));
+            self.report_scan(&scan, &merged, agreement);
+            let has_history =
+                agreement == LogAgreement::Confirmed && scan.table.trust != Trust::OnlyKeys;
+            if has_history {
+                changes.carried.remove(&layout.oid);
+            } else {
+                changes.carried.insert(layout.oid, scan.added.clone());
+            }
+            if let Some(entry) = catalog
+                .relations
+                .iter_mut()
+                .find(|entry| entry.layout.oid == layout.oid)
+            {
+                entry.content = changes.content_of(layout.oid);
+                entry.rows = u64::try_from(merged.counts.on_server).ok();
+                entry.net_rows = entry
+                    .net_rows
+                    .map(|_| merged.counts.on_server - merged.counts.in_chain);
+            }
+            superseded.insert(layout.oid);
+            found.push((merged.changes, scan));
+        }
+        let scanned = found.iter().map(|(rows, _)| rows.clone()).collect();
+        changes.folded = self
+            .join_changes(&changes.folded, superseded, scanned, "scanned")
+            .await?;
+        Ok(())
+    }
+
+    /// Returns `None` if the table needs a copy.
+    async fn merge_scan(
+        &self,
+        draft: &Draft<'_>,
+        view: &DatabaseSnapshot,
+        scan: &Arc<TableScan>,
+        (logged, range): (&NetChanges, RelationRange),
+    ) -> Result<Option<ScannedChanges>, Fault> {
+        let layout = &scan.table.now;
+        let merge = ScanMerge {
+            scan,
+            chain: self.open_table(draft, layout.oid).await?,
+            layer_reader: draft.layer_reader,
+            forms: view.forms_of(layout),
+            logged,
+            logged_range: range,
+            end: draft.state.newest()?.catalog.end,
+        };
+        match &scan.rows {
+            ServerRows::Sorted(rows) if layout.is_multiset() => {
+                Box::pin(merge_multiset(
+                    scan,
+                    rows.clone(),
+                    &merge.chain,
+                    draft.layer_reader,
+                    merge.end,
+                ))
+                .await
+            }
+            ServerRows::Sorted(rows) => {
+                let chain = merge.sort_chain(KeyChoice::All).await?;
+                merge.find_changes(rows.clone(), chain).await.map(Some)
+            }
+            ServerRows::Early(table) => {
+                let identity =
+                    RowIdentity::new(&narrow_to_key(layout), self.plugin(), Some(&view.shapes));
+                let rows = self
+                    .window
+                    .parent_table(layout.oid)
+                    .and_then(|known| known.row_estimate);
+                Box::pin(merge_early_scan(&merge, table, identity, rows))
+                    .await
+                    .map(Some)
+            }
+        }
+    }
+
+    fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, agreement: LogAgreement) {
+        let layout = &scan.table.now;
+        let lacking = merged.counts.lacking;
+        let may_be_carried = self.backup.log.is_some() && scan.table.trust != Trust::Nothing;
+        if lacking > 0 {
+            self.add_difference(
+                layout,
+                format!("the chain lacks {lacking} of its rows"),
+                DifferenceScope::Period,
+            );
+            self.must_copy.lock().insert(layout.oid);
+        } else if agreement == LogAgreement::Wrong {
+            self.add_difference(
+                layout,
+                "the log gives other rows than it has".to_owned(),
+                DifferenceScope::Period,
+            );
+            self.must_copy.lock().insert(layout.oid);
+        } else if agreement == LogAgreement::Explained && may_be_carried {
+            let reason = "DDL has changed what its lines in the log mean".to_owned();
+            self.add_difference(layout, reason, DifferenceScope::CarriedPoints);
+        }
+    }
+
+    /// Returns `changes` without those of some tables, and with `others`. `part` names their files.
+    async fn join_changes(
+        &self,
+        changes: &NetChanges,
+        without: BTreeSet<Oid>,
+        others: Vec<NetChanges>,
+        part: &'static str,
+    ) -> Result<NetChanges, Fault> {
+        let changes = changes.clone();
+        let memory = self.member.limits.fold_memory;
+        let joining = self.scratch.blocking(move |scratch| {
+            let new_sorter = |step: &str| {
+                let directory = scratch.part(&format!("{part}_{step}"))?;
+                Ok::<_, Fault>(Sorter::new(
+                    KeepVersions::Last,
+                    Arc::clone(&scratch.env().disk),
+                    &directory,
+                    memory,
+                ))
+            };
+            let kept = changes.overlay(new_sorter("kept")?, &without)?;
+            if others.is_empty() {
+                return Ok(kept);
+            }
+            let mut added = new_sorter("added")?;
+            for mut rows in others.iter().map(NetChanges::rows) {
+                while let Some(entry) = rows.next_entry()? {
+                    added.push(entry.version, entry.op)?;
+                }
+            }
+            kept.overlay(added, &BTreeSet::new())
+        });
+        joining.await
+    }
+}
