@@ -7,21 +7,30 @@ use holdfast_postgres_log::snapshot::{HeldSnapshot, clock};
 use holdfast_source::LayerWriter;
 use holdfast_types::{Fault, Target, Timestamp};
 
-use super::changes::{self, ChangeCollector, WindowChanges};
+use super::change_reader::ChangeReader;
+use super::changes::{ChangeCollector, WindowChanges};
 use super::collected_log::Reach;
+use super::draft_catalog::draft_catalog;
 use super::early_tables::{EarlyTables, LateLog};
 use super::final_snapshot::{DatabaseSnapshot, take_snapshot};
+use super::hidden_objects::HiddenObjects;
+use super::lacking_kinds::LackingKinds;
 use super::name_lag::NameVersions;
 use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
-use super::small_tables::SmallCopies;
-use super::{SettleContext, objects, standby_source, whole_tables};
+use super::small_tables::{ChangingRelations, SmallCopies};
+use super::source_database::SourceDatabase;
+use super::unreadable::leave_out_unread;
+use super::whole_tables::TableCopier;
+use super::window::WindowStart;
+use super::{objects, standby_source};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::{late_ddl, stamps};
 
 /// The state of an attempt while it holds its final snapshot.
 pub(super) struct Attempt<'a> {
-    settling: &'a SettleContext<'a>,
+    source: &'a SourceDatabase<'a>,
+    window: &'a WindowStart,
     pub(super) held: HeldSnapshot,
     replica: ReplicaSnapshot<'a>,
     /// The schemas and types before the snapshot was requested. No transaction that is open in it had
@@ -35,6 +44,13 @@ pub(super) struct Attempt<'a> {
     omitted: OmittedObjects,
 }
 
+/// The changes that were read before the final snapshot. The attempt reads the rest.
+pub(super) struct PendingLog<'a> {
+    pub(super) reader: ChangeReader<'a>,
+    pub(super) collector: ChangeCollector,
+    pub(super) late_logs: Vec<LateLog>,
+}
+
 /// A database's schema under the final snapshot.
 pub(super) struct SchemaDump {
     pub(super) archive: bytes::Bytes,
@@ -45,33 +61,37 @@ pub(super) struct SchemaDump {
 impl<'a> Attempt<'a> {
     /// Takes the final snapshot, and waits until all that it shows is durable.
     pub(super) async fn begin(
-        settling: &'a SettleContext<'a>,
+        source: &'a SourceDatabase<'a>,
+        window: &'a WindowStart,
+        changing: &mut ChangingRelations,
         writer: &mut dyn LayerWriter,
     ) -> Result<Self, Fault> {
         let mut before = NameVersions::default();
-        if settling.plan.log.is_some() {
-            let (publication, slot) = settling.hold_names();
-            before = NameVersions::of(&stamps::read(&settling.session, publication, slot).await?);
+        if source.plan.log.is_some() {
+            let (publication, slot) = source.hold_names();
+            before = NameVersions::of(&stamps::read(&source.session, publication, slot).await?);
         }
-        let mut asked_at = clock(&settling.session).await?;
+        let mut asked_at = clock(&source.session).await?;
         let mut replica = ReplicaSnapshot::default();
-        let held = take_snapshot(settling, &mut replica).await?;
+        let held = take_snapshot(source, &mut replica).await?;
         if let Some(clock) = held.standby_clock() {
-            let database = &settling.plan.name;
-            let notes = &settling.backup.notes;
+            let database = &source.plan.name;
+            let notes = &source.backup.notes;
             asked_at = standby_source::date_snapshot(clock, database, notes);
         }
-        let taken_at = clock(&settling.session).await?;
+        let taken_at = clock(&source.session).await?;
         // Relations that changed after an earlier snapshot may keep doing so. Read them immediately
         // after taking this one.
         let mut small = SmallCopies::default();
-        let changing = settling.lock_changing().values().cloned().collect();
-        small.copy(settling, &held, changing, writer).await?;
-        wait_until_flushed(&settling.session, held.lsn()).await?;
-        settling.backup.steps.begin("the schema", 0, 0);
+        small
+            .copy(source, &held, changing.list(), changing, writer)
+            .await?;
+        wait_until_flushed(&source.session, held.lsn()).await?;
+        source.backup.steps.begin("the schema", 0, 0);
         Ok(Self {
-            omitted: settling.find_omitted().await?,
-            settling,
+            omitted: source.find_omitted().await?,
+            source,
+            window,
             held,
             replica,
             before,
@@ -85,31 +105,38 @@ impl<'a> Attempt<'a> {
     /// They are independent, and reading them at once releases the snapshot sooner.
     pub(super) async fn read_snapshot(
         &mut self,
-        collector: Option<&mut ChangeCollector>,
+        log: Option<&mut PendingLog<'_>>,
+        changing: &mut ChangingRelations,
         writer: &mut dyn LayerWriter,
     ) -> Result<(DatabaseSnapshot, SchemaDump), Fault> {
-        let settling = self.settling;
+        let source = self.source;
+        let window = self.window;
         let held = &self.held;
         let omitted = &self.omitted;
         let small = &mut self.small;
-        let defined = Box::pin(SnapshotSchema::compare(settling, held, omitted)).shared();
+        let defined = Box::pin(SnapshotSchema::compare(
+            source,
+            window.parent_schema.as_ref(),
+            held,
+            omitted,
+        ))
+        .shared();
         let dumping = async {
             let defined = defined.clone().await?;
             Ok::<_, Fault>(SchemaDump {
-                archive: defined.archive(settling, held, omitted).await?,
+                archive: defined.archive(source, held, omitted).await?,
                 digest: defined.digest,
             })
         };
         let reading = async {
             let collecting = async {
-                let (Some(log), Some(collector)) = (&settling.plan.log, collector) else {
+                let Some(log) = log else {
                     return Ok(());
                 };
-                let layouts = settling.window.list_layouts();
-                let collecting = settling.collect_changes(
-                    log,
+                let layouts = window.list_layouts();
+                let collecting = log.reader.collect_changes(
                     &layouts,
-                    collector,
+                    &mut log.collector,
                     held.lsn(),
                     Reach::Complete,
                     &mut *writer,
@@ -117,20 +144,22 @@ impl<'a> Attempt<'a> {
                 collecting.await
             };
             let viewing = Box::pin(DatabaseSnapshot::take(
-                settling,
+                source,
+                window,
                 held,
                 omitted,
                 defined.clone(),
             ));
             let (view, ()) = try_join!(viewing.map(Ok::<_, Fault>), collecting)?;
             let view = view?;
-            small.check(settling, held, &view).await?;
+            small.check(source, held, &view).await?;
             // Whether the planned relations need a copy is only known once their changes are.
-            let planned = &settling.window.planned;
-            let new =
-                small.list_remaining(settling, &view, |layout| !planned.contains_key(&layout.oid));
-            small.copy(settling, held, new, writer).await?;
-            small.check(settling, held, &view).await?;
+            let planned = &window.planned;
+            let new = small.list_remaining(source.member.limits.small_relation, &view, |layout| {
+                !planned.contains_key(&layout.oid)
+            });
+            small.copy(source, held, new, changing, writer).await?;
+            small.check(source, held, &view).await?;
             Ok::<_, Fault>(view)
         };
         // The results are wrapped, so that a failed read does not cancel a write midway. That would
@@ -146,60 +175,44 @@ impl<'a> Attempt<'a> {
         writer: &mut dyn LayerWriter,
     ) -> Result<String, Fault> {
         self.keep_snapshot().await?;
-        late_ddl::check_names(&self.held.session().await?, &self.settling.session).await?;
+        late_ddl::check_names(&self.held.session().await?, &self.source.session).await?;
         writer.catalog(archive).await
-    }
-
-    /// Ends the fold, and finds the rows and relations that the changes do not make exact.
-    pub(super) async fn resolve_changes(
-        &mut self,
-        collector: Option<ChangeCollector>,
-        view: &mut DatabaseSnapshot,
-        writer: &mut dyn LayerWriter,
-    ) -> Result<Option<WindowChanges>, Fault> {
-        let settling = self.settling;
-        let mut resolved = None;
-        if let (Some(log), Some(collector)) = (&settling.plan.log, collector) {
-            let folded = changes::end(&settling.member.env, collector, writer).await?;
-            resolved = Some(settling.resolve(log, folded, view, &mut self.held).await?);
-        }
-        self.keep_snapshot().await?;
-        Ok(resolved)
     }
 
     /// Returns the early copies and scans that are exact at this snapshot.
     pub(super) async fn finish_late_logs(
         &self,
+        reader: ChangeReader<'_>,
         late_logs: Vec<LateLog>,
         view: &DatabaseSnapshot,
         writer: &mut dyn LayerWriter,
     ) -> Result<EarlyTables, Fault> {
         let mut tables = EarlyTables::new();
-        if let Some(log) = &self.settling.plan.log {
-            for late_log in late_logs {
-                tables.extend(
-                    late_log
-                        .finish(self.settling, log, &self.held, view, writer)
-                        .await?,
-                );
-            }
+        for late_log in late_logs {
+            let finishing = late_log.finish(reader, self.window, &self.held, view, writer);
+            tables.extend(finishing.await?);
         }
         Ok(tables)
     }
 
-    pub(super) async fn report_omissions(&self, view: &DatabaseSnapshot) -> Result<(), Fault> {
-        let settling = self.settling;
-        let notes = &settling.backup.notes;
-        let database = settling.plan.name.as_str();
+    pub(super) async fn report_omissions(
+        &self,
+        view: &DatabaseSnapshot,
+        lacks: &mut LackingKinds,
+    ) -> Result<(), Fault> {
+        let source = self.source;
+        let notes = &source.backup.notes;
+        let database = source.plan.name.as_str();
         self.omitted.report(notes, database)?;
-        Box::pin(settling.report_unseen(view, &self.omitted)).await?;
+        let mut hidden = HiddenObjects { source, lacks };
+        Box::pin(hidden.report_unseen(view, &self.omitted)).await?;
         if view.sequences.iter().any(|sequence| sequence.is_unknown) {
-            settling.note_lack("sequences");
+            lacks.add("sequences");
         }
         report_unknown_sequences(
             notes,
             database,
-            &settling.session.info().user,
+            &source.session.info().user,
             &view.sequences,
         )
     }
@@ -209,17 +222,20 @@ impl<'a> Attempt<'a> {
         &mut self,
         view: &mut DatabaseSnapshot,
         changes: &WindowChanges,
+        changing: &mut ChangingRelations,
         writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let settling = self.settling;
+        let source = self.source;
         // Text may hold names, and only the individual copies check those again.
-        let replaced = self.small.list_remaining(settling, view, |layout| {
-            changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
-        });
+        let replaced =
+            self.small
+                .list_remaining(source.member.limits.small_relation, view, |layout| {
+                    changes.replaced.contains(&layout.oid) && !layout.has_text_columns()
+                });
         self.small
-            .copy(settling, &self.held, replaced, writer)
+            .copy(source, &self.held, replaced, changing, writer)
             .await?;
-        self.small.check(settling, &self.held, view).await
+        self.small.check(source, &self.held, view).await
     }
 
     pub(super) fn build_catalog(
@@ -228,9 +244,15 @@ impl<'a> Attempt<'a> {
         schema: String,
         changes: Option<&WindowChanges>,
     ) -> DatabaseCatalog {
-        let mut catalog =
-            self.settling
-                .draft_catalog(&self.held, view, schema, changes, &self.before);
+        let mut catalog = draft_catalog(
+            self.source,
+            self.window,
+            &self.held,
+            view,
+            schema,
+            changes,
+            &self.before,
+        );
         catalog.left_out.clone_from(&self.omitted.left_out);
         let latest = changes.map(|changes| changes.rest.latest);
         catalog.ended_at = latest.map_or(self.asked_at, |latest| latest.max(self.asked_at));
@@ -253,29 +275,30 @@ impl<'a> Attempt<'a> {
     /// Returns the bytes of all full copies.
     pub(super) async fn copy_whole_tables(
         &mut self,
+        copier: &TableCopier<'a>,
         view: &mut DatabaseSnapshot,
         early_tables: &EarlyTables,
         catalog: &mut DatabaseCatalog,
         writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
-        let settling = self.settling;
+        let source = self.source;
         let small = std::mem::take(&mut self.small);
         let mut read = small.bytes;
         small.record_in(catalog);
         let replica = std::mem::take(&mut self.replica);
-        read += whole_tables::copy_all(
-            settling,
-            view,
-            early_tables,
-            &mut self.held,
-            replica,
+        read += copier
+            .copy_all(view, early_tables, &mut self.held, replica, catalog, writer)
+            .await?;
+        let unread = copier.unreadable.take_current();
+        leave_out_unread(
+            source,
+            unread,
+            &self.held,
+            &mut self.omitted,
             catalog,
             writer,
         )
         .await?;
-        settling
-            .leave_out_unread(&self.held, &mut self.omitted, catalog, writer)
-            .await?;
         view.relations
             .retain(|layout| !self.omitted.has(layout.oid));
         Ok(read)
@@ -284,24 +307,25 @@ impl<'a> Attempt<'a> {
     /// Writes the globals, sequences and large objects. Returns the bytes that were read.
     pub(super) async fn write_last_objects(
         &mut self,
+        lacks: &mut LackingKinds,
         view: &DatabaseSnapshot,
         catalog: &mut DatabaseCatalog,
         writer: &mut dyn LayerWriter,
     ) -> Result<u64, Fault> {
-        let settling = self.settling;
+        let source = self.source;
         objects::globals(view, catalog, writer).await?;
-        if matches!(settling.backup.target, Target::Tables(_)) {
+        if matches!(source.backup.target, Target::Tables(_)) {
             return Ok(0);
         }
         self.keep_snapshot().await?;
-        settling.backup.steps.begin("large objects", 0, 0);
-        objects::large_objects(settling, &self.held, catalog, writer).await
+        source.backup.steps.begin("large objects", 0, 0);
+        objects::large_objects(source, self.window, lacks, &self.held, catalog, writer).await
     }
 
     /// Replaces a lost session of the snapshot.
     pub(super) async fn keep_snapshot(&mut self) -> Result<(), Fault> {
         self.held
-            .keep(&self.settling.member.env, &self.settling.dsn)
+            .keep(&self.source.member.env, &self.source.dsn)
             .await
     }
 }

@@ -6,21 +6,34 @@
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_log::fold::NetChanges;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::{DatabaseState, TableReader};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-use super::SettleContext;
 use super::changes::WindowChanges;
+use super::hold_guard::HoldGuard;
+use super::parent_chain::ParentChain;
+use super::repairs::TableRepairs;
+use super::source_database::SourceDatabase;
 
-impl SettleContext<'_> {
+/// Checks that the chain's rows of a table agree with the logged insertions and deletions.
+pub(super) struct BalanceCheck<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) chain: &'a ParentChain<'a>,
+    pub(super) scratch: &'a ScratchDir,
+}
+
+impl BalanceCheck<'_> {
     /// Counts the chain's rows of the tables in [`WindowChanges::counted`]. A table whose rows do not add
     /// up is added to `must_copy`. This needs no snapshot.
     pub(super) async fn check_balances(
         &self,
         changes: &WindowChanges,
         catalog: &DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         let tables: BTreeSet<Oid> = changes
             .counted
@@ -30,7 +43,10 @@ impl SettleContext<'_> {
         if tables.is_empty() {
             return Ok(());
         }
-        self.backup.steps.begin("counting the chain's rows", 0, 0);
+        self.source
+            .backup
+            .steps
+            .begin("counting the chain's rows", 0, 0);
         let unbalanced = match self
             .find_unbalanced(&tables, &changes.folded, catalog)
             .await
@@ -38,11 +54,13 @@ impl SettleContext<'_> {
             Ok(unbalanced) => unbalanced,
             Err(fault) if fault.is_retryable() => return Err(fault),
             Err(fault) => {
-                self.tolerate(&fault)?;
+                self.guard.tolerate(&fault)?;
                 tables
             }
         };
-        self.must_copy.lock().extend(unbalanced);
+        for table in unbalanced {
+            repairs.request_copy(table);
+        }
         Ok(())
     }
 
@@ -52,14 +70,14 @@ impl SettleContext<'_> {
         changes: &NetChanges,
         catalog: &DatabaseCatalog,
     ) -> Result<BTreeSet<Oid>, Fault> {
-        let chain = self.read_chain().await?;
+        let chain = self.chain.read().await?;
         let layer_reader = chain.layer_reader.as_ref();
         let mut state = DatabaseState::new(chain.layers.clone());
         state
-            .add_counted_draft(catalog, changes.clone(), &self.scratch)
+            .add_counted_draft(catalog, changes.clone(), self.scratch)
             .await?;
         state.resolve(tables, layer_reader).await?;
-        let scratch_dirs = &self.member.scratch_dirs;
+        let scratch_dirs = &self.source.member.scratch_dirs;
         let mut unbalanced = BTreeSet::new();
         for relation in &state.relations {
             let table =

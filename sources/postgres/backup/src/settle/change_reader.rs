@@ -1,112 +1,137 @@
 //! Reads the changes of a window from the place that has them: the [slot](super::slot_log), the
 //! [work files of a full](super::drained_log), or the [collected log](super::collected_log).
 
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_log::snapshot::log_end;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_source::LayerWriter;
 use holdfast_types::Fault;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::ChangeCollector;
-use super::collected_log::Reach;
+use super::collected_log::{Reach, collect_from_log};
+use super::drained_log::{collect_drained, collect_from_drained_slot};
+use super::hold_guard::HoldGuard;
+use super::slot_log::SlotReader;
+use super::source_database::SourceDatabase;
+use super::unreadable_relations::UnreadableRelations;
 use crate::log_drain::is_drained;
 use crate::plan::LogPlan;
 
-impl SettleContext<'_> {
+/// Reads the changes of a database that has a log.
+#[derive(Clone, Copy)]
+pub(super) struct ChangeReader<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) log: &'a LogPlan,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) unreadable: &'a UnreadableRelations,
+}
+
+impl ChangeReader<'_> {
     /// Reads most of the window before the final snapshot is taken, so that the snapshot is held
     /// only briefly.
     pub(super) async fn collect_changes_so_far(
         &self,
-        log: &LogPlan,
+        layouts: &[Arc<Layout>],
+        scratch: &ScratchDir,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<ChangeCollector, Fault> {
-        let history = self.backup.history && log.continues;
-        let mut gathered = ChangeCollector::new(
-            &self.scratch,
-            self.member.limits.fold_memory,
-            log.start,
+        let history = self.source.backup.history && self.log.continues;
+        let mut collector = ChangeCollector::new(
+            scratch,
+            self.source.member.limits.fold_memory,
+            self.log.start,
             history,
-            self.backup.steps.clone(),
+            self.source.backup.steps.clone(),
         )
         .await?;
-        self.catch_up(
-            log,
-            &self.window.list_layouts(),
-            &mut gathered,
-            layer_writer,
-        )
-        .await?;
-        Ok(gathered)
+        self.catch_up(layouts, &mut collector, layer_writer).await?;
+        Ok(collector)
     }
 
     /// Collects the changes that are there by now.
     pub(super) async fn catch_up(
         &self,
-        log: &LogPlan,
+
         layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
+        collector: &mut ChangeCollector,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        if is_drained(self.backup) {
+        if is_drained(self.source.backup) {
             // Folding the log of a long backup takes a while itself.
-            let now = log_end(&self.session).await?;
-            let folding = self.collect_drained(log, layouts, gathered, now, layer_writer);
-            self.drain().run_beside(Box::pin(folding)).await?;
+            let now = log_end(&self.source.session).await?;
+            let slot = self.make_slot_reader(layouts);
+            let folding = collect_drained(&slot, self.guard, collector, now, layer_writer);
+            self.source.drain().run_beside(Box::pin(folding)).await?;
         }
-        let now = log_end(&self.session).await?;
-        self.collect_changes(log, layouts, gathered, now, Reach::Available, layer_writer)
+        let now = log_end(&self.source.session).await?;
+        self.collect_changes(layouts, collector, now, Reach::Available, layer_writer)
             .await
     }
 
+    /// Collects the changes up to `upto`. If the plugin cannot print a row, all relations get a copy.
     pub(super) async fn collect_changes(
         &self,
-        log: &LogPlan,
+
         layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
+        collector: &mut ChangeCollector,
         upto: WalPosition,
         reach: Reach,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        self.check_wal_budget().await?;
+        self.guard.check_wal_budget().await?;
         // The log is only needed for planned relations and for commit times.
-        if layouts.is_empty() && !(self.backup.history && log.continues) {
+        if layouts.is_empty() && !(self.source.backup.history && self.log.continues) {
             return Ok(());
         }
+        let slot = self.make_slot_reader(layouts);
         let collecting = async {
-            if is_drained(self.backup) {
-                return self
-                    .collect_from_drained_slot(log, layouts, gathered, upto, layer_writer)
-                    .await;
-            }
-            let Some(collected) = self.backup.log.as_deref() else {
-                return self
-                    .collect_from_slot(log, layouts, gathered, upto, layer_writer)
-                    .await;
-            };
-            let logs = (log, collected);
-            let end = (upto, reach);
-            self.collect_from_log(logs, layouts, gathered, end, layer_writer)
+            if is_drained(self.source.backup) {
+                collect_from_drained_slot(&slot, self.guard, collector, upto, layer_writer).await
+            } else if let Some(collected) = self.source.backup.log.as_deref() {
+                collect_from_log(
+                    &slot,
+                    self.guard,
+                    collected,
+                    collector,
+                    upto,
+                    reach,
+                    layer_writer,
+                )
                 .await
+            } else {
+                slot.collect(collector, upto, layer_writer).await
+            }
         };
         match Box::pin(collecting).await {
-            Err(fault) if log.plugin().cannot_print(&fault) => {
-                self.backup.notes.add(format!(
-            "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
-                    self.plan.name,
-                    log.plugin().name(),
-                    log.plugin().advise_on_printing(),
+            Err(fault) if self.log.plugin().cannot_print(&fault) => {
+                let plugin = self.log.plugin();
+                let note = format!(
+                    "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
+                    self.source.plan.name,
+                    plugin.name(),
+                    plugin.advise_on_printing(),
                     fault.message
-        ));
-                gathered
+                );
+                self.source.backup.notes.add(note);
+                collector
                     .skip_to(
-                        &self.member.env,
+                        &self.source.member.env,
                         upto,
                         layouts.iter().map(|layout| layout.oid),
                     )
                     .await
             }
             collected => collected,
+        }
+    }
+
+    fn make_slot_reader<'s>(&'s self, layouts: &'s [Arc<Layout>]) -> SlotReader<'s> {
+        SlotReader {
+            source: self.source,
+            log: self.log,
+            layouts,
+            unreadable: self.unreadable,
         }
     }
 }

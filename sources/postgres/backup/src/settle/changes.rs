@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::doubts::DoubtedTable;
 use super::scan::TableScan;
 
@@ -255,20 +254,20 @@ impl ChangeCollector {
 /// Finishes the folds.
 pub(super) async fn end(
     env: &Env,
-    gathered: ChangeCollector,
+    collector: ChangeCollector,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<(NetChanges, WindowHistory), Fault> {
-    let times = match gathered.times {
+    let times = match collector.times {
         Some(mut times) => {
             times.write(layer_writer).await?;
             times.written
         }
         None => Vec::new(),
     };
-    let transactions = gathered.transactions.unwrap_or_default();
+    let transactions = collector.transactions.unwrap_or_default();
     let transactions = transactions.finish(layer_writer).await?;
-    let latest = gathered.latest;
-    let folds = gathered.folds.ok_or_else(lost)?;
+    let latest = collector.latest;
+    let folds = collector.folds.ok_or_else(lost)?;
     let (folded, history) = env
         .blocking(move || {
             let history = folds.all.map(Fold::finish_history).transpose()?;
@@ -279,9 +278,9 @@ pub(super) async fn end(
         history,
         times,
         transactions,
-        unplanned: gathered.unplanned.into_values().collect(),
-        tallies: gathered.tallies,
-        keyless: gathered.keyless,
+        unplanned: collector.unplanned.into_values().collect(),
+        tallies: collector.tallies,
+        keyless: collector.keyless,
         latest,
     };
     Ok((folded, rest))
@@ -325,7 +324,8 @@ impl Times {
 
 /// Writes the rows of a window. Returns their size in bytes.
 pub(super) async fn write(
-    settling: &SettleContext<'_>,
+    env: &Env,
+    part_size: u64,
     changes: WindowChanges,
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
@@ -342,8 +342,6 @@ pub(super) async fn write(
         .chain(replaced.iter().copied())
         .collect();
     let replaced = Arc::new(replaced);
-    let part_size = settling.backup.part_size.0;
-    let env = &settling.member.env;
     // The fix-up has already removed the relations that are copied in full.
     let finals = EntryWriter::new(folded.rows(), EntryForm::Final, replaced);
     let finals = finals.write(env, part_size, layer_writer).await?;
@@ -354,13 +352,13 @@ pub(super) async fn write(
     catalog.commit_times = rest.times;
     catalog.transactions = rest.transactions;
     if let Some(history) = rest.history {
-        let mut truncations: BTreeMap<_, _> = BTreeMap::new();
+        let mut truncations: BTreeSet<_> = BTreeSet::new();
         for (relation, position) in history.truncations() {
             if !without_history.contains(&relation) {
-                truncations.insert((relation, position), ());
+                truncations.insert((relation, position));
             }
         }
-        catalog.truncations = truncations.into_keys().collect();
+        catalog.truncations = truncations.into_iter().collect();
         catalog.unplanned = rest.unplanned;
         let versions = EntryWriter::new(
             history.versions(),

@@ -8,7 +8,8 @@ use holdfast_postgres_server::session::{Session, sql_state};
 use holdfast_types::{ErrorCode, Fault};
 use tokio_postgres::error::SqlState;
 
-use super::SettleContext;
+use super::hold_guard::HoldGuard;
+use super::source_database::SourceDatabase;
 use crate::PostgresMember;
 use crate::begin::system;
 use crate::holds::needed_from;
@@ -30,74 +31,70 @@ pub(super) async fn system_id(
     }
 }
 
-impl SettleContext<'_> {
-    /// Reads the server's identity over the replication protocol.
-    async fn identity(&self) -> Result<SystemIdentity, Fault> {
-        ReplicationSession::connect(&self.member.env, &self.dsn)
-            .await?
-            .identify()
-            .await
+/// Checks that the name still refers to the planned database.
+async fn check_database(session: &Session, planned: Oid) -> Result<(), Fault> {
+    let sql =
+        "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
+    let row = session.query_one(sql, &[]).await?;
+    if Oid(row.get(0)) == planned {
+        Ok(())
+    } else {
+        Err(Fault::not_found(
+            "the database was dropped, and another one now has its name",
+        ))
     }
+}
 
-    /// Checks that the name still refers to the planned database.
-    async fn check_database(&self) -> Result<(), Fault> {
-        let sql =
-            "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
-        let row = self.session.query_one(sql, &[]).await?;
-        if Oid(row.get(0)) == self.plan.database {
+/// Checks that the member's address was not changed after the backup began.
+pub(super) fn check_server(plan: &DatabasePlan, system_id: u64) -> Result<(), Fault> {
+    if system_id == plan.system_id {
+        return Ok(());
+    }
+    Err(
+        Fault::precondition("the member is not the same server as when the backup started")
+            .hint("take the backup again"),
+    )
+}
+
+/// Checks that every change since the start is still available.
+pub(super) async fn check_source(
+    source: &SourceDatabase<'_>,
+    guard: &HoldGuard<'_>,
+) -> Result<(), Fault> {
+    check_database(&source.session, source.plan.database).await?;
+    let Some(log) = &source.plan.log else {
+        return if source.plan.is_exact {
+            // The snapshot will show its server.
             Ok(())
         } else {
-            Err(Fault::not_found(
-                "the database was dropped, and another one now has its name",
-            ))
-        }
-    }
-
-    /// Checks that the member's address was not changed after the backup began.
-    pub(super) fn check_server(&self, system_id: u64) -> Result<(), Fault> {
-        if system_id == self.plan.system_id {
-            return Ok(());
-        }
-        Err(
-            Fault::precondition("the member is not the same server as when the backup started")
-                .hint("take the backup again"),
-        )
-    }
-
-    /// Checks that every change since the start is still available.
-    pub(super) async fn check(&self) -> Result<(), Fault> {
-        self.check_database().await?;
-        let Some(log) = &self.plan.log else {
-            return if self.plan.is_exact {
-                // The snapshot will show its server.
-                Ok(())
-            } else {
-                self.check_server(system(&self.session).await?.0)
-            };
+            check_server(source.plan, system(&source.session).await?.0)
         };
-        let now = self.identity().await?;
-        let then = SystemIdentity {
-            system_id: self.plan.system_id,
-            timeline: self.plan.timeline,
-            flushed: log.start,
-        };
-        let slot = &log.names.slot;
-        let database = &self.plan.name;
-        let from = needed_from(self.backup, log.start);
-        hold::verify_present(&self.session, slot, database, from, &then, &now).await?;
-        self.check_wal_budget().await
-    }
+    };
+    let now = ReplicationSession::connect(&source.member.env, &source.dsn)
+        .await?
+        .identify()
+        .await?;
+    let then = SystemIdentity {
+        system_id: source.plan.system_id,
+        timeline: source.plan.timeline,
+        flushed: log.start,
+    };
+    let slot = &log.names.slot;
+    let database = &source.plan.name;
+    let from = needed_from(source.backup, log.start);
+    hold::verify_present(&source.session, slot, database, from, &then, &now).await?;
+    guard.check_wal_budget().await
+}
 
-    /// Ends the chain if an error shows that the log passes a time without the publication. The
-    /// server can never decode that part, even if the publication is created again.
-    pub(super) fn check_publication(&self, fault: &Fault) -> Result<(), Fault> {
-        let publication = self.hold_names().0.unwrap_or_default();
-        let is_undefined = sql_state(fault) == Some(SqlState::UNDEFINED_OBJECT.code());
-        if publication.is_empty() || !is_undefined || !fault.message.contains(publication) {
-            return Ok(());
-        }
-        let message = format!("the chain's publication {publication} was dropped");
-        Err(Fault::new(ErrorCode::HistoryGone, message)
-            .hint("take a full backup: it starts a new chain"))
+/// Ends the chain if an error shows that the log passes a time without the publication. The
+/// server can never decode that part, even if the publication is created again.
+pub(super) fn check_publication(publication: Option<&str>, fault: &Fault) -> Result<(), Fault> {
+    let publication = publication.unwrap_or_default();
+    let is_undefined = sql_state(fault) == Some(SqlState::UNDEFINED_OBJECT.code());
+    if publication.is_empty() || !is_undefined || !fault.message.contains(publication) {
+        return Ok(());
     }
+    let message = format!("the chain's publication {publication} was dropped");
+    Err(Fault::new(ErrorCode::HistoryGone, message)
+        .hint("take a full backup: it starts a new chain"))
 }

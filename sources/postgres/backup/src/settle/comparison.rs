@@ -11,12 +11,15 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_types::{Fault, LayerEnd, RowSum};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::SettleContext;
 use super::changes::WindowChanges;
 use super::early_tables::{EarlyReads, compare_early_read};
 use super::evidence::Evidence;
 use super::final_snapshot::DatabaseSnapshot;
-use super::repairs::DifferenceScope;
+use super::hold_guard::HoldGuard;
+use super::parent_chain::ParentChain;
+use super::repairs::{DifferenceScope, TableRepairs};
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 
 /// The number of tables that are read from the collection at once.
 pub(super) const AT_ONCE: usize = 4;
@@ -30,24 +33,40 @@ pub(super) enum ComparisonOutcome {
     Different(String),
 }
 
-impl SettleContext<'_> {
+/// Compares the chain with the rows that the server had in the final snapshot.
+pub(super) struct ChainComparison<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) chain: &'a ParentChain<'a>,
+    pub(super) view: &'a DatabaseSnapshot,
+}
+
+impl ChainComparison<'_> {
     /// Compares the sums of tables with the chain's. One that differs is added to `must_copy`.
     pub(super) async fn compare(
         &self,
-        view: &DatabaseSnapshot,
+
         evidence: Evidence,
         changes: &NetChanges,
         catalog: &mut DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         if evidence.is_empty() {
             return Ok(());
         }
-        self.backup
+        self.source
+            .backup
             .steps
             .begin("comparing the chain with the server", 0, 0);
         let own = changes.clone();
-        let changed = self.member.env.blocking(move || own.relations()).await?;
-        let mut equal = BTreeMap::new();
+        let changed = self
+            .source
+            .member
+            .env
+            .blocking(move || own.relations())
+            .await?;
+        let mut outcomes = BTreeMap::new();
         for entry in &catalog.relations {
             let oid = entry.layout.oid;
             let is_unchanged = entry.content == Content::Continued
@@ -55,73 +74,80 @@ impl SettleContext<'_> {
                 && !changed.contains_key(&oid);
             let known = self.window.parent_table(oid).and_then(|table| table.sum);
             // On request, the objects themselves are read, which also finds lost ones.
-            let known = known.filter(|_| !self.backup.job_options.compare);
-            let is_equal = |sum: &_| {
-                is_unchanged
-                    && evidence
-                        .get(&oid)
-                        .is_some_and(|on_server| on_server.has(sum))
-            };
-            equal.extend(known.filter(is_equal).map(|sum| (oid, sum)));
+            if let Some(sum) = known
+                && !self.source.backup.job_options.compare
+                && is_unchanged
+                && evidence
+                    .get(&oid)
+                    .is_some_and(|on_server| on_server.has(&sum))
+            {
+                outcomes.insert(oid, Ok(ComparisonOutcome::Equal(sum)));
+            }
         }
-        let others = evidence.keys().filter(|oid| !equal.contains_key(oid));
-        let others: BTreeSet<_> = others.copied().collect();
-        let mut outcomes: BTreeMap<_, _> = equal
-            .into_iter()
-            .map(|(oid, sum)| (oid, Ok(ComparisonOutcome::Equal(sum))))
-            .collect();
-        for (entry, found) in self.sum_chain(view, changes, catalog, &others).await {
-            let oid = entry.layout.oid;
-            let outcome = found.map(|checked| match checked {
-                Ok(sum) => describe_difference(&sum, &evidence[&oid]).map_or(
-                    ComparisonOutcome::Equal(sum.stored),
-                    ComparisonOutcome::Different,
-                ),
-                Err(mismatch) => ComparisonOutcome::Different(mismatch.message),
-            });
-            outcomes.insert(oid, outcome);
-        }
-        self.record_outcomes(outcomes, catalog)
+        let others = evidence.keys().filter(|oid| !outcomes.contains_key(*oid));
+        let others: BTreeSet<Oid> = others.copied().collect();
+        outcomes.extend(
+            self.compare_sums(&evidence, changes, catalog, &others)
+                .await,
+        );
+        self.record_outcomes(outcomes, catalog, repairs)
     }
 
     /// Like [`Self::compare`], for the tables that spans have read.
     pub(super) async fn compare_early(
         &self,
-        view: &DatabaseSnapshot,
+
         reads: &EarlyReads,
         changes: &WindowChanges,
         catalog: &mut DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         if reads.is_empty() {
             return Ok(());
         }
-        self.backup
+        self.source
+            .backup
             .steps
             .begin("comparing the chain with the server", 0, 0);
         let logged = changes.logged.clone();
-        let ranges = self.member.env.blocking(move || logged.relations()).await?;
+        let ranges = self
+            .source
+            .member
+            .env
+            .blocking(move || logged.relations())
+            .await?;
         let tables = reads.keys().copied().collect();
-        let draft = self.open_draft(catalog, &changes.folded, &tables).await;
+        let draft = self
+            .chain
+            .open_draft(catalog, &changes.folded, &tables)
+            .await;
         let mut outcomes = BTreeMap::new();
         for (oid, read) in reads {
             let comparing = async {
                 let draft = draft.as_ref().map_err(Fault::clone)?;
-                let chain = self.open_table(draft, *oid).await?;
-                let logged = (
+                let chain = self.chain.open_table(draft, *oid).await?;
+                let range = ranges.get(oid).copied().unwrap_or_default();
+                compare_early_read(
+                    &self.source.member.scratch_dirs,
+                    self.view,
+                    read,
                     &changes.logged,
-                    ranges.get(oid).copied().unwrap_or_default(),
-                );
-                compare_early_read(self, view, read, logged, &chain, draft.layer_reader).await
+                    range,
+                    &chain,
+                    draft.layer_reader,
+                )
+                .await
             };
             outcomes.insert(*oid, Box::pin(comparing).await);
         }
-        self.record_outcomes(outcomes, catalog)
+        self.record_outcomes(outcomes, catalog, repairs)
     }
 
     fn record_outcomes(
         &self,
         mut outcomes: BTreeMap<Oid, Result<ComparisonOutcome, Fault>>,
         catalog: &mut DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         let end = catalog.layer_end();
         for entry in &mut catalog.relations {
@@ -135,42 +161,44 @@ impl SettleContext<'_> {
                 }
                 Some(Ok(ComparisonOutcome::EqualBefore(start))) => entry.equal = Some(start),
                 Some(Ok(ComparisonOutcome::Different(reason))) => {
-                    self.add_difference(layout, reason, DifferenceScope::Period);
-                    self.must_copy.lock().insert(layout.oid);
+                    repairs.add_difference(layout, reason, DifferenceScope::Period);
                 }
                 Some(Err(fault)) => {
-                    let is_damaged = self.note_unread(layout, fault)?;
-                    if is_damaged {
-                        self.must_copy.lock().insert(layout.oid);
-                    }
+                    repairs.note_unread(self.guard, layout, fault)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Sums the rows that the chain has of some tables at the layer's end. The inner error is that of
-    /// the state's own checks.
-    async fn sum_chain<'c>(
+    /// Sums the rows that the chain has of some tables at the layer's end. Compares each sum with the
+    /// server's sum in `evidence`.
+    async fn compare_sums<'c>(
         &self,
-        view: &DatabaseSnapshot,
+        evidence: &Evidence,
+
         changes: &NetChanges,
         catalog: &'c DatabaseCatalog,
         tables: &BTreeSet<Oid>,
-    ) -> Vec<(&'c RelationEntry, Result<Result<TableSum, Fault>, Fault>)> {
+    ) -> Vec<(Oid, Result<ComparisonOutcome, Fault>)> {
         if tables.is_empty() {
             return Vec::new();
         }
-        let draft = &self.open_draft(catalog, changes, tables).await;
+        let draft = &self.chain.open_draft(catalog, changes, tables).await;
         let sum = |entry: &'c RelationEntry| async move {
             let summing = async {
                 let draft = draft.as_ref().map_err(Fault::clone)?;
-                let table = self.open_table(draft, entry.layout.oid).await?;
+                let table = self.chain.open_table(draft, entry.layout.oid).await?;
                 table
-                    .sum(view.forms_of(&entry.layout), draft.layer_reader)
+                    .sum(self.view.forms_of(&entry.layout), draft.layer_reader)
                     .await
             };
-            (entry, Box::pin(summing).await)
+            let oid = entry.layout.oid;
+            let summed = Box::pin(summing).await;
+            (
+                oid,
+                summed.map(|in_chain| judge_sums(in_chain, &evidence[&oid])),
+            )
         };
         let entries = catalog
             .relations
@@ -181,18 +209,23 @@ impl SettleContext<'_> {
     }
 }
 
-/// Says how the rows of a chain differ from the server's, if they do.
-pub(super) fn describe_difference(chain: &TableSum, server: &TableSum) -> Option<String> {
-    if chain.canonical() == server.canonical() {
-        return None;
-    }
-    Some(describe_rows(chain.stored.rows.0, server.stored.rows.0))
-}
-
 /// Describes a table that differs, by its numbers of rows.
 pub(super) fn describe_rows(in_chain: u64, on_server: u64) -> String {
     if in_chain == on_server {
         return "the chain has other values than the server".to_owned();
     }
     format!("the chain has {in_chain} rows, and the server has {on_server}")
+}
+
+/// Compares the sums of a table. `chain` is an error if the chain's rows have failed their own checks.
+pub(super) fn judge_sums(chain: Result<TableSum, Fault>, server: &TableSum) -> ComparisonOutcome {
+    match chain {
+        Ok(chain) if chain.canonical() == server.canonical() => {
+            ComparisonOutcome::Equal(chain.stored)
+        }
+        Ok(chain) => {
+            ComparisonOutcome::Different(describe_rows(chain.stored.rows.0, server.stored.rows.0))
+        }
+        Err(mismatch) => ComparisonOutcome::Different(mismatch.message),
+    }
 }

@@ -15,26 +15,17 @@ use holdfast_types::{Fault, fail_point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::WindowHistory;
+use super::continuation::{Continuation, TableEvents, Trust, judge_continuation};
 use super::final_snapshot::DatabaseSnapshot;
 use super::fixup::{SnapshotRelation, replaced};
-use super::window::PlannedRelation;
+use super::hold_guard::HoldGuard;
+use super::multiset_scan::has_few_changes;
+use super::parent_chain::ParentChain;
+use super::source_database::SourceDatabase;
+use super::window::{PlannedRelation, WindowStart};
 use crate::plan::LogPlan;
 use crate::stamps::excuses::TableSize;
-
-/// How far the log is believed for a table that DDL has touched.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trust {
-    /// No rule objects to its lines.
-    Whole,
-    /// It may have had no replica identity for a while. An update of a key then leaves the old row.
-    HidesKeys,
-    /// The lines under its name are its own, but their values may mean something else now.
-    OnlyKeys,
-    /// Its lines may be missing, or another table's.
-    Nothing,
-}
 
 /// A table whose keys and recent rows are read.
 #[derive(Debug, Clone)]
@@ -58,10 +49,20 @@ pub(super) struct Doubts {
     pub(super) counted: BTreeSet<Oid>,
 }
 
-impl SettleContext<'_> {
+/// Compares the tables at the start of the window with the tables in the final snapshot.
+pub(super) struct DoubtFinder<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) chain: &'a ParentChain<'a>,
+}
+
+impl DoubtFinder<'_> {
+    /// Sorts the planned tables. The tables in `must_copy` are replaced in any case.
     pub(super) async fn find_doubts(
         &self,
         log: &LogPlan,
+        must_copy: &BTreeSet<Oid>,
         folded: &NetChanges,
         history: &WindowHistory,
         view: &mut DatabaseSnapshot,
@@ -77,12 +78,15 @@ impl SettleContext<'_> {
             .map(|layout| (layout.oid, layout))
             .collect();
         let is_published = view.stamps.publication == log.publication;
-        let must_copy = self.must_copy.lock().clone();
         let mut doubts = Doubts::default();
         let mut candidates = Vec::new();
         for (oid, then) in &self.window.planned {
+            if must_copy.contains(oid) {
+                doubts.replaced.insert(*oid);
+                continue;
+            }
             let found = now.get(oid).zip(view.stamps.relations.get(oid));
-            let Some((now, seen)) = found.filter(|_| !must_copy.contains(oid)) else {
+            let Some((now, seen)) = found else {
                 doubts.replaced.insert(*oid);
                 continue;
             };
@@ -99,25 +103,24 @@ impl SettleContext<'_> {
                 && stamp.continues(baseline, &then.layout)
                 && (!has_stray_namesake || renamed.contains(name))
                 && !history.keyless.contains(oid);
-            let is_touched = altered.contains(oid) || truncation.is_some() || has_stray_namesake;
-            let is_unfit =
-                unfit.contains(oid) || is_large && has_unexplained_name(&then.standing, stamp);
-            if is_large && has_own_lines && !is_unfit && truncation.is_none() {
-                if !(may_hide_keys && stamp.may_hide_key_updates(baseline)) {
-                    continue;
-                }
-                // The page ranges of a full have no balance.
-                if self.window.parent.is_some() {
+            let events = TableEvents {
+                has_own_lines,
+                is_touched: altered.contains(oid) || has_stray_namesake,
+                is_truncated: truncation.is_some(),
+                is_unfit: unfit.contains(oid)
+                    || is_large && has_unexplained_name(&then.standing, stamp),
+                has_same_key_and_types: stamp.can_carry_from(baseline),
+                may_hide_keys,
+                is_excused: is_large,
+                may_have_changed_identity: stamp.may_hide_key_updates(baseline),
+            };
+            let trust = match judge_continuation(events, self.window.parent.is_some()) {
+                Continuation::Certain => continue,
+                Continuation::IfBalanced => {
                     doubts.counted.insert(*oid);
                     continue;
                 }
-            }
-            let trust = match (has_own_lines, is_unfit) {
-                (true, false) if may_hide_keys => Trust::HidesKeys,
-                (true, false) if is_touched => Trust::Whole,
-                (true, false) => continue,
-                (true, true) if stamp.can_carry_from(baseline) => Trust::OnlyKeys,
-                _ => Trust::Nothing,
+                Continuation::Doubted(trust) => trust,
             };
             let table = DoubtedTable {
                 then: Arc::clone(&then.layout),
@@ -141,18 +144,31 @@ impl SettleContext<'_> {
             }
         }
         let oids: Vec<_> = candidates.iter().map(|table| table.now.oid).collect();
-        let sizes = system_catalog::sizes(&self.session, &oids).await?;
+        let sizes = system_catalog::sizes(&self.source.session, &oids).await?;
         for table in candidates {
             let oid = table.now.oid;
             // A locked table has no size.
             let size = sizes.get(&oid);
             let is_small =
-                size.is_some_and(|(_, bytes)| *bytes <= self.member.limits.small_relation);
+                size.is_some_and(|(_, bytes)| *bytes <= self.source.member.limits.small_relation);
             let lines = history.tally(oid).lines;
-            if is_small || table.now.is_multiset() && !self.has_few_changes(oid, lines).await? {
-                doubts.leave_unscanned(&table);
+            let is_worth_scanning = if is_small {
+                false
+            } else if table.now.is_multiset() {
+                match self.chain.read().await {
+                    Ok(chain) => has_few_changes(&chain.layers, oid, lines),
+                    Err(fault) => {
+                        self.guard.tolerate(&fault)?;
+                        false
+                    }
+                }
             } else {
+                true
+            };
+            if is_worth_scanning {
                 doubts.scanned.push(table);
+            } else {
+                doubts.leave_unscanned(&table);
             }
         }
         view.sizes.extend(sizes);
@@ -179,7 +195,7 @@ impl SettleContext<'_> {
             }
         }
         let mut excused = BTreeMap::new();
-        for (oid, size) in TableSize::measure(&self.session, &touched).await? {
+        for (oid, size) in TableSize::measure(&self.source.session, &touched).await? {
             if size != TableSize::Small {
                 let then = &self.window.planned[&oid];
                 let now = &view.stamps.relations[&oid].standing;
@@ -310,8 +326,10 @@ fn may_have_been_renamed(
 /// Returns the names of the tables that had lines in a schema that does not exist. Such a line may be
 /// that of any table with this name.
 fn list_stray_names<'a>(history: &'a WindowHistory, view: &DatabaseSnapshot) -> BTreeSet<&'a str> {
+    if fail_point::is_active("trusts-names") {
+        return BTreeSet::new();
+    }
     let strays = history.unplanned.iter();
     let strays = strays.filter(|table| table.oid == Oid(0) && !view.has_schema(&table.schema));
-    let strays = strays.filter(|_| !fail_point::is_active("trusts-names"));
     strays.map(|table| table.name.as_str()).collect()
 }

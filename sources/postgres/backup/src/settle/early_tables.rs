@@ -18,17 +18,18 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::SettleContext;
+use super::change_reader::ChangeReader;
 use super::changes::{self, ChangeCollector, WindowHistory};
 use super::collected_log::Reach;
 use super::final_snapshot::DatabaseSnapshot;
 use super::fixup::{FixUpLimits, fix_up};
-use super::name_lag::NameVersions;
+use super::name_lag::{NameVersions, find_lag};
 use super::scan_merge::SortedEntries;
 use super::whole_tables::CopiedPart;
+use super::window::WindowStart;
 use crate::early_reads::read_blocks;
 use crate::late_ddl::ColumnTypes;
-use crate::plan::{LogPlan, ReadPurpose, RelationPlan};
+use crate::plan::{ReadPurpose, RelationPlan};
 
 pub(super) use comparison::{compare_early_read, list_usable_comparisons};
 pub(super) use copy::write_early_copies;
@@ -164,11 +165,11 @@ pub(super) struct LateLog {
 impl LateLog {
     /// Collects as much as possible before the final snapshot is taken.
     pub(super) async fn begin_all(
-        settling: &SettleContext<'_>,
-        log: &LogPlan,
+        reader: ChangeReader<'_>,
         reads: &EarlyReads,
         writer: &mut dyn LayerWriter,
     ) -> Result<Vec<Self>, Fault> {
+        let source = reader.source;
         let mut by_start: BTreeMap<WalPosition, Vec<Arc<EarlyRead>>> = BTreeMap::new();
         for read in reads
             .values()
@@ -181,17 +182,15 @@ impl LateLog {
         }
         let mut logs = Vec::new();
         for (start, reads) in by_start {
-            let scratch = settling.member.scratch_dirs.take().await?;
-            let memory = settling.member.limits.fold_memory;
-            let steps = settling.backup.steps.clone();
+            let scratch = source.member.scratch_dirs.take().await?;
+            let memory = source.member.limits.fold_memory;
+            let steps = source.backup.steps.clone();
             let mut collector = ChangeCollector::new(&scratch, memory, start, false, steps).await?;
             let layouts: Vec<_> = reads
                 .iter()
                 .map(|read| Arc::new(read.plan.layout.clone()))
                 .collect();
-            settling
-                .catch_up(log, &layouts, &mut collector, writer)
-                .await?;
+            reader.catch_up(&layouts, &mut collector, writer).await?;
             logs.push(Self {
                 reads,
                 layouts,
@@ -205,17 +204,17 @@ impl LateLog {
     /// Collects the rest, and returns the tables that the changes make exact.
     pub(super) async fn finish(
         mut self,
-        settling: &SettleContext<'_>,
-        log: &LogPlan,
+        reader: ChangeReader<'_>,
+        window: &WindowStart,
         held: &HeldSnapshot,
         view: &DatabaseSnapshot,
         writer: &mut dyn LayerWriter,
     ) -> Result<EarlyTables, Fault> {
-        let member = settling.member;
+        let ChangeReader { source, log, .. } = reader;
+        let member = source.member;
         let env = &member.env;
-        settling
+        reader
             .collect_changes(
-                log,
                 &self.layouts,
                 &mut self.collector,
                 held.lsn(),
@@ -229,13 +228,13 @@ impl LateLog {
         for read in &self.reads {
             let is_usable = view.stamps.publication == log.publication
                 && read.is_continued_by(&logged, &history, view)
-                && !may_have_stale_names(settling, &read.plan, &names, view);
+                && !may_have_stale_names(window, &read.plan, &names, view);
             if !is_usable {
                 unusable.insert(read.plan.layout.oid);
             }
         }
 
-        let session = member.data(&settling.plan.name).await?;
+        let session = member.data(&source.plan.name).await?;
         import(&session, held.id()?).await?;
         let layouts = self
             .layouts
@@ -262,7 +261,7 @@ impl LateLog {
         unusable.extend(failed.into_keys());
         // Later DDL on a type shows in what an older snapshot reads.
         let types = ColumnTypes::of(&session, self.layouts.iter().map(Arc::as_ref)).await?;
-        types.check(&settling.session).await?;
+        types.check(&source.session).await?;
 
         let indexing = self.scratch.blocking(move |scratch| {
             Ok(Arc::new(LateRows {
@@ -287,17 +286,13 @@ impl LateLog {
 
 /// Whether an old minor release may print earlier names for a table, even after the start of its read.
 fn may_have_stale_names(
-    settling: &SettleContext<'_>,
+    window: &WindowStart,
     plan: &RelationPlan,
     names: &NameVersions,
     view: &DatabaseSnapshot,
 ) -> bool {
     let oid = plan.layout.oid;
-    let inherited = settling
-        .window
-        .planned
-        .get(&oid)
-        .and_then(|then| then.standing.lag);
-    let own = settling.find_lag(oid, &plan.standing, names, view.server_version);
+    let inherited = window.planned.get(&oid).and_then(|then| then.standing.lag);
+    let own = find_lag(window, oid, &plan.standing, names, view.server_version);
     [inherited, own].contains(&Some(NameLag::StaleCache))
 }

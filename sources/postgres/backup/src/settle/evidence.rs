@@ -17,13 +17,14 @@ use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use super::SettleContext;
 use super::early_tables::EarlyReads;
 use super::final_snapshot::DatabaseSnapshot;
-use super::range_reads::{RangeSink, ReadPatience};
+use super::hold_guard::HoldGuard;
+use super::range_reads::{RangeReader, RangeSink, ReadPatience};
+use super::source_database::SourceDatabase;
 use super::turns::{ComparableTable, choose_turn};
+use super::window::WindowStart;
 use crate::early_reads::find_snapshot_limit;
 use crate::late_ddl::{ColumnTypes, check_names};
 use crate::stamps;
@@ -31,11 +32,19 @@ use crate::stamps;
 /// The sums of the tables that are compared.
 pub(super) type Evidence = BTreeMap<Oid, TableSum>;
 
-impl SettleContext<'_> {
+/// Reads the tables that this layer compares.
+pub(super) struct EvidenceReader<'a, 'r> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) ranges: &'r mut RangeReader<'a>,
+}
+
+impl EvidenceReader<'_, '_> {
     /// Reads the tables whose turn it is, and those in `touched`, unless spans have read them.
     /// Records the rest of the allowance.
     pub(super) async fn gather_evidence(
-        &self,
+        &mut self,
         held: &mut HeldSnapshot,
         view: &mut DatabaseSnapshot,
         catalog: &mut DatabaseCatalog,
@@ -51,8 +60,8 @@ impl SettleContext<'_> {
             .filter(|entry| entry.content.continues())
             .collect();
         let oids: Vec<_> = continued.iter().map(|entry| entry.layout.oid).collect();
-        let sizes = system_catalog::sizes(&self.session, &oids).await?;
-        let is_requested = self.backup.job_options.compare;
+        let sizes = system_catalog::sizes(&self.source.session, &oids).await?;
+        let is_requested = self.source.backup.job_options.compare;
         // A locked table has no size.
         let candidates = continued.iter().filter_map(|entry| {
             let oid = entry.layout.oid;
@@ -64,7 +73,7 @@ impl SettleContext<'_> {
             })
         });
         // The next chain would not learn of a later difference. It compares for itself.
-        let has_turns = self.backup.job_options.next_full.is_none();
+        let has_turns = self.source.backup.job_options.next_full.is_none();
         let turn = choose_turn(
             candidates
                 .filter(|table| has_turns || table.is_urgent)
@@ -84,12 +93,18 @@ impl SettleContext<'_> {
         let tables = if is_requested {
             open.clone()
         } else {
-            self.keep_short_reads(view, &open)
+            let member = self.source.member;
+            keep_short_reads(
+                &open,
+                |layout| view.total_bytes(layout),
+                member.limits.small_relation,
+                find_snapshot_limit(member),
+            )
         };
         let evidence = match Box::pin(self.sum_tables(held, view, &tables)).await {
             Ok(evidence) => evidence,
             Err(fault) => {
-                self.tolerate(&fault)?;
+                self.guard.tolerate(&fault)?;
                 Evidence::new()
             }
         };
@@ -101,10 +116,10 @@ impl SettleContext<'_> {
         if is_requested && !skipped.is_empty() {
             let what = format!(
                 "database {}: not compared, because they were locked, altered or unreadable, or a statement waited for the backup: {}",
-                self.plan.name,
+                self.source.plan.name,
                 list(&skipped)
             );
-            self.backup.notes.warn(what);
+            self.source.backup.notes.warn(what);
         }
         let unread = open
             .iter()
@@ -114,30 +129,8 @@ impl SettleContext<'_> {
         Ok(evidence)
     }
 
-    /// Returns as many tables as the final snapshot can wait for. The others keep their turn, so the next
-    /// layer plans spans for them.
-    fn keep_short_reads(
-        &self,
-        view: &DatabaseSnapshot,
-        tables: &[Arc<Layout>],
-    ) -> Vec<Arc<Layout>> {
-        let mut room = find_snapshot_limit(self.member);
-        let mut kept = Vec::new();
-        for layout in tables {
-            let bytes = view.total_bytes(layout);
-            if bytes > self.member.limits.small_relation {
-                let Some(left) = room.checked_sub(bytes) else {
-                    continue;
-                };
-                room = left;
-            }
-            kept.push(Arc::clone(layout));
-        }
-        kept
-    }
-
     async fn sum_tables(
-        &self,
+        &mut self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         tables: &[Arc<Layout>],
@@ -147,50 +140,55 @@ impl SettleContext<'_> {
             return Ok(evidence);
         }
         let bytes = tables.iter().map(|layout| view.total_bytes(layout)).sum();
-        self.backup
+        self.source
+            .backup
             .steps
             .begin("reading tables to compare them", 0, bytes);
-        let session = self.member.data(&self.plan.name).await?;
+        let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         let types = ColumnTypes::of(&session, tables.iter().map(Arc::as_ref)).await?;
         let expressive = with_expressions(&session).await?;
         session.execute("COMMIT").await?;
-        self.member.idle.give_back(session);
+        self.source.member.idle.give_back(session);
 
+        let small_bytes = self.source.member.limits.small_relation;
         let small = tables
             .iter()
-            .filter(|layout| view.total_bytes(layout) <= self.member.limits.small_relation);
+            .filter(|layout| view.total_bytes(layout) <= small_bytes);
         let small = small.map(|layout| (Arc::clone(layout), view.forms_of(layout)));
         for group in groups(small, &expressive, |layout| view.total_bytes(layout)) {
             match self.sum_group(held, view, Arc::new(group)).await {
                 Ok(sums) => evidence.extend(sums),
                 // Its tables are read one by one.
-                Err(fault) => self.tolerate(&fault)?,
+                Err(fault) => self.guard.tolerate(&fault)?,
             }
         }
         for layout in tables {
-            if evidence.contains_key(&layout.oid) || self.is_awaited.load(Ordering::Relaxed) {
+            if evidence.contains_key(&layout.oid) || self.ranges.is_awaited() {
                 continue;
             }
             let sink = EvidenceSink::new(Arc::clone(layout), view.forms_of(layout));
             match self
+                .ranges
                 .read_ranges(held, view, layout, ReadPatience::Optional, sink)
                 .await
             {
-                Ok(sink) => drop(evidence.insert(layout.oid, sink.sum)),
-                Err(fault) => self.tolerate(&fault)?,
+                Ok(sink) => {
+                    evidence.insert(layout.oid, sink.sum);
+                }
+                Err(fault) => self.guard.tolerate(&fault)?,
             }
         }
 
         // Later DDL shows in what an older snapshot reads.
-        types.check(&self.session).await?;
-        check_names(&held.session().await?, &self.session).await?;
-        if !stamps::changed_since(&self.session, view.oldest_running)
+        types.check(&self.source.session).await?;
+        check_names(&held.session().await?, &self.source.session).await?;
+        if !stamps::changed_since(&self.source.session, view.oldest_running)
             .await?
             .is_empty()
         {
-            let (publication, slot) = self.hold_names();
-            let now = stamps::read(&self.session, publication, slot).await?;
+            let (publication, slot) = self.source.hold_names();
+            let now = stamps::read(&self.source.session, publication, slot).await?;
             evidence.retain(|oid, _| {
                 let both = now.relations.get(oid).zip(view.stamps.relations.get(oid));
                 both.is_some_and(|(now, then)| {
@@ -202,21 +200,23 @@ impl SettleContext<'_> {
     }
 
     async fn sum_group(
-        &self,
+        &mut self,
         held: &HeldSnapshot,
         view: &DatabaseSnapshot,
         group: Arc<ReadGroup>,
     ) -> Result<Evidence, Fault> {
-        self.check_nobody_waits().await?;
-        let session = self.member.data(&self.plan.name).await?;
+        self.ranges.check_nobody_waits().await?;
+        let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         session.execute(&session.wait_briefly()).await?;
         let blocks = group.fetch(None, &session).await?;
         session.execute("COMMIT").await?;
-        self.member.idle.give_back(session);
-        let rows = group.split(&self.member.env, blocks).await?;
+        self.source.member.idle.give_back(session);
+        let rows = group.split(&self.source.member.env, blocks).await?;
         let bytes = rows.iter().map(|relation| relation.sum.bytes.0).sum();
-        self.pass_throttle(bytes, ReadPatience::Optional).await?;
+        self.ranges
+            .pass_throttle(bytes, ReadPatience::Optional)
+            .await?;
         let sinks = group
             .relations
             .iter()
@@ -225,15 +225,37 @@ impl SettleContext<'_> {
         let summing = move || {
             let mut sums = Evidence::new();
             for (mut sink, rows) in sinks.into_iter().zip(rows) {
-                rows.blocks
-                    .iter()
-                    .try_for_each(|block| sink.take(&block.bytes))?;
+                for block in &rows.blocks {
+                    sink.take(&block.bytes)?;
+                }
                 sums.insert(sink.layout.oid, sink.sum);
             }
             Ok(sums)
         };
-        self.member.env.blocking(summing).await
+        self.source.member.env.blocking(summing).await
     }
+}
+
+/// Returns as many tables as the final snapshot can wait for: all tables up to `small_bytes`, and larger
+/// tables up to a total of `budget` bytes. The others keep their turn, so the next layer plans spans for them.
+fn keep_short_reads<T: Clone>(
+    tables: &[T],
+    size_of_table: impl Fn(&T) -> u64,
+    small_bytes: u64,
+    mut budget: u64,
+) -> Vec<T> {
+    let mut kept = Vec::new();
+    for table in tables {
+        let bytes = size_of_table(table);
+        if bytes > small_bytes {
+            let Some(left) = budget.checked_sub(bytes) else {
+                continue;
+            };
+            budget = left;
+        }
+        kept.push(table.clone());
+    }
+    kept
 }
 
 struct EvidenceSink {
@@ -263,5 +285,22 @@ impl RangeSink for EvidenceSink {
             self.forms.add_row(&mut self.sum, row?, &mut buffers)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_tables_are_always_read_and_large_tables_while_they_fit() {
+        for (budget, expected) in [
+            (0, vec![10]),
+            (100, vec![60, 40, 10]),
+            (150, vec![60, 50, 40, 10]),
+        ] {
+            let kept = keep_short_reads(&[60_u64, 50, 40, 10], |bytes| *bytes, 10, budget);
+            assert_eq!(kept, expected, "{budget}");
+        }
     }
 }

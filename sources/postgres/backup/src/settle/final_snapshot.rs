@@ -21,9 +21,12 @@ use holdfast_types::{ErrorCode, Fault, Globals as Scope, TargetIndex, Timestamp}
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::checks::check_server;
 use super::replica_snapshot::ReplicaSnapshot;
 use super::schema::SnapshotSchema;
-use super::{SettleContext, standby_source};
+use super::source_database::SourceDatabase;
+use super::standby_source;
+use super::window::WindowStart;
 use crate::notes;
 use crate::omissions::OmittedObjects;
 use crate::stamps::{self, DatabaseStamps};
@@ -62,55 +65,56 @@ pub(super) struct DatabaseSnapshot {
 impl DatabaseSnapshot {
     /// Reads the database's metadata under `held`, while `schema` is compared.
     pub(super) async fn take<'a>(
-        settling: &SettleContext<'_>,
+        source: &SourceDatabase<'_>,
+        window: &WindowStart,
         held: &HeldSnapshot,
         omitted: &OmittedObjects,
         schema: impl Future<Output = Result<SnapshotSchema<'a>, Fault>>,
     ) -> Result<Self, Fault> {
-        let session = settling.enter(&held.access()?, Purpose::Control).await?;
+        let session = source.enter(&held.access()?, Purpose::Control).await?;
         // With many tables, these take about as long as the relations. One follows the other, so
         // that they share a session.
         let others = async {
             let schema = schema.await?;
-            match settling.plan.log {
-                Some(_) => Ok((schema, read_stamps(settling, held).await?)),
+            match source.plan.log {
+                Some(_) => Ok((schema, read_stamps(source, held).await?)),
                 None => Ok((schema, DatabaseStamps::default())),
             }
         };
-        let relations = system_catalog::read_measuring(&session, settling.plugin(), |layout| {
-            !settling.window.tracks(layout)
+        let relations = system_catalog::read_measuring(&session, source.plugin(), |layout| {
+            !window.tracks(layout)
         });
-        let (relations, (schema, stamps)) = try_join!(relations, others)?;
+        let (mut relations, (schema, stamps)) = try_join!(relations, others)?;
         let all = relations.iter().map(|facts| &facts.layout);
         let oids = all
             .map(|layout| ((layout.schema.clone(), layout.name.clone()), layout.oid))
             .collect();
-        let mut sizes = BTreeMap::new();
-        let covered = settling.covered(&relations);
+        let covered = window.list_covered(&source.backup.target, &source.plan.name, &relations);
         let detached = relations.iter().map(|facts| &facts.layout);
-        let detached = detached.filter(|layout| {
-            settling.window.known.contains(&layout.oid) && !covered.contains(&layout.oid)
-        });
+        let detached = detached
+            .filter(|layout| window.known.contains(&layout.oid) && !covered.contains(&layout.oid));
         let detached: Vec<String> = detached.map(Layout::display_name).collect();
-        notes::detached(settling.backup, &settling.plan.name, &detached);
+        notes::detached(source.backup, &source.plan.name, &detached);
+        relations
+            .retain(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid));
+        let sizes = relations
+            .iter()
+            .map(|facts| (facts.layout.oid, (facts.heap_bytes, facts.total_bytes)))
+            .collect();
         let relations: Vec<_> = relations
             .into_iter()
-            .filter(|facts| covered.contains(&facts.layout.oid) && !omitted.has(facts.layout.oid))
-            .map(|facts| {
-                sizes.insert(facts.layout.oid, (facts.heap_bytes, facts.total_bytes));
-                Arc::new(facts.layout)
-            })
+            .map(|facts| Arc::new(facts.layout))
             .collect();
         let tables: BTreeSet<String> = relations
             .iter()
             .map(|relation| relation.display_name())
             .collect();
-        let target = TargetIndex::of(&settling.backup.target);
+        let target = TargetIndex::of(&source.backup.target);
         let has_sequence = |facts: &SequenceFacts| {
-            omitted.covers_sequence(&target, &settling.plan.name, &tables, facts)
+            omitted.covers_sequence(&target, &source.plan.name, &tables, facts)
         };
 
-        let definitions = match &settling.plan.log {
+        let definitions = match &source.plan.log {
             Some(_) => Some(DefinitionState {
                 taken_at: Timestamp::default(),
                 snapshot: definition_marks::snapshot(&session).await?,
@@ -124,7 +128,7 @@ impl DatabaseSnapshot {
             stamps,
             definitions,
             facts: DatabaseFacts::capture(&session).await?,
-            globals: match settling.backup.job_options.globals {
+            globals: match source.backup.job_options.globals {
                 Scope::Without => Globals::default(),
                 Scope::AsTarget | Scope::Only => Globals::capture(&session).await?,
             },
@@ -143,20 +147,20 @@ impl DatabaseSnapshot {
             server_version: session.info().version,
         };
         // Reuse the session, because small tables are read next and it has them cached.
-        settling.leave(session).await?;
+        source.leave(session).await?;
         Ok(snapshot)
     }
 }
 
 /// Reads the stamps under `held`, in a session of their own.
 pub(super) async fn read_stamps(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
     held: &HeldSnapshot,
 ) -> Result<DatabaseStamps, Fault> {
-    let session = settling.enter(&held.access()?, Purpose::Control).await?;
-    let (publication, slot) = settling.hold_names();
+    let session = source.enter(&held.access()?, Purpose::Control).await?;
+    let (publication, slot) = source.hold_names();
     let stamps = stamps::read(&session, publication, slot).await?;
-    settling.leave(session).await?;
+    source.leave(session).await?;
     Ok(stamps)
 }
 
@@ -205,33 +209,30 @@ impl DatabaseSnapshot {
 
 /// Dumps the schema under the final snapshot with pg_dump.
 pub(super) async fn schema(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
     held: &HeldSnapshot,
     major: u32,
     omitted: &OmittedObjects,
 ) -> Result<Bytes, Fault> {
     let without = omitted.dump_exclusions();
-    let tool = settling.member.dump_tool_for(major, &without).await?;
+    let tool = source.member.dump_tool_for(major, &without).await?;
     let (snapshot, watcher) = if held.is_exported() {
         (Some(held.id()?), held.session().await?)
     } else {
-        (None, settling.member.control(&settling.plan.name).await?)
+        (None, source.member.control(&source.plan.name).await?)
     };
-    let options = DumpOptions::of_database(settling.session.info(), snapshot, without);
+    let options = DumpOptions::of_database(source.session.info(), snapshot, without);
 
     let mut is_last = false;
     loop {
-        let dsn = settling
-            .dsn
-            .with_fresh_password(&settling.member.env)
-            .await?;
+        let dsn = source.dsn.with_fresh_password(&source.member.env).await?;
         let dumping = dump_yielding(&tool, &dsn, &options, &watcher, LockBackoff::default());
         let fault = match Box::pin(dumping).await {
             Ok(archive) => {
                 if !held.is_exported() {
                     standby_source::check_dump(&archive, &held.session().await?, &watcher).await?;
                 }
-                note_unreadable_money(settling, &archive).await?;
+                note_unreadable_money(source, &archive).await?;
                 return Ok(archive.into());
             }
             Err(fault) => fault,
@@ -239,7 +240,7 @@ pub(super) async fn schema(
         if fault.code != ErrorCode::FailedPrecondition {
             return Err(fault);
         }
-        let code = why(&fault, held).await?;
+        let code = classify_dump_failure(&fault, held).await?;
         if is_last || code != fault.code {
             return Err(Fault { code, ..fault });
         }
@@ -249,14 +250,14 @@ pub(super) async fn schema(
 }
 
 /// Notes that a restore may misread the archive's `money` constants, if so.
-async fn note_unreadable_money(settling: &SettleContext<'_>, archive: &[u8]) -> Result<(), Fault> {
-    let env = &settling.member.env;
-    let session = &settling.session;
-    if let Some(locale) = money::unreadable_locale(env, &settling.dsn, session, archive).await? {
-        settling.backup.notes.add(format!(
+async fn note_unreadable_money(source: &SourceDatabase<'_>, archive: &[u8]) -> Result<(), Fault> {
+    let env = &source.member.env;
+    let session = &source.session;
+    if let Some(locale) = money::unreadable_locale(env, &source.dsn, session, archive).await? {
+        source.backup.notes.add(format!(
             "database {}: a restore may misread money constants in definitions, because the pooler leaves pg_dump in the locale {}; \
              to fix it, connect directly or run: ALTER ROLE {} SET lc_monetary = 'C';",
-            settling.plan.name.escape_debug(),
+            source.plan.name.escape_debug(),
             locale.escape_debug(),
             quote(&session.info().user)
         ));
@@ -278,7 +279,7 @@ pub(super) fn misses_object(fault: &Fault) -> bool {
 /// Classifies a failure of pg_dump, which only reports errors as text. It fails on relations that
 /// were dropped after the snapshot. It also fails on locks, cancellations, lost connections, and a
 /// server or worker that is out of memory or disk space.
-async fn why(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
+async fn classify_dump_failure(fault: &Fault, held: &HeldSnapshot) -> Result<ErrorCode, Fault> {
     const TRANSIENT_MESSAGES: [&str; 11] = [
         "out of memory",
         "out of shared memory",
@@ -324,20 +325,21 @@ async fn is_renamed(session: &Session) -> Result<bool, Fault> {
     Ok(!rows.is_empty())
 }
 
+/// Takes a snapshot, at an exact position if the plan needs that position.
 pub(super) async fn take_snapshot<'a>(
-    settling: &'a SettleContext<'a>,
+    source: &'a SourceDatabase<'a>,
     replica: &mut ReplicaSnapshot<'a>,
 ) -> Result<HeldSnapshot, Fault> {
-    let env = &settling.member.env;
-    let dsn = &settling.dsn;
-    let held = if settling.plan.log.is_some() || settling.plan.is_exact {
-        let notes = &settling.backup.notes;
-        let steps = &settling.backup.steps;
+    let env = &source.member.env;
+    let dsn = &source.dsn;
+    let held = if source.plan.log.is_some() || source.plan.is_exact {
+        let notes = &source.backup.notes;
+        let steps = &source.backup.steps;
         steps.begin("taking the final snapshot", 0, 0);
         let reporter = WaitReporter::new(Arc::clone(&env.clock), notes, steps);
         let show = |waiting: &HoldWait| reporter.report(waiting);
-        match replica.take_final(settling, &show).await {
-            Err(fault) if settling.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
+        match replica.take_final(source, &show).await {
+            Err(fault) if source.plan.log.is_none() && Plugin::refused_by(&fault).is_some() => {
                 notes.add(format!(
                     "snapshot mode is used, because output_plugin_libraries allows no plugin: {}",
                     fault.message
@@ -350,13 +352,13 @@ pub(super) async fn take_snapshot<'a>(
         HeldSnapshot::plain(env, dsn).await?
     };
     if !held.is_exported() {
-        settling.backup.notes.add(format!(
+        source.backup.notes.add(format!(
             "database {}: one session reads all tables, because a standby cannot share a snapshot safely while its primary has open transactions",
-            settling.plan.name.escape_debug()
+            source.plan.name.escape_debug()
         ));
     }
     if let Some(system_id) = held.system_id() {
-        settling.check_server(system_id)?;
+        check_server(source.plan, system_id)?;
     }
     Ok(held)
 }

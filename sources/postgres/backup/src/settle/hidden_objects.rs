@@ -6,8 +6,9 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_types::{Fault, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
+use super::lacking_kinds::LackingKinds;
+use super::source_database::SourceDatabase;
 use crate::omissions::OmittedObjects;
 
 /// The tables that inherit from some tables, other than partitions.
@@ -39,13 +40,19 @@ const HAS_CITUS: &str = "SELECT FROM pg_catalog.pg_extension WHERE extname = 'ci
 const DISTRIBUTED: &str = "SELECT logicalrelid::text FROM pg_catalog.pg_dist_partition
     WHERE logicalrelid::oid = ANY ($1) ORDER BY 1";
 
-impl SettleContext<'_> {
+/// Finds the objects that the role cannot see, or that the target does not include.
+pub(super) struct HiddenObjects<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) lacks: &'a mut LackingKinds,
+}
+
+impl HiddenObjects<'_> {
     /// Reports each such object as a problem.
     ///
     /// # Errors
     /// A server error, or the first problem if the job is strict.
     pub(super) async fn report_unseen(
-        &self,
+        &mut self,
         view: &DatabaseSnapshot,
         omitted: &OmittedObjects,
     ) -> Result<(), Fault> {
@@ -54,40 +61,44 @@ impl SettleContext<'_> {
             .iter()
             .map(|relation| relation.oid.0)
             .collect();
-        if !self.session.query(HAS_CITUS, &[]).await?.is_empty() {
+        if !self.source.session.query(HAS_CITUS, &[]).await?.is_empty() {
             self.report_shards(&covered).await?;
         }
         if !view.partitions.is_empty() {
             self.note_half_detached(&covered).await?;
         }
-        match self.backup.target {
+        match self.source.backup.target {
             Target::Tables(_) => self.report_children(&covered, omitted).await,
-            _ if self.session.info().superuser => Ok(()),
+            _ if self.source.session.info().superuser => Ok(()),
             _ => self.report_hidden_definitions().await,
         }
     }
 
-    fn report(&self, what: &str, remedy: &str) -> Result<(), Fault> {
-        let what = format!("database {}: {what}", self.plan.name.escape_debug());
-        self.note_lack("other objects");
-        self.backup.notes.problem(what, Some(remedy))
+    fn report(&mut self, what: &str, remedy: &str) -> Result<(), Fault> {
+        let what = format!("database {}: {what}", self.source.plan.name.escape_debug());
+        self.lacks.add("other objects");
+        self.source.backup.notes.problem(what, Some(remedy))
     }
 
     async fn note_half_detached(&self, covered: &[u32]) -> Result<(), Fault> {
-        let rows = self.session.query(HALF_DETACHED, &[&covered]).await?;
+        let rows = self
+            .source
+            .session
+            .query(HALF_DETACHED, &[&covered])
+            .await?;
         let partitions: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
         if !partitions.is_empty() {
-            self.backup.notes.add(format!(
+            self.source.backup.notes.add(format!(
                 "database {}: these partitions are being detached, and a restore has them attached: {}; end that with DETACH PARTITION … FINALIZE",
-                self.plan.name.escape_debug(),
+                self.source.plan.name.escape_debug(),
                 list(&partitions)
             ));
         }
         Ok(())
     }
 
-    async fn report_shards(&self, covered: &[u32]) -> Result<(), Fault> {
-        let rows = self.session.query(DISTRIBUTED, &[&covered]).await?;
+    async fn report_shards(&mut self, covered: &[u32]) -> Result<(), Fault> {
+        let rows = self.source.session.query(DISTRIBUTED, &[&covered]).await?;
         let tables: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
         if tables.is_empty() {
             return Ok(());
@@ -103,30 +114,34 @@ impl SettleContext<'_> {
     }
 
     async fn report_children(
-        &self,
+        &mut self,
         covered: &[u32],
         omitted: &OmittedObjects,
     ) -> Result<(), Fault> {
         let known: BTreeSet<&u32> = covered.iter().collect();
         let mut children: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for row in self.session.query(CHILDREN, &[&covered]).await? {
+        for row in self.source.session.query(CHILDREN, &[&covered]).await? {
             let child: u32 = row.get(0);
             if !known.contains(&child) && !omitted.has(Oid(child)) {
                 children.entry(row.get(1)).or_default().push(row.get(2));
             }
         }
-        children.iter().try_for_each(|(parent, children)| {
+        for (parent, children) in &children {
             let what = format!(
                 "{} also shows the rows of tables that inherit from it, which are not in the backup: {}",
                 parent.escape_debug(),
                 list(children)
             );
-            self.report(&what, "name or exclude them too, or back up the whole database")
-        })
+            self.report(
+                &what,
+                "name or exclude them too, or back up the whole database",
+            )?;
+        }
+        Ok(())
     }
 
-    async fn report_hidden_definitions(&self) -> Result<(), Fault> {
-        for row in self.session.query(HIDDEN_MAPPINGS, &[]).await? {
+    async fn report_hidden_definitions(&mut self) -> Result<(), Fault> {
+        for row in self.source.session.query(HIDDEN_MAPPINGS, &[]).await? {
             let (role, server): (&str, &str) = (row.get(0), row.get(1));
             let what = format!(
                 "the options of the user mapping for {} on server {} are not in the backup: the role may not see them",
@@ -138,7 +153,10 @@ impl SettleContext<'_> {
             self.report(&what, remedy)?;
         }
         // A managed service may hide the catalog itself.
-        let listing = self.session.attempt(self.session.query(SUBSCRIPTIONS, &[]));
+        let listing = self
+            .source
+            .session
+            .attempt(self.source.session.query(SUBSCRIPTIONS, &[]));
         for row in listing.await?.unwrap_or_default() {
             let what = format!(
                 "subscription {} is not in the backup: only a superuser may see its connection",

@@ -4,20 +4,47 @@
 //! after a lost snapshot, so the loss of the hold is recorded at the place where it is noticed.
 
 use holdfast_types::{ErrorCode, Fault};
+use std::sync::OnceLock;
 
-use super::SettleContext;
+use super::source_database::SourceDatabase;
 use crate::wal_budget;
 
-impl SettleContext<'_> {
+/// Watches the hold of one database.
+pub(super) struct HoldGuard<'a> {
+    source: &'a SourceDatabase<'a>,
+    /// The first error that has shown the loss of the hold, or of the stored log.
+    given_up: OnceLock<Fault>,
+}
+
+impl<'a> HoldGuard<'a> {
+    pub(super) fn new(source: &'a SourceDatabase<'a>) -> Self {
+        Self {
+            source,
+            given_up: OnceLock::new(),
+        }
+    }
+
+    pub(super) fn is_given_up(&self) -> bool {
+        self.given_up.get().is_some()
+    }
+
+    /// Fails with the original error if the changes are lost.
+    pub(super) fn check_not_given_up(&self) -> Result<(), Fault> {
+        match self.given_up.get() {
+            Some(reason) => Err(reason.clone()),
+            None => Ok(()),
+        }
+    }
+
     /// Checks the hold's retained WAL against its budget.
     pub(super) async fn check_wal_budget(&self) -> Result<(), Fault> {
-        let Some(log) = &self.plan.log else {
+        let Some(log) = &self.source.plan.log else {
             return Ok(());
         };
-        let member = self.member;
-        let hold = self.backup.hold;
-        let session = &self.session;
-        let notes = &self.backup.notes;
+        let member = self.source.member;
+        let hold = self.source.backup.hold;
+        let session = &self.source.session;
+        let notes = &self.source.backup.notes;
         let checked =
             wal_budget::check_now_and_then(member, session, hold, &log.names, notes).await;
         if let Err(fault) = &checked
@@ -42,10 +69,10 @@ impl SettleContext<'_> {
 
     /// Ignores the error of an optional read, unless the backup cannot go on anyway.
     pub(super) fn tolerate(&self, fault: &Fault) -> Result<(), Fault> {
-        if self.given_up.get().is_some() || fault.code == ErrorCode::Cancelled {
+        if self.is_given_up() || fault.code == ErrorCode::Cancelled {
             return Err(fault.clone());
         }
-        tracing::info!(database = self.plan.name.as_str(), %fault, "a comparison is left to a later layer");
+        tracing::info!(database = self.source.plan.name.as_str(), %fault, "a comparison is left to a later layer");
         Ok(())
     }
 }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_log::fold::NetChanges;
 use holdfast_postgres_log::multiset::{MultisetRows, find_difference};
 use holdfast_postgres_log::pages::{PageRange, select_list};
@@ -18,7 +19,6 @@ use holdfast_source::LayerReader;
 use holdfast_types::Fault;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::range_reads::RangeSink;
 use super::scan::TableScan;
 use super::scan_merge::{MergeCounts, ScannedChanges};
@@ -29,30 +29,19 @@ const MAX_ROWS: u64 = 20_000_000;
 /// A stored change takes about as much room as this many rows of a copy.
 const ROWS_PER_CHANGE: u64 = 4;
 
-impl SettleContext<'_> {
-    /// Whether a table's changes since its last copy stay smaller than a new one, with this many more lines
-    /// of the log.
-    pub(super) async fn has_few_changes(&self, table: Oid, lines: u64) -> Result<bool, Fault> {
-        let chain = match self.read_chain().await {
-            Ok(chain) => chain,
-            Err(fault) => return self.tolerate(&fault).map(|()| false),
-        };
-        // An update removes one row, and adds another.
-        let mut changes = 2 * lines;
-        for entry in chain
-            .layers
-            .iter()
-            .rev()
-            .map_while(|layer| layer.relation(table))
-        {
-            if entry.content.is_whole() {
-                let suitable = changes * ROWS_PER_CHANGE..=MAX_ROWS;
-                return Ok(entry.rows.is_some_and(|rows| suitable.contains(&rows)));
-            }
-            changes += entry.changes.map_or(0, |stored| stored.rows);
+/// Whether a table's changes since its last copy stay smaller than a new one, with this many more lines
+/// of the log.
+pub(super) fn has_few_changes(layers: &[LayerCatalog], table: Oid, lines: u64) -> bool {
+    // An update removes one row, and adds another.
+    let mut changes = 2 * lines;
+    for entry in layers.iter().rev().map_while(|layer| layer.relation(table)) {
+        if entry.content.is_whole() {
+            let suitable = changes * ROWS_PER_CHANGE..=MAX_ROWS;
+            return entry.rows.is_some_and(|rows| suitable.contains(&rows));
         }
-        Ok(false)
+        changes += entry.changes.map_or(0, |stored| stored.rows);
     }
+    false
 }
 
 /// Sorts whole rows, each followed by whether it is recent. It keeps the values of only those.

@@ -4,35 +4,37 @@ use holdfast_postgres_layer::catalog::{NameLag, RelationStamp, SchemaContent};
 use holdfast_postgres_server::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::SettleContext;
+use super::window::WindowStart;
 use crate::stamps::DatabaseStamps;
 
 /// For each major version, the first minor release whose decoding sees a rename after a transaction
 /// that was open during it.
 const FRESH_CACHES: [u32; 4] = [140_018, 150_013, 160_009, 170_005];
 
-impl SettleContext<'_> {
-    /// Returns why the next window's lines may show old names of a table, whose stamp is `now`.
-    pub(super) fn find_lag(
-        &self,
-        table: Oid,
-        now: &RelationStamp,
-        before: &NameVersions,
-        version: u32,
-    ) -> Option<NameLag> {
-        if !before.has_all_of(now) {
-            return Some(NameLag::OpenTransaction);
-        }
-        let is_stale = FRESH_CACHES
-            .iter()
-            .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version));
-        let then = self.window.planned.get(&table);
-        let is_settled = self.window.name_versions.has_all_of(now)
-            && then.is_none_or(|then| then.standing.lag != Some(NameLag::OpenTransaction));
-        // Decoding starts after a full backup.
-        let is_stale = is_stale && self.window.parent.is_some();
-        (is_stale && !is_settled).then_some(NameLag::StaleCache)
+/// Returns why the next window's lines may show old names of a table, whose stamp is `now`.
+pub(super) fn find_lag(
+    window: &WindowStart,
+    table: Oid,
+    now: &RelationStamp,
+    before: &NameVersions,
+    version: u32,
+) -> Option<NameLag> {
+    if !before.has_all_of(now) {
+        return Some(NameLag::OpenTransaction);
     }
+    let then = window.planned.get(&table);
+    let is_settled = window.name_versions.has_all_of(now)
+        && then.is_none_or(|then| then.standing.lag != Some(NameLag::OpenTransaction));
+    // Decoding starts after a full backup.
+    let is_stale = has_stale_caches(version) && window.parent.is_some();
+    (is_stale && !is_settled).then_some(NameLag::StaleCache)
+}
+
+/// Whether the decoding of a server with this `server_version_num` can miss a rename.
+fn has_stale_caches(version: u32) -> bool {
+    FRESH_CACHES
+        .iter()
+        .any(|fresh| (fresh / 10_000 * 10_000..*fresh).contains(&version))
 }
 
 /// The versions of the schemas, labels and types that a database's tables had at one moment.
@@ -48,10 +50,9 @@ pub(super) struct NameVersions {
 impl NameVersions {
     pub(super) fn of(stamps: &DatabaseStamps) -> Self {
         let mut all = Self::default();
-        stamps
-            .relations
-            .values()
-            .for_each(|relation| all.add(&relation.standing));
+        for relation in stamps.relations.values() {
+            all.add(&relation.standing);
+        }
         all
     }
 
@@ -80,4 +81,23 @@ impl NameVersions {
 fn list_parts(stamp: &RelationStamp) -> impl Iterator<Item = (String, String)> {
     let parts = stamp.labels.iter().chain(&stamp.types);
     parts.map(|(oid, version)| (oid.clone(), version.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_minor_releases_have_stale_caches() {
+        for (version, is_stale) in [
+            (140_017, true),
+            (140_018, false),
+            (150_000, true),
+            (170_004, true),
+            (170_005, false),
+            (180_000, false),
+        ] {
+            assert_eq!(has_stale_caches(version), is_stale, "{version}");
+        }
+    }
 }

@@ -15,11 +15,12 @@ use holdfast_source::{LayerReader, LogReader};
 use holdfast_types::{ErrorCode, Fault, Lsn, Position};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use super::SettleContext;
-use super::comparison::{AT_ONCE, describe_difference};
-use super::repairs::DifferenceScope;
+use super::comparison::{AT_ONCE, ComparisonOutcome, judge_sums};
+use super::hold_guard::HoldGuard;
+use super::parent_chain::ParentChain;
+use super::repairs::{DifferenceScope, TableRepairs};
+use super::source_database::SourceDatabase;
 
 /// One side of the comparison.
 struct ComparedChain<'a> {
@@ -28,20 +29,49 @@ struct ComparedChain<'a> {
     layer_reader: &'a dyn LayerReader,
 }
 
-impl SettleContext<'_> {
+/// What the comparison of one table with the full has shown.
+enum TableFinding<'a> {
+    Compared(&'a Layout, ComparisonOutcome),
+    /// The old chain does not give the rows of the table.
+    Unreadable(&'a Layout, Fault),
+}
+
+/// The comparison with the next full. Only the first attempt that gets this far runs the comparison.
+pub(super) struct NextFullComparison<'c> {
+    source: &'c SourceDatabase<'c>,
+    guard: &'c HoldGuard<'c>,
+    chain: &'c ParentChain<'c>,
+    has_run: bool,
+}
+
+impl<'c> NextFullComparison<'c> {
+    pub(super) fn new(
+        source: &'c SourceDatabase<'c>,
+        guard: &'c HoldGuard<'c>,
+        chain: &'c ParentChain<'c>,
+    ) -> Self {
+        Self {
+            source,
+            guard,
+            chain,
+            has_run: false,
+        }
+    }
+
     /// Compares once, if the job asks for it. A table that differs is added to `must_copy`. Call it
     /// once the layer has its changes, because the collected log then reaches the full.
-    pub(super) async fn compare_with_next_full(&self) -> Result<(), Fault> {
-        let parent = self.backup.parent_layer.as_deref();
-        let Some((parent, log)) = parent.zip(self.backup.log.as_deref()) else {
+    pub(super) async fn run_once(&mut self, repairs: &mut TableRepairs<'_>) -> Result<(), Fault> {
+        let parent = self.source.backup.parent_layer.as_deref();
+        let Some((parent, log)) = parent.zip(self.source.backup.log.as_deref()) else {
             return Ok(());
         };
-        if self.has_met_next_full.swap(true, Ordering::Relaxed) {
+        if self.has_run {
             return Ok(());
         }
+        self.has_run = true;
         let comparing = async {
             match parent.next_full().await? {
-                Some(full) => Box::pin(self.compare_tables(full.as_ref(), log)).await,
+                Some(full) => Box::pin(self.compare_tables(full.as_ref(), log, repairs)).await,
                 None => Ok(()),
             }
         };
@@ -55,11 +85,14 @@ impl SettleContext<'_> {
         &self,
         full: &dyn LayerReader,
         log: &dyn LogReader,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
-        let Some(end) = DatabaseCatalog::find(&full.catalogs(0).await?, self.plan.database)? else {
+        let Some(end) = DatabaseCatalog::find(&full.catalogs(0).await?, self.source.plan.database)?
+        else {
             return Ok(());
         };
-        self.backup
+        self.source
+            .backup
             .steps
             .begin("comparing the chain with the new full", 0, 0);
         let Some(old) = self.open_chain_at(&end, log).await? else {
@@ -81,9 +114,17 @@ impl SettleContext<'_> {
         let comparing =
             pairs.map(|(before, after)| self.compare_table((&old, before), (&new, after)));
         let comparing: Vec<_> = comparing.collect();
-        let compared = stream::iter(comparing).buffer_unordered(AT_ONCE);
+        let mut compared = stream::iter(comparing).buffer_unordered(AT_ONCE);
         // One unreadable table does not stop the others.
-        compared.collect::<Vec<_>>().await.into_iter().collect()
+        let mut outcome = Ok(());
+        while let Some(finding) = compared.next().await {
+            let recorded = match finding {
+                Ok(finding) => self.record(finding, repairs),
+                Err(fault) => Err(fault),
+            };
+            outcome = outcome.and(recorded);
+        }
+        outcome
     }
 
     /// Opens the chain at the end of the full, with the tables that a restore would give there and that
@@ -93,7 +134,7 @@ impl SettleContext<'_> {
         full: &DatabaseCatalog,
         log: &'a dyn LogReader,
     ) -> Result<Option<ComparedChain<'a>>, Fault> {
-        let chain = self.read_chain().await?;
+        let chain = self.chain.read().await?;
         let Some(newest) = chain.layers.last().map(|layer| &layer.catalog) else {
             return Ok(None);
         };
@@ -115,7 +156,7 @@ impl SettleContext<'_> {
         let reader = ChainReader {
             layer_reader: chain.layer_reader.as_ref(),
             log,
-            scratch_dirs: &self.member.scratch_dirs,
+            scratch_dirs: &self.source.member.scratch_dirs,
         };
         let moment = Moment::InLog(Position::Lsn(Lsn::at(full.end.0)), &segments[..=last]);
         let in_full = LayerCatalog::new(0, full.clone());
@@ -138,7 +179,7 @@ impl SettleContext<'_> {
         state: DatabaseState,
         layer_reader: &'a dyn LayerReader,
     ) -> Result<ComparedChain<'a>, Fault> {
-        let scratch = self.member.scratch_dirs.take().await?;
+        let scratch = self.source.member.scratch_dirs.take().await?;
         Ok(ComparedChain {
             stored: StoredChanges::read(scratch, &state, layer_reader).await?,
             state,
@@ -146,51 +187,60 @@ impl SettleContext<'_> {
         })
     }
 
-    async fn compare_table(
+    async fn compare_table<'a>(
         &self,
-        (old, before): (&ComparedChain<'_>, &SelectedRelation),
+        (old, before): (&ComparedChain<'_>, &'a SelectedRelation),
         (new, after): (&ComparedChain<'_>, &SelectedRelation),
-    ) -> Result<(), Fault> {
+    ) -> Result<TableFinding<'a>, Fault> {
         let shapes = new.state.newest()?.catalog.shapes.as_ref();
         let sum = async |side: &ComparedChain<'_>, table: &SelectedRelation| {
             let forms = RowForms::new(&table.layout, |column| {
                 ValueShape::of_column(column, shapes)
             });
-            let scratch_dirs = &self.member.scratch_dirs;
+            let scratch_dirs = &self.source.member.scratch_dirs;
             let stored = Some(&side.stored);
             let opening =
                 TableReader::open(&side.state, table, stored, scratch_dirs, side.layer_reader);
             opening.await?.sum(forms, side.layer_reader).await
         };
         let server = sum(new, after).await??;
-        let reason = match sum(old, before).await {
-            Ok(Ok(chain)) => describe_difference(&chain, &server),
-            Ok(Err(mismatch)) => Some(mismatch.message),
-            Err(fault) => {
-                if self.note_unread(&before.layout, fault)? {
-                    self.must_copy.lock().insert(before.layout.oid);
-                }
-                None
+        Ok(match sum(old, before).await {
+            Ok(chain) => TableFinding::Compared(&before.layout, judge_sums(chain, &server)),
+            Err(fault) => TableFinding::Unreadable(&before.layout, fault),
+        })
+    }
+
+    fn record(
+        &self,
+        finding: TableFinding<'_>,
+        repairs: &mut TableRepairs<'_>,
+    ) -> Result<(), Fault> {
+        match finding {
+            TableFinding::Compared(layout, ComparisonOutcome::Different(reason)) => {
+                let reason = format!("at the end of the new full backup, {reason}");
+                repairs.add_difference(layout, reason, DifferenceScope::Period);
+                Ok(())
             }
-        };
-        if let Some(reason) = reason {
-            let reason = format!("at the end of the new full backup, {reason}");
-            self.add_difference(&before.layout, reason, DifferenceScope::Period);
-            self.must_copy.lock().insert(before.layout.oid);
+            TableFinding::Compared(..) => Ok(()),
+            TableFinding::Unreadable(layout, fault) => {
+                repairs.note_unread(self.guard, layout, fault)
+            }
         }
-        Ok(())
     }
 
     fn note_unchecked(&self, fault: &Fault) -> Result<(), Fault> {
-        self.tolerate(fault)?;
+        self.guard.tolerate(fault)?;
         let what = format!(
             "database {}: the chain was not compared with all of the new full backup: {}",
-            self.plan.name, fault.message
+            self.source.plan.name, fault.message
         );
         if fault.code == ErrorCode::Corrupted {
-            self.backup.notes.warn(format!("{what}; verify both"));
+            self.source
+                .backup
+                .notes
+                .warn(format!("{what}; verify both"));
         } else {
-            self.backup.notes.add(what);
+            self.source.backup.notes.add(what);
         }
         Ok(())
     }

@@ -10,12 +10,14 @@ use holdfast_postgres_schema::definition_marks;
 use holdfast_postgres_schema::large_objects::{self, LargeObject, LargeObjectChunk};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
-use holdfast_source::LayerWriter;
+use holdfast_source::{LayerWriter, LoggedBackup, Notes};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
+use super::lacking_kinds::LackingKinds;
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 use crate::unreadable_objects::of_relation;
 
 /// The number of large objects above which an incremental copies all, to bound its memory.
@@ -35,19 +37,21 @@ pub(super) async fn globals(
 /// Writes the large objects and returns their size in bytes. An unreadable one is reported as a
 /// problem.
 pub(super) async fn large_objects(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
+    window: &WindowStart,
+    lacks: &mut LackingKinds,
     held: &HeldSnapshot,
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<u64, Fault> {
-    let session = settling.enter(&held.access()?, Purpose::Control).await?;
+    let session = source.enter(&held.access()?, Purpose::Control).await?;
     let by_pages = large_objects::can_read_pages(&session).await?;
-    let part_size = settling.backup.part_size.0;
+    let part_size = source.backup.part_size.0;
     let each = |page: &[LargeObject]| -> Vec<Numbers> {
         page.iter().map(|object| (object.oid, object.oid)).collect()
     };
     let mut changes = if by_pages {
-        ObjectChanges::start(settling, &session).await?
+        ObjectChanges::start(source.backup, window, &session).await?
     } else {
         None
     };
@@ -68,11 +72,11 @@ pub(super) async fn large_objects(
         let (names, written) = match session.attempt(writing).await? {
             Ok(written) => written,
             Err(fault) => {
-                of_relation(settling.backup, fault)?;
+                of_relation(source.backup, fault)?;
                 // Force an index scan, so that each object reads only its own pages.
                 session.execute("SET LOCAL enable_seqscan = off").await?;
                 let failed = unreadable(&session, by_pages, &page).await?;
-                report_unreadable_objects(settling, &failed)?;
+                report_unreadable_objects(&source.plan.name, &source.backup.notes, lacks, &failed)?;
                 if let Some(changes) = &mut changes {
                     changes.changed.extend(page.iter().map(|object| object.oid));
                 }
@@ -98,10 +102,8 @@ pub(super) async fn large_objects(
             .descriptions
             .push(layer_writer.catalog(to_json(&page)?).await?);
     }
-    let changed = changes.map(|mut changes| {
-        changes.changed.extend(changes.earlier);
-        changes.changed
-    });
+    let changed =
+        changes.map(|changes| changes.changed.into_iter().chain(changes.earlier).collect());
     catalog.large_objects.changed = write_changed(changed, layer_writer).await?;
     Ok(bytes)
 }
@@ -118,11 +120,14 @@ struct ObjectChanges {
 
 impl ObjectChanges {
     /// Returns `None` if all objects must be copied.
-    async fn start(settling: &SettleContext<'_>, session: &Session) -> Result<Option<Self>, Fault> {
-        let parent = settling.window.parent_objects.as_ref();
+    async fn start(
+        backup: &LoggedBackup,
+        window: &WindowStart,
+        session: &Session,
+    ) -> Result<Option<Self>, Fault> {
+        let parent = window.parent_objects.as_ref();
         let parent = parent.filter(|(parts, _)| (1..=MAX_COMPARED).contains(&parts.count));
-        let Some(((parts, then), reader)) = parent.zip(settling.backup.parent_layer.as_ref())
-        else {
+        let Some(((parts, then), reader)) = parent.zip(backup.parent_layer.as_ref()) else {
             return Ok(None);
         };
         let now: SnapshotIds = definition_marks::snapshot(session).await?.parse()?;
@@ -233,18 +238,19 @@ async fn unreadable(
 }
 
 fn report_unreadable_objects(
-    settling: &SettleContext<'_>,
+    database: &str,
+    notes: &Notes,
+    lacks: &mut LackingKinds,
     failed: &BTreeMap<Oid, Fault>,
 ) -> Result<(), Fault> {
-    let database = &settling.plan.name;
     for (oid, fault) in failed {
         let why = &fault.message;
         let what = format!("database {database}: large object {oid} is not in the backup: {why}");
         let remove =
             format!("find out what refers to it; only if nothing does: SELECT lo_unlink({oid});");
         let remedy = fault.hint.as_deref().unwrap_or(&remove);
-        settling.note_lack("large objects");
-        settling.backup.notes.problem(what, Some(remedy))?;
+        lacks.add("large objects");
+        notes.problem(what, Some(remedy))?;
     }
     Ok(())
 }

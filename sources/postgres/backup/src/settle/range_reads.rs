@@ -10,12 +10,12 @@ use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_types::Fault;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-use super::SettleContext;
 use super::final_snapshot::DatabaseSnapshot;
+use super::hold_guard::HoldGuard;
+use super::source_database::SourceDatabase;
 
 /// The interval between two looks for waiting statements, while a read is throttled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,18 +48,39 @@ pub(super) enum ReadPatience {
     Optional,
 }
 
-impl SettleContext<'_> {
+/// Reads tables for scans and for comparisons.
+pub(super) struct RangeReader<'a> {
+    source: &'a SourceDatabase<'a>,
+    guard: &'a HoldGuard<'a>,
+    is_awaited: bool,
+}
+
+impl<'a> RangeReader<'a> {
+    pub(super) fn new(source: &'a SourceDatabase<'a>, guard: &'a HoldGuard<'a>) -> Self {
+        Self {
+            source,
+            guard,
+            is_awaited: false,
+        }
+    }
+
+    /// Whether a statement has waited for a final snapshot. Nothing optional is read after that.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    /// Passes all rows of a table to `sink`.
     pub(super) async fn read_ranges<S: RangeSink>(
-        &self,
+        &mut self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         layout: &Layout,
         need: ReadPatience,
         mut sink: S,
     ) -> Result<S, Fault> {
-        let env = &self.member.env;
+        let env = &self.source.member.env;
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
-        let session = self.member.data(&self.plan.name).await?;
+        let session = self.source.open_data_session().await?;
         let ranges = pages::plan(heap, total, view.page_bytes);
         let heap_per_range = heap / ranges.len() as u64;
         for range in ranges {
@@ -98,17 +119,21 @@ impl SettleContext<'_> {
                 bytes.max(heap_per_range)
             };
             self.pass_throttle(counted, need).await?;
-            self.backup.steps.moved(bytes);
-            self.check_wal_budget().await?;
-            held.keep(env, &self.dsn).await?;
+            self.source.backup.steps.moved(bytes);
+            self.guard.check_wal_budget().await?;
+            held.keep(env, &self.source.dsn).await?;
         }
-        self.member.idle.give_back(session);
+        self.source.member.idle.give_back(session);
         Ok(sink)
     }
 
     /// Waits for the limit on the rate. An optional read gives up if that keeps a statement waiting.
-    pub(super) async fn pass_throttle(&self, bytes: u64, need: ReadPatience) -> Result<(), Fault> {
-        let mut passing = pin!(self.member.throttle.pass(bytes));
+    pub(super) async fn pass_throttle(
+        &mut self,
+        bytes: u64,
+        need: ReadPatience,
+    ) -> Result<(), Fault> {
+        let mut passing = pin!(self.source.member.throttle.pass(bytes));
         while timeout(LOOK_INTERVAL, &mut passing).await.is_err() {
             if need == ReadPatience::Optional {
                 self.check_nobody_waits().await?;
@@ -118,11 +143,12 @@ impl SettleContext<'_> {
     }
 
     /// Fails once a statement has waited for the final snapshot, as `CREATE INDEX CONCURRENTLY` does.
-    pub(super) async fn check_nobody_waits(&self) -> Result<(), Fault> {
-        if self.is_awaited.load(Ordering::Relaxed)
-            || !self.session.query(AWAITED, &[]).await?.is_empty()
-        {
-            self.is_awaited.store(true, Ordering::Relaxed);
+    pub(super) async fn check_nobody_waits(&mut self) -> Result<(), Fault> {
+        if !self.is_awaited {
+            let waiting = self.source.session.query(AWAITED, &[]).await?;
+            self.is_awaited = !waiting.is_empty();
+        }
+        if self.is_awaited {
             return Err(Fault::unavailable(
                 "a statement of the application waits for the snapshot",
             ));

@@ -20,7 +20,7 @@ use holdfast_types::{ErrorCode, Fault};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
-use super::SettleContext;
+use super::source_database::SourceDatabase;
 use crate::replica::ReplicaSession;
 
 /// The most sessions that read from the replica, which is as many as copy tables.
@@ -46,17 +46,17 @@ impl<'a> ReplicaSnapshot<'a> {
     /// Takes an exact final snapshot, and becomes its stand-in if the member's replica can serve.
     pub(super) async fn take_final(
         &mut self,
-        settling: &'a SettleContext<'a>,
+        source: &'a SourceDatabase<'a>,
         show: &(dyn Fn(&HoldWait) + Send + Sync),
     ) -> Result<HeldSnapshot, Fault> {
-        let member = settling.member;
+        let member = source.member;
         let deadline = member.limits.hold_deadline;
         if !member.has_replica() {
-            return HeldSnapshot::exact_showing(&member.env, &settling.dsn, deadline, show).await;
+            return HeldSnapshot::exact_showing(&member.env, &source.dsn, deadline, show).await;
         }
         let taking = HeldSnapshot::exact_with_slot(
             &member.env,
-            &settling.dsn,
+            &source.dsn,
             Plugin::TestDecoding,
             deadline,
             show,
@@ -65,12 +65,12 @@ impl<'a> ReplicaSnapshot<'a> {
         let Some(mut slot) = slot else {
             return Ok(held);
         };
-        match Box::pin(Self::open(settling, &held, &mut slot)).await {
+        match Box::pin(Self::open(source, &held, &mut slot)).await {
             Ok(opened) => {
                 *self = opened;
                 slot.release().await?;
             }
-            Err(fault) => settling.backup.notes.add(format!(
+            Err(fault) => source.backup.notes.add(format!(
                 "tables without a key are read from the primary: {}",
                 fault.message
             )),
@@ -79,7 +79,7 @@ impl<'a> ReplicaSnapshot<'a> {
     }
 
     async fn open(
-        settling: &'a SettleContext<'a>,
+        source: &'a SourceDatabase<'a>,
         held: &HeldSnapshot,
         slot: &mut SnapshotSlot,
     ) -> Result<Self, Fault> {
@@ -88,15 +88,11 @@ impl<'a> ReplicaSnapshot<'a> {
                 "the server does not allow test_decoding",
             ));
         }
-        let member = settling.member;
+        let member = source.member;
         let mut readers = Vec::new();
         while readers.len() < MAX_READERS.min(member.limits.streams + 1) {
-            let opening = ReplicaSession::open(
-                member,
-                &settling.session,
-                held.lsn(),
-                &settling.backup.notes,
-            );
+            let opening =
+                ReplicaSession::open(member, &source.session, held.lsn(), &source.backup.notes);
             let Some(replica) = opening.await else {
                 return Ok(Self::default());
             };

@@ -1,6 +1,7 @@
 //! Decides which relations keep their logged changes, and completes the changed rows of those relations.
 
 use holdfast_postgres_log::fold::{KeepVersions, NetChanges, Sorter};
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_log::snapshot::{HeldSnapshot, import};
 use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::layout::{Layout, Oid};
@@ -8,25 +9,32 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::{WindowChanges, WindowHistory};
-use super::doubts::Trust;
+use super::continuation::Trust;
+use super::doubts::Doubts;
 use super::final_snapshot::DatabaseSnapshot;
 use super::fixup::{FixUpLimits, fix_up};
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 use crate::late_ddl::ColumnTypes;
-use crate::plan::LogPlan;
 
-impl SettleContext<'_> {
+/// Turns the logged changes of a window into the changes that the layer stores.
+pub(super) struct ChangeResolver<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) scratch: &'a ScratchDir,
+}
+
+impl ChangeResolver<'_> {
     /// Decides which relations to copy in full or to scan, and completes the changed rows of the others.
     pub(super) async fn resolve(
         &self,
-        log: &LogPlan,
-        (logged, mut rest): (NetChanges, WindowHistory),
-        view: &mut DatabaseSnapshot,
-        held: &mut HeldSnapshot,
+        doubts: Doubts,
+        logged: NetChanges,
+        rest: WindowHistory,
+        view: &DatabaseSnapshot,
+        held: &HeldSnapshot,
     ) -> Result<WindowChanges, Fault> {
-        view.identify(&mut rest.unplanned);
-        let doubts = self.find_doubts(log, &logged, &rest, view).await?;
         let mut replaced = doubts.replaced;
         let (logged, outweighed) = self.find_outweighed(logged, &rest).await?;
         replaced.extend(outweighed);
@@ -40,24 +48,27 @@ impl SettleContext<'_> {
             .iter()
             .map(|layout| (layout.oid, Arc::clone(layout)))
             .collect();
-        let env = &self.member.env;
-        let session = self.member.data(&self.plan.name).await?;
+        let env = &self.source.member.env;
+        let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         let directory = self
             .scratch
             .blocking(|scratch| scratch.part("fixes"))
             .await?;
-        self.backup.steps.begin("reading changed rows again", 0, 0);
+        self.source
+            .backup
+            .steps
+            .begin("reading changed rows again", 0, 0);
         let fixes = Sorter::new(
             KeepVersions::Last,
             Arc::clone(&env.disk),
             &directory,
-            self.member.limits.fold_memory,
+            self.source.member.limits.fold_memory,
         );
         let limits = FixUpLimits {
             replaced: replaced.iter().chain(carried.keys()).copied().collect(),
             linkable: self.list_linkable(&logged, view),
-            throttle: Some(&self.member.throttle),
+            throttle: Some(&self.source.member.throttle),
         };
         let fixed = fix_up(
             env,
@@ -79,12 +90,12 @@ impl SettleContext<'_> {
             .map(AsRef::as_ref)
             .collect();
         let types = ColumnTypes::of(&session, kept).await?;
-        types.check(&self.session).await?;
+        types.check(&self.source.session).await?;
         for (oid, fault) in failed {
             let name = now.get(&oid).map(|layout| layout.display_name());
-            self.backup.notes.add(format!(
+            self.source.backup.notes.add(format!(
                 "database {}: {} is copied whole, because its changed rows cannot be looked up by key: {}",
-                self.plan.name,
+                self.source.plan.name,
                 name.unwrap_or_default(),
                 fault.message
             ));
@@ -135,7 +146,7 @@ impl SettleContext<'_> {
         if tables.is_empty() || rest.history.is_some() {
             return Ok((folded, Vec::new()));
         }
-        let sizes = system_catalog::sizes(&self.session, &tables).await?;
+        let sizes = system_catalog::sizes(&self.source.session, &tables).await?;
         let comparing = move || {
             let changes = folded.relations()?;
             let smaller = sizes.iter().filter(|(oid, (_, bytes))| {
@@ -143,6 +154,6 @@ impl SettleContext<'_> {
             });
             Ok((folded, smaller.map(|(oid, _)| *oid).collect()))
         };
-        self.member.env.blocking(comparing).await
+        self.source.member.env.blocking(comparing).await
     }
 }

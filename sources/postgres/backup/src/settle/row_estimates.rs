@@ -10,7 +10,8 @@ use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
 
-use super::SettleContext;
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 use crate::replica::ReplicaSession;
 
 /// The pages that are sampled in a whole database. Each table gets an equal share within these bounds.
@@ -18,54 +19,57 @@ const SAMPLED_PAGES: usize = 8192;
 const MIN_PAGES_PER_TABLE: usize = 16;
 const MAX_PAGES_PER_TABLE: usize = 256;
 
-impl SettleContext<'_> {
-    /// `net_rows` has the rows that the window has added to each table since its last truncation.
-    pub(super) async fn estimate_rows(
-        &self,
-        catalog: &mut DatabaseCatalog,
-        net_rows: &BTreeMap<Oid, i64>,
-    ) -> Result<(), Fault> {
-        let mut unknown = Vec::new();
-        for entry in catalog
-            .relations
-            .iter_mut()
-            .filter(|entry| entry.layout.handling.has_rows())
-        {
-            let oid = entry.layout.oid;
-            let before = match entry.truncated {
-                Some(_) => Some(0_u64),
-                None if entry.content.continues() => self
-                    .window
-                    .parent_table(oid)
-                    .and_then(|table| table.row_estimate),
-                None => None,
-            };
-            let continued = before
-                .zip(net_rows.get(&oid))
-                .map(|(rows, net)| rows.saturating_add_signed(*net));
-            entry.row_estimate = entry.rows.or(continued);
-            if entry.row_estimate.is_none() {
-                unknown.push(entry);
-            }
+/// `net_rows` has the rows that the window has added to each table since its last truncation.
+pub(super) async fn estimate_rows(
+    source: &SourceDatabase<'_>,
+    window: &WindowStart,
+    catalog: &mut DatabaseCatalog,
+    net_rows: &BTreeMap<Oid, i64>,
+) -> Result<(), Fault> {
+    let mut unknown = Vec::new();
+    for entry in catalog
+        .relations
+        .iter_mut()
+        .filter(|entry| entry.layout.handling.has_rows())
+    {
+        let oid = entry.layout.oid;
+        let before = match entry.truncated {
+            Some(_) => Some(0_u64),
+            None if entry.content.continues() => window
+                .parent_table(oid)
+                .and_then(|table| table.row_estimate),
+            None => None,
+        };
+        let continued = before
+            .zip(net_rows.get(&oid))
+            .map(|(rows, net)| rows.saturating_add_signed(*net));
+        entry.row_estimate = entry.rows.or(continued);
+        if entry.row_estimate.is_none() {
+            unknown.push(entry);
         }
-        if unknown.is_empty() {
-            return Ok(());
-        }
-        let replica =
-            ReplicaSession::open(self.member, &self.session, catalog.end, &self.backup.notes).await;
-        let pages = (SAMPLED_PAGES / unknown.len()).clamp(MIN_PAGES_PER_TABLE, MAX_PAGES_PER_TABLE);
-        for entry in unknown {
-            if let Some(replica) = &replica {
-                entry.row_estimate = sample_rows(&replica.share(), &entry.layout, pages)
-                    .await
-                    .unwrap_or(None);
-            }
-            if entry.row_estimate.is_none() {
-                entry.row_estimate = sample_rows(&self.session, &entry.layout, pages).await?;
-            }
-        }
-        Ok(())
     }
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let replica = ReplicaSession::open(
+        source.member,
+        &source.session,
+        catalog.end,
+        &source.backup.notes,
+    )
+    .await;
+    let pages = (SAMPLED_PAGES / unknown.len()).clamp(MIN_PAGES_PER_TABLE, MAX_PAGES_PER_TABLE);
+    for entry in unknown {
+        if let Some(replica) = &replica {
+            entry.row_estimate = sample_rows(&replica.share(), &entry.layout, pages)
+                .await
+                .unwrap_or(None);
+        }
+        if entry.row_estimate.is_none() {
+            entry.row_estimate = sample_rows(&source.session, &entry.layout, pages).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns `None` if the table cannot be read just now, which is no reason to fail a backup.

@@ -22,13 +22,17 @@ use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::WindowChanges;
-use super::doubts::{DoubtedTable, Trust};
+use super::continuation::Trust;
+use super::doubts::DoubtedTable;
 use super::early_tables::{EarlyTable, EarlyTables};
 use super::final_snapshot::DatabaseSnapshot;
+use super::hold_guard::HoldGuard;
 use super::multiset_scan::MultisetSink;
-use super::range_reads::{RangeSink, ReadPatience};
+use super::range_reads::{RangeReader, RangeSink, ReadPatience};
+use super::repairs::TableRepairs;
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 use crate::early_reads::scan_rows::{narrow_to_key, parse_recent_row, scan_list};
 use crate::late_ddl::ColumnTypes;
 use crate::plan::ReadPurpose;
@@ -49,15 +53,24 @@ pub(super) enum ServerRows {
     Early(EarlyTable),
 }
 
-impl SettleContext<'_> {
+/// Scans the tables in doubt under the final snapshot.
+pub(super) struct TableScanner<'a, 'r> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) ranges: &'r mut RangeReader<'a>,
+}
+
+impl TableScanner<'_, '_> {
     /// Scans the tables in doubt. One that needs a copy after all is added to `must_copy`.
     pub(super) async fn scan_doubted(
-        &self,
+        &mut self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         early_tables: &EarlyTables,
         changes: &mut WindowChanges,
         catalog: &mut DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         let mut doubted = std::mem::take(&mut changes.doubted);
         doubted.sort_by_key(|table| table.trust == Trust::Whole);
@@ -78,10 +91,10 @@ impl SettleContext<'_> {
                     }
                     changes.scans.push(scan);
                 }
-                Err(fault) if table.trust == Trust::Whole => self.tolerate(&fault)?,
+                Err(fault) if table.trust == Trust::Whole => self.guard.tolerate(&fault)?,
                 // The copy says what is wrong with it.
                 Err(fault) if is_permanent_read_error(&fault) => {
-                    self.must_copy.lock().insert(oid);
+                    repairs.request_copy(oid);
                 }
                 Err(fault) => return Err(fault),
             }
@@ -90,7 +103,7 @@ impl SettleContext<'_> {
     }
 
     async fn scan(
-        &self,
+        &mut self,
         held: &mut HeldSnapshot,
         view: &DatabaseSnapshot,
         table: &DoubtedTable,
@@ -104,17 +117,18 @@ impl SettleContext<'_> {
         let parent = parent.ok_or_else(|| Fault::internal("a scan has no earlier snapshot"))?;
         let layout = &table.now;
         let name = layout.display_name();
-        self.backup
+        self.source
+            .backup
             .steps
             .begin(format!("scanning {}", name.escape_debug()), 0, 0);
-        let session = self.member.data(&self.plan.name).await?;
+        let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         let added = read_added_values(&session, &table.then, layout).await?;
         let types = ColumnTypes::of(&session, [layout.as_ref()]).await?;
         session.execute("COMMIT").await?;
-        self.member.idle.give_back(session);
+        self.source.member.idle.give_back(session);
 
-        let scratch = self.member.scratch_dirs.take().await?;
+        let scratch = self.source.member.scratch_dirs.take().await?;
         let recent_from = parent.xmin;
         let early = early.filter(|table| table.purpose() == ReadPurpose::Scan { recent_from });
         let need = match table.trust {
@@ -125,20 +139,23 @@ impl SettleContext<'_> {
             ServerRows::Early(early.clone())
         } else if layout.is_multiset() {
             let oid = layout.oid;
-            let identity = RowIdentity::new(layout, self.plugin(), Some(&view.shapes));
+            let identity = RowIdentity::new(layout, self.source.plugin(), Some(&view.shapes));
             let creating = move |scratch| MultisetRows::new(&scratch, "server", oid, identity);
             let sink = MultisetSink {
                 layout: Arc::clone(layout),
                 is_recent: is_recent_condition(recent_from),
                 rows: scratch.blocking(creating).await?,
             };
-            let sink = self.read_ranges(held, view, layout, need, sink).await?;
+            let sink = self
+                .ranges
+                .read_ranges(held, view, layout, need, sink)
+                .await?;
             ServerRows::Sorted(scratch.blocking(move |_| sink.rows.finish()).await?)
         } else {
             let sink = ScanSink {
                 identity: RowIdentity::new(
                     &narrow_to_key(layout),
-                    self.plugin(),
+                    self.source.plugin(),
                     Some(&view.shapes),
                 ),
                 layout: Layout::clone(layout),
@@ -148,11 +165,14 @@ impl SettleContext<'_> {
                     .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "server"))
                     .await?,
             };
-            let sink = self.read_ranges(held, view, layout, need, sink).await?;
+            let sink = self
+                .ranges
+                .read_ranges(held, view, layout, need, sink)
+                .await?;
             ServerRows::Sorted(scratch.blocking(move |_| sink.fold.finish()).await?)
         };
         // Later DDL on a type shows in what an older snapshot reads.
-        types.check(&self.session).await?;
+        types.check(&self.source.session).await?;
         Ok(TableScan {
             table: table.clone(),
             added,

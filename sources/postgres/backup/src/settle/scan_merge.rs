@@ -17,7 +17,7 @@ use holdfast_source::LayerReader;
 use holdfast_types::{Fault, RowSum};
 use std::sync::Arc;
 
-use super::doubts::Trust;
+use super::continuation::Trust;
 use super::scan::TableScan;
 use crate::early_reads::row_digests::{HashSum, hash_bytes};
 
@@ -55,14 +55,13 @@ pub(super) enum LogAgreement {
 }
 
 impl MergeCounts {
-    pub(super) fn judge(&self, scan: &TableScan, tally: RowTally) -> LogAgreement {
-        let table = &scan.table;
-        let are_keys_hidden =
-            table.may_hide_keys && self.on_server == self.in_chain + tally.net_rows;
+    /// Decides whether the doubt about a table explains how its log differs from its scan.
+    pub(super) fn judge(&self, trust: Trust, may_hide_keys: bool, tally: RowTally) -> LogAgreement {
+        let are_keys_hidden = may_hide_keys && self.on_server == self.in_chain + tally.net_rows;
         let is_unexplained = self.unlogged > 0
             || self.undeleted > 0 && !are_keys_hidden
-            || self.misread > 0 && table.trust != Trust::OnlyKeys;
-        match table.trust {
+            || self.misread > 0 && trust != Trust::OnlyKeys;
+        match trust {
             Trust::Nothing => LogAgreement::Explained,
             _ if is_unexplained => LogAgreement::Wrong,
             _ if self.undeleted + self.misread > 0 => LogAgreement::Explained,
@@ -346,4 +345,45 @@ fn has_values_of(scan: &TableScan, forms: &RowForms, logged: &Tuple, row: &Tuple
                 (logged, own) => logged == own,
             }
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use LogAgreement::{Confirmed, Explained, Wrong};
+
+    #[test]
+    fn each_doubt_explains_only_its_own_kind_of_difference() {
+        let equal = MergeCounts::default();
+        let misread = MergeCounts {
+            misread: 1,
+            ..equal
+        };
+        let unlogged = MergeCounts {
+            unlogged: 1,
+            ..equal
+        };
+        let new_key = MergeCounts {
+            undeleted: 1,
+            ..equal
+        };
+        let lost_deletion = MergeCounts {
+            in_chain: 1,
+            ..new_key
+        };
+        for (counts, trust, expected) in [
+            (equal, Trust::Whole, Confirmed),
+            (equal, Trust::Nothing, Explained),
+            (misread, Trust::Whole, Wrong),
+            (misread, Trust::OnlyKeys, Explained),
+            (unlogged, Trust::OnlyKeys, Wrong),
+            (unlogged, Trust::Nothing, Explained),
+            (new_key, Trust::Whole, Wrong),
+            (new_key, Trust::HidesKeys, Explained),
+            (lost_deletion, Trust::HidesKeys, Wrong),
+        ] {
+            let agreement = counts.judge(trust, trust == Trust::HidesKeys, RowTally::default());
+            assert_eq!(agreement, expected, "{counts:?} {trust:?}");
+        }
+    }
 }

@@ -3,36 +3,50 @@
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::fold::{KeepVersions, NetChanges, RelationRange, Sorter};
 use holdfast_postgres_log::row_identity::RowIdentity;
+use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::WindowChanges;
-use super::doubts::Trust;
+use super::continuation::Trust;
 use super::early_tables::merge_early_scan;
 use super::final_snapshot::DatabaseSnapshot;
+use super::hold_guard::HoldGuard;
 use super::multiset_scan::merge_multiset;
-use super::parent_chain::Draft;
-use super::repairs::DifferenceScope;
+use super::parent_chain::{Draft, ParentChain};
+use super::repairs::{DifferenceScope, TableRepairs};
 use super::scan::{ServerRows, TableScan};
 use super::scan_merge::{KeyChoice, LogAgreement, ScanMerge, ScannedChanges};
+use super::source_database::SourceDatabase;
+use super::window::WindowStart;
 use crate::early_reads::scan_rows::narrow_to_key;
 
-impl SettleContext<'_> {
+/// Merges scans with the rows of the chain, after the final snapshot is released.
+pub(super) struct ScanResults<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) window: &'a WindowStart,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) chain: &'a ParentChain<'a>,
+    pub(super) scratch: &'a ScratchDir,
+}
+
+impl ScanResults<'_> {
     /// Gives the scanned tables their changes. One that needs a copy after all is added to `must_copy`.
     pub(super) async fn apply_scans(
         &self,
         view: &DatabaseSnapshot,
         changes: &mut WindowChanges,
         catalog: &mut DatabaseCatalog,
+        repairs: &mut TableRepairs<'_>,
     ) -> Result<(), Fault> {
         let scans = std::mem::take(&mut changes.scans);
         if scans.is_empty() {
             return Ok(());
         }
-        self.backup
+        self.source
+            .backup
             .steps
             .begin("finding the rows that are gone", 0, 0);
         let tables: BTreeSet<_> = scans.iter().map(|scan| scan.table.now.oid).collect();
@@ -40,9 +54,14 @@ impl SettleContext<'_> {
         let older = self
             .join_changes(&changes.folded, tables.clone(), Vec::new(), "older")
             .await?;
-        let draft = self.open_draft(catalog, &older, &tables).await;
+        let draft = self.chain.open_draft(catalog, &older, &tables).await;
         let logged = changes.logged.clone();
-        let ranges = self.member.env.blocking(move || logged.relations()).await?;
+        let ranges = self
+            .source
+            .member
+            .env
+            .blocking(move || logged.relations())
+            .await?;
         let mut found = Vec::new();
         let mut superseded = BTreeSet::new();
         for scan in scans.into_iter().map(Arc::new) {
@@ -50,7 +69,7 @@ impl SettleContext<'_> {
             let range = ranges.get(&layout.oid).copied().unwrap_or_default();
             let merged = match &draft {
                 Ok(draft) => {
-                    self.merge_scan(draft, view, &scan, (&changes.logged, range))
+                    self.merge_scan(draft, view, &scan, &changes.logged, range)
                         .await
                 }
                 Err(fault) => Err(fault.clone()),
@@ -58,18 +77,29 @@ impl SettleContext<'_> {
             let merged = match merged {
                 Ok(Some(merged)) => merged,
                 Ok(None) => {
-                    self.must_copy.lock().insert(layout.oid);
+                    repairs.request_copy(layout.oid);
                     continue;
                 }
                 Err(fault) => {
-                    if self.note_unread(layout, fault)? || scan.table.trust != Trust::Whole {
-                        self.must_copy.lock().insert(layout.oid);
+                    repairs.note_unread(self.guard, layout, fault)?;
+                    if scan.table.trust != Trust::Whole {
+                        repairs.request_copy(layout.oid);
                     }
                     continue;
                 }
             };
-            let agreement = merged.counts.judge(&scan, changes.rest.tally(layout.oid));
-            self.report_scan(&scan, &merged, agreement);
+            let agreement = merged.counts.judge(
+                scan.table.trust,
+                scan.table.may_hide_keys,
+                changes.rest.tally(layout.oid),
+            );
+            let may_be_carried =
+                self.source.backup.log.is_some() && scan.table.trust != Trust::Nothing;
+            if let Some((reason, scope)) =
+                find_scan_difference(merged.counts.lacking, agreement, may_be_carried)
+            {
+                repairs.add_difference(layout, reason, scope);
+            }
             let has_history =
                 agreement == LogAgreement::Confirmed && scan.table.trust != Trust::OnlyKeys;
             if has_history {
@@ -104,12 +134,13 @@ impl SettleContext<'_> {
         draft: &Draft<'_>,
         view: &DatabaseSnapshot,
         scan: &Arc<TableScan>,
-        (logged, range): (&NetChanges, RelationRange),
+        logged: &NetChanges,
+        range: RelationRange,
     ) -> Result<Option<ScannedChanges>, Fault> {
         let layout = &scan.table.now;
         let merge = ScanMerge {
             scan,
-            chain: self.open_table(draft, layout.oid).await?,
+            chain: self.chain.open_table(draft, layout.oid).await?,
             layer_reader: draft.layer_reader,
             forms: view.forms_of(layout),
             logged,
@@ -132,8 +163,11 @@ impl SettleContext<'_> {
                 merge.find_changes(rows.clone(), chain).await.map(Some)
             }
             ServerRows::Early(table) => {
-                let identity =
-                    RowIdentity::new(&narrow_to_key(layout), self.plugin(), Some(&view.shapes));
+                let identity = RowIdentity::new(
+                    &narrow_to_key(layout),
+                    self.source.plugin(),
+                    Some(&view.shapes),
+                );
                 let rows = self
                     .window
                     .parent_table(layout.oid)
@@ -142,30 +176,6 @@ impl SettleContext<'_> {
                     .await
                     .map(Some)
             }
-        }
-    }
-
-    fn report_scan(&self, scan: &TableScan, merged: &ScannedChanges, agreement: LogAgreement) {
-        let layout = &scan.table.now;
-        let lacking = merged.counts.lacking;
-        let may_be_carried = self.backup.log.is_some() && scan.table.trust != Trust::Nothing;
-        if lacking > 0 {
-            self.add_difference(
-                layout,
-                format!("the chain lacks {lacking} of its rows"),
-                DifferenceScope::Period,
-            );
-            self.must_copy.lock().insert(layout.oid);
-        } else if agreement == LogAgreement::Wrong {
-            self.add_difference(
-                layout,
-                "the log gives other rows than it has".to_owned(),
-                DifferenceScope::Period,
-            );
-            self.must_copy.lock().insert(layout.oid);
-        } else if agreement == LogAgreement::Explained && may_be_carried {
-            let reason = "DDL has changed what its lines in the log mean".to_owned();
-            self.add_difference(layout, reason, DifferenceScope::CarriedPoints);
         }
     }
 
@@ -178,7 +188,7 @@ impl SettleContext<'_> {
         part: &'static str,
     ) -> Result<NetChanges, Fault> {
         let changes = changes.clone();
-        let memory = self.member.limits.fold_memory;
+        let memory = self.source.member.limits.fold_memory;
         let joining = self.scratch.blocking(move |scratch| {
             let new_sorter = |step: &str| {
                 let directory = scratch.part(&format!("{part}_{step}"))?;
@@ -202,5 +212,52 @@ impl SettleContext<'_> {
             kept.overlay(added, &BTreeSet::new())
         });
         joining.await
+    }
+}
+
+/// Returns the difference that a scan has shown, if any. `lacking` counts the old rows that the chain
+/// lacks. `may_be_carried` says whether complete points may have taken the table from the log.
+fn find_scan_difference(
+    lacking: u64,
+    agreement: LogAgreement,
+    may_be_carried: bool,
+) -> Option<(String, DifferenceScope)> {
+    if lacking > 0 {
+        let reason = format!("the chain lacks {lacking} of its rows");
+        return Some((reason, DifferenceScope::Period));
+    }
+    match agreement {
+        LogAgreement::Wrong => {
+            let reason = "the log gives other rows than it has".to_owned();
+            Some((reason, DifferenceScope::Period))
+        }
+        LogAgreement::Explained if may_be_carried => {
+            let reason = "DDL has changed what its lines in the log mean".to_owned();
+            Some((reason, DifferenceScope::CarriedPoints))
+        }
+        LogAgreement::Explained | LogAgreement::Confirmed => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_explained_difference_concerns_only_the_points_that_carried_the_table() {
+        use DifferenceScope::{CarriedPoints, Period};
+        use LogAgreement::{Confirmed, Explained, Wrong};
+        for (lacking, agreement, may_be_carried, expected) in [
+            (0, Confirmed, true, None),
+            (0, Explained, false, None),
+            (0, Explained, true, Some(CarriedPoints)),
+            (1, Explained, true, Some(Period)),
+            (1, Confirmed, false, Some(Period)),
+            (0, Wrong, false, Some(Period)),
+        ] {
+            let scope =
+                find_scan_difference(lacking, agreement, may_be_carried).map(|(_, scope)| scope);
+            assert_eq!(scope, expected, "{lacking} {agreement:?}");
+        }
     }
 }

@@ -20,7 +20,8 @@ use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_types::{Digest, Fault};
 use std::collections::BTreeMap;
 
-use super::{SettleContext, final_snapshot};
+use super::final_snapshot;
+use super::source_database::SourceDatabase;
 use crate::omissions::OmittedObjects;
 
 /// The catalogs that a schema does not depend on. They hold large objects, which every layer
@@ -74,16 +75,16 @@ pub(super) struct SnapshotSchema<'a> {
 impl<'a> SnapshotSchema<'a> {
     /// Compares the snapshot's schema with the parent layer's.
     pub(super) async fn compare(
-        settling: &'a SettleContext<'_>,
+        source: &SourceDatabase<'_>,
+        parent: Option<&'a ParentSchema>,
         held: &HeldSnapshot,
         omitted: &OmittedObjects,
     ) -> Result<Self, Fault> {
-        let digest = if settling.plan.log.is_some() && settling.backup.keeps_hold {
-            Box::pin(digest(settling, held, omitted)).await?
+        let digest = if source.plan.log.is_some() && source.backup.keeps_hold {
+            Box::pin(digest(source, held, omitted)).await?
         } else {
             None
         };
-        let parent = settling.window.parent_schema.as_ref();
         let same = parent.filter(|parent| Some(&parent.digest) == digest.as_ref());
         Ok(Self { digest, same })
     }
@@ -91,11 +92,11 @@ impl<'a> SnapshotSchema<'a> {
     /// Returns the schema's archive. It is dumped unless the parent layer has it.
     pub(super) async fn archive(
         &self,
-        settling: &SettleContext<'_>,
+        source: &SourceDatabase<'_>,
         held: &HeldSnapshot,
         omitted: &OmittedObjects,
     ) -> Result<Bytes, Fault> {
-        if let (Some(same), Some(layer)) = (self.same, &settling.backup.parent_layer) {
+        if let (Some(same), Some(layer)) = (self.same, &source.backup.parent_layer) {
             match layer
                 .blob(layer.layers().saturating_sub(1), &same.object)
                 .await
@@ -104,7 +105,7 @@ impl<'a> SnapshotSchema<'a> {
                 Err(fault) => tracing::warn!(%fault, "cannot read the parent layer's schema"),
             }
         }
-        final_snapshot::schema(settling, held, settling.session.info().major(), omitted).await
+        final_snapshot::schema(source, held, source.session.info().major(), omitted).await
     }
 
     /// Returns the marks of all objects. The session must be in the final snapshot.
@@ -122,11 +123,11 @@ impl<'a> SnapshotSchema<'a> {
 /// Computes the digest of the system catalogs under `held`, and of all that decides how they are
 /// dumped. Returns `None` if a catalog cannot be read.
 async fn digest(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
     held: &HeldSnapshot,
     omitted: &OmittedObjects,
 ) -> Result<Option<String>, Fault> {
-    let session = settling.enter(&held.access()?, Purpose::Control).await?;
+    let session = source.enter(&held.access()?, Purpose::Control).await?;
     let catalogs = match row_versions(&session).await {
         Ok(catalogs) => catalogs,
         Err(fault) => {
@@ -135,13 +136,13 @@ async fn digest(
             return Ok(None);
         }
     };
-    settling.leave(session).await?;
+    source.leave(session).await?;
     let Some(catalogs) = catalogs else {
         return Ok(None);
     };
-    let server = settling.session.info();
+    let server = source.session.info();
     let without = omitted.dump_exclusions();
-    let tool = settling
+    let tool = source
         .member
         .dump_tool_for(server.major(), &without)
         .await?;
@@ -163,7 +164,8 @@ async fn row_versions(
         if !is_readable {
             return Ok(None);
         }
-        let (name, table) = (literal(name), qualified("pg_catalog", name));
+        let table = qualified("pg_catalog", name);
+        let name = literal(name);
         queries.push(format!("SELECT {name}::text, {ROW_VERSIONS} FROM {table}"));
     }
     let rows = session.query(&queries.join("\nUNION ALL "), &[]).await?;

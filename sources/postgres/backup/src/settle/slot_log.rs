@@ -9,8 +9,9 @@ use holdfast_types::Fault;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::changes::ChangeCollector;
+use super::source_database::SourceDatabase;
+use super::unreadable_relations::UnreadableRelations;
 use crate::plan::LogPlan;
 
 /// The maximum number of reads per window. Each decodes from the slot's restart position, and the
@@ -22,28 +23,34 @@ pub(super) fn next_read(start: WalPosition, upto: WalPosition, bytes: u64) -> Ra
     start..start.plus(CHUNK.max(bytes / MAX_WINDOW_READS)).min(upto)
 }
 
-impl SettleContext<'_> {
+/// Reads the changes of the relations in `layouts` from the replication slot.
+pub(super) struct SlotReader<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) log: &'a LogPlan,
+    pub(super) layouts: &'a [Arc<Layout>],
+    pub(super) unreadable: &'a UnreadableRelations,
+}
+
+impl SlotReader<'_> {
     /// Collects the changes up to `upto`, from a slot that nobody else reads.
-    pub(super) async fn collect_from_slot(
+    pub(super) async fn collect(
         &self,
-        log: &LogPlan,
-        layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
+        collector: &mut ChangeCollector,
         upto: WalPosition,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let session = self.member.data(&self.plan.name).await?;
+        let session = self.source.open_data_session().await?;
         wait_until_flushed(&session, upto).await?;
-        let bytes = upto.since(gathered.upto());
-        self.backup.steps.begin("reading the WAL", 0, bytes);
-        while gathered.upto() < upto {
-            let window = next_read(gathered.upto(), upto, bytes);
-            let request = WindowRequest::of(&log.names, log.plugin(), window);
+        let bytes = upto.since(collector.upto());
+        self.source.backup.steps.begin("reading the WAL", 0, bytes);
+        while collector.upto() < upto {
+            let window = next_read(collector.upto(), upto, bytes);
+            let request = WindowRequest::of(&self.log.names, self.log.plugin(), window);
             let messages = SlotMessages::open(&session, &request).await?;
-            self.take_messages(messages, request, layouts, gathered, layer_writer)
+            self.take_messages(messages, request, collector, layer_writer)
                 .await?;
         }
-        self.member.idle.give_back(session);
+        self.source.member.idle.give_back(session);
         Ok(())
     }
 
@@ -52,29 +59,46 @@ impl SettleContext<'_> {
         &self,
         messages: SlotMessages<'_>,
         request: WindowRequest,
-        layouts: &[Arc<Layout>],
-        gathered: &mut ChangeCollector,
+        collector: &mut ChangeCollector,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let env = &self.member.env;
+        let env = &self.source.member.env;
         let window = request.window;
         let mut decoder = None;
-        if self.plugin().prints_text() {
-            let decoder =
-                decoder.insert(TextDecoder::new(&request.slot, &self.member.scratch_dirs));
-            decoder.keep_tables(&self.session, layouts).await?;
-            decoder.check_origins(&self.session).await?;
+        if self.source.plugin().prints_text() {
+            let decoder = decoder.insert(TextDecoder::new(
+                &request.slot,
+                &self.source.member.scratch_dirs,
+            ));
+            decoder
+                .keep_tables(&self.source.session, self.layouts)
+                .await?;
+            decoder.check_origins(&self.source.session).await?;
         }
-        let messages = messages.decoded_by(decoder.as_mut(), &self.session);
-        let mut stream = ChangeStream::of_slot(messages, window.clone(), layouts.to_vec());
-        gathered
+        let messages = messages.decoded_by(decoder.as_mut(), &self.source.session);
+        let mut stream = ChangeStream::of_slot(messages, window.clone(), self.layouts.to_vec());
+        collector
             .take_window(env, &mut stream, window.clone(), layer_writer)
             .await?;
         let bad_pages = decoder.map(|decoder| decoder.bad_pages).unwrap_or_default();
-        gathered
+        collector
             .skip_to(env, window.end, bad_pages.keys().copied())
             .await?;
-        self.bad_pages.lock().extend(bad_pages);
+        self.unreadable.add_bad_pages(bad_pages);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_is_read_in_chunks_unless_they_would_be_too_many() {
+        for (window_bytes, read_bytes) in [(100, 100), (3 * CHUNK, CHUNK), (80 * CHUNK, 10 * CHUNK)]
+        {
+            let read = next_read(WalPosition::ZERO, WalPosition(window_bytes), window_bytes);
+            assert_eq!(read, WalPosition::ZERO..WalPosition(read_bytes));
+        }
     }
 }

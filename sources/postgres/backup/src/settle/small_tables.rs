@@ -13,6 +13,7 @@
 use futures::channel::mpsc;
 use futures::future::try_join;
 use futures::{FutureExt, StreamExt, stream};
+use holdfast_env::Env;
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, RelationEntry};
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_layer::read_groups::{
@@ -28,8 +29,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::final_snapshot::{DatabaseSnapshot, read_stamps};
+use super::source_database::SourceDatabase;
 use crate::stamps;
 
 /// The space that even an empty row takes in a page.
@@ -43,6 +44,16 @@ pub(super) struct SmallRelation {
     layout: Arc<Layout>,
     /// The approximate size on the server's disk, in bytes.
     bytes: u64,
+}
+
+/// The small relations that were truncated, rewritten or renamed after an earlier attempt's snapshot.
+#[derive(Default)]
+pub(super) struct ChangingRelations(BTreeMap<Oid, SmallRelation>);
+
+impl ChangingRelations {
+    pub(super) fn list(&self) -> Vec<SmallRelation> {
+        self.0.values().cloned().collect()
+    }
 }
 
 /// The small relations copied so far.
@@ -68,11 +79,10 @@ impl SmallCopies {
     /// Returns the small relations that are not yet copied and pass the filter.
     pub(super) fn list_remaining(
         &self,
-        settling: &SettleContext<'_>,
+        limit: u64,
         view: &DatabaseSnapshot,
         is_wanted: impl Fn(&Layout) -> bool,
     ) -> Vec<SmallRelation> {
-        let limit = settling.member.limits.small_relation;
         let left = view.relations.iter().filter(|layout| {
             limit > 0
                 && layout.handling.has_rows()
@@ -91,15 +101,16 @@ impl SmallCopies {
     /// [checked](Self::check).
     pub(super) async fn copy(
         &mut self,
-        settling: &SettleContext<'_>,
+        source: &SourceDatabase<'_>,
         held: &HeldSnapshot,
         relations: Vec<SmallRelation>,
+        changing: &mut ChangingRelations,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         if relations.is_empty() {
             return Ok(());
         }
-        let steps = &settling.backup.steps;
+        let steps = &source.backup.steps;
         let sizes: BTreeMap<Oid, u64> = relations
             .iter()
             .map(|relation| (relation.layout.oid, relation.bytes))
@@ -111,21 +122,21 @@ impl SmallCopies {
             .into_iter()
             .map(|relation| relation.layout)
             .collect();
-        let session = settling.member.data(&settling.plan.name).await?;
+        let session = source.open_data_session().await?;
         let forms = RowForms::of_layouts(&session, &relations).await?;
         let expressive = with_expressions(&session).await?;
-        settling.member.idle.give_back(session);
+        source.member.idle.give_back(session);
         let relations = relations.into_iter().zip(forms);
         let groups = groups(relations, &expressive, size);
-        let more = settling.member.throttle.idle_streams(MORE_AT_ONCE);
+        let more = source.member.throttle.idle_streams(MORE_AT_ONCE);
         let snapshot = &held.access()?;
         let reading = stream::iter(groups)
-            .map(|group| fetch_group(settling, snapshot, group))
+            .map(|group| fetch_group(source, snapshot, group))
             .buffered(1 + more.len())
             // Keep fetching while a group is split.
-            .map(|fetched| split_group(settling, fetched))
+            .map(|fetched| split_group(&source.member.env, fetched))
             .buffered(2);
-        let part_size = settling.backup.part_size.0;
+        let part_size = source.backup.part_size.0;
         let objects = std::mem::take(&mut self.objects);
         let mut writer = SharedWriter::new(held.lsn(), part_size, objects);
         // Keep reading while a group is written.
@@ -148,15 +159,14 @@ impl SmallCopies {
                     if !unmoved.contains(&layout.oid) {
                         let layout = Arc::clone(layout);
                         let bytes = size(&layout);
-                        let changing = SmallRelation { layout, bytes };
-                        settling
-                            .lock_changing()
-                            .insert(changing.layout.oid, changing);
+                        changing
+                            .0
+                            .insert(layout.oid, SmallRelation { layout, bytes });
                         continue;
                     }
                     // An extension may add rows to a query. The size of a changing one is outdated.
                     if sum.rows.0 > size(layout) / SMALLEST_ROW_BYTES
-                        && !settling.lock_changing().contains_key(&layout.oid)
+                        && !changing.0.contains_key(&layout.oid)
                     {
                         continue;
                     }
@@ -186,7 +196,7 @@ impl SmallCopies {
     /// differ.
     pub(super) async fn check(
         &mut self,
-        settling: &SettleContext<'_>,
+        source: &SourceDatabase<'_>,
         held: &HeldSnapshot,
         view: &DatabaseSnapshot,
     ) -> Result<(), Fault> {
@@ -194,16 +204,16 @@ impl SmallCopies {
         if unchecked.is_empty() {
             return Ok(());
         }
-        let changes = stamps::changed_since(&settling.session, view.oldest_running).await?;
+        let changes = stamps::changed_since(&source.session, view.oldest_running).await?;
         let stamps = if changes.is_empty() {
             None
         } else {
-            let then = match settling.plan.log {
+            let then = match source.plan.log {
                 Some(_) => Cow::Borrowed(&view.stamps),
-                None => Cow::Owned(read_stamps(settling, held).await?),
+                None => Cow::Owned(read_stamps(source, held).await?),
             };
-            let (publication, slot) = settling.hold_names();
-            let now = stamps::read(&settling.session, publication, slot).await?;
+            let (publication, slot) = source.hold_names();
+            let now = stamps::read(&source.session, publication, slot).await?;
             Some((then, now))
         };
         let has_its_columns = |oid: &Oid| {
@@ -271,18 +281,16 @@ struct GroupRows<R> {
 }
 
 async fn fetch_group(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
     snapshot: &SnapshotAccess,
     group: ReadGroup,
 ) -> Result<GroupRows<GroupBlocks>, Fault> {
     // Each group has its own transaction, so a relation is only locked while its group is read.
-    let session = settling.enter(snapshot, Purpose::Data).await?;
+    let session = source.enter(snapshot, Purpose::Data).await?;
     session.execute(&session.wait_briefly()).await?;
-    let rows = group
-        .fetch(Some(&settling.member.throttle), &session)
-        .await?;
+    let rows = group.fetch(Some(&source.member.throttle), &session).await?;
     let unmoved = unmoved(&session, &group.relations).await?;
-    settling.leave(session).await?;
+    source.leave(session).await?;
     Ok(GroupRows {
         group: Arc::new(group),
         rows,
@@ -291,11 +299,10 @@ async fn fetch_group(
 }
 
 async fn split_group(
-    settling: &SettleContext<'_>,
+    env: &Env,
     fetched: Result<GroupRows<GroupBlocks>, Fault>,
 ) -> Result<GroupRows<Vec<RelationRows>>, Fault> {
     let fetched = fetched?;
-    let env = &settling.member.env;
     Ok(GroupRows {
         rows: fetched.group.split(env, fetched.rows).await?,
         group: fetched.group,

@@ -1,16 +1,33 @@
 //! The database that is being settled, and the ways to connect to that database.
 
 use holdfast_postgres_log::snapshot::SnapshotAccess;
+use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_source::LoggedBackup;
 use holdfast_types::Fault;
 
-use super::SettleContext;
+use crate::PostgresMember;
 use crate::log_drain::{DrainScope, LogDrain};
 use crate::omissions::OmittedObjects;
-use crate::plan::LogPlan;
+use crate::plan::{DatabasePlan, LogPlan};
 
-impl SettleContext<'_> {
+/// One database of a backup, with a connection. Nothing in this type changes during settling.
+pub(super) struct SourceDatabase<'a> {
+    pub(super) member: &'a PostgresMember,
+    pub(super) backup: &'a LoggedBackup,
+    pub(super) plan: &'a DatabasePlan,
+    pub(super) dsn: Dsn,
+    /// A session for occasional queries, outside any transaction.
+    pub(super) session: Session,
+}
+
+impl SourceDatabase<'_> {
+    /// Returns a session that reads rows and changes in the database's own encoding.
+    pub(super) async fn open_data_session(&self) -> Result<Session, Fault> {
+        self.member.data(&self.plan.name).await
+    }
+
     /// Returns the plugin. Without a log, it makes no difference.
     pub(super) fn plugin(&self) -> Plugin {
         self.plan

@@ -13,10 +13,11 @@ use holdfast_types::{
 };
 
 use super::checks::system_id;
-use super::{SettleContext, final_snapshot};
+use super::final_snapshot;
+use super::source_database::SourceDatabase;
 use crate::omissions::OmittedObjects;
 use crate::plan::DatabasePlan;
-use crate::unreadable_objects::server_session;
+use crate::unreadable_objects::{UnreadRelation, server_session};
 use crate::{PostgresMember, late_ddl};
 
 /// Ends the settling of a failed database. Its slot stays, because this layer may never be
@@ -98,36 +99,33 @@ pub(super) async fn record(
     })
 }
 
-impl SettleContext<'_> {
-    /// Removes the unreadable relations from an otherwise complete catalog, and reports them.
-    pub(super) async fn leave_out_unread(
-        &self,
-        held: &HeldSnapshot,
-        omitted: &mut OmittedObjects,
-        catalog: &mut DatabaseCatalog,
-        layer_writer: &mut dyn LayerWriter,
-    ) -> Result<(), Fault> {
-        let unread = std::mem::take(&mut *self.unread());
-        if unread.is_empty() {
-            return Ok(());
-        }
-        let unread = unread.into_values().collect();
-        let session = &self.session;
-        let name = &self.plan.name;
-        omitted
-            .add(session, &self.backup.target, name, unread)
-            .await?;
-        omitted.report(&self.backup.notes, name)?;
-        // Dump the schema again, without the tables that have no data.
-        let major = session.info().major();
-        let schema = final_snapshot::schema(self, held, major, omitted).await?;
-        late_ddl::check_names(&held.session().await?, session).await?;
-        catalog.schema = layer_writer.catalog(schema).await?;
-        catalog.schema_digest = None;
-        catalog
-            .relations
-            .retain(|entry| !omitted.has(entry.layout.oid));
-        catalog.left_out.clone_from(&omitted.left_out);
-        Ok(())
+/// Removes the unreadable relations from an otherwise complete catalog, and reports them.
+pub(super) async fn leave_out_unread(
+    source: &SourceDatabase<'_>,
+    unread: Vec<UnreadRelation>,
+    held: &HeldSnapshot,
+    omitted: &mut OmittedObjects,
+    catalog: &mut DatabaseCatalog,
+    layer_writer: &mut dyn LayerWriter,
+) -> Result<(), Fault> {
+    if unread.is_empty() {
+        return Ok(());
     }
+    let session = &source.session;
+    let name = &source.plan.name;
+    omitted
+        .add(session, &source.backup.target, name, unread)
+        .await?;
+    omitted.report(&source.backup.notes, name)?;
+    // Dump the schema again, without the tables that have no data.
+    let major = session.info().major();
+    let schema = final_snapshot::schema(source, held, major, omitted).await?;
+    late_ddl::check_names(&held.session().await?, session).await?;
+    catalog.schema = layer_writer.catalog(schema).await?;
+    catalog.schema_digest = None;
+    catalog
+        .relations
+        .retain(|entry| !omitted.has(entry.layout.oid));
+    catalog.left_out.clone_from(&omitted.left_out);
+    Ok(())
 }

@@ -12,18 +12,21 @@ use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_source::{LayerWriter, TupleWriter};
 use holdfast_types::{ErrorCode, Fault, RowSum};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::SettleContext;
 use super::early_tables::EarlyTables;
 use super::final_snapshot::DatabaseSnapshot;
+use super::hold_guard::HoldGuard;
 use super::replica_snapshot::ReplicaSnapshot;
+use super::source_database::SourceDatabase;
+use super::unreadable_relations::UnreadableRelations;
 use crate::late_ddl::{ColumnTypes, check_names};
 use crate::plan::ReadPurpose;
 use crate::read::RowWriter;
 use crate::spans::RelationSize;
+use crate::unreadable_objects::{UnreadRelation, of_relation};
 
 /// The number of additional concurrent parts. Only idle streams are used, so another job never
 /// prolongs the snapshot.
@@ -64,113 +67,131 @@ struct CopyStream {
 
 /// The streams that copy parts in parallel under one snapshot.
 struct CopyPool<'a> {
-    settling: &'a SettleContext<'a>,
+    source: &'a SourceDatabase<'a>,
+    unreadable: &'a UnreadableRelations,
     idle: Mutex<Vec<CopyStream>>,
     /// It changes if a holder is replaced.
     snapshot: Mutex<SnapshotAccess>,
     replica: ReplicaSnapshot<'a>,
 }
 
-/// Copies all relations that the catalog stores in full and that have no early copy, and records their
-/// objects in it. Returns the bytes copied.
-pub(super) async fn copy_all<'a>(
-    settling: &'a SettleContext<'a>,
-    view: &DatabaseSnapshot,
-    early_tables: &EarlyTables,
-    held: &mut HeldSnapshot,
-    replica: ReplicaSnapshot<'a>,
-    catalog: &mut DatabaseCatalog,
-    layer_writer: &mut dyn LayerWriter,
-) -> Result<u64, Fault> {
-    let mut bytes = 0;
-    let mut tables = Vec::new();
-    for entry in &catalog.relations {
-        // A relation with a sum was already copied as a small relation.
-        if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
-            continue;
-        }
-        let oid = entry.layout.oid;
-        if let Some(early) = early_tables.get(&oid)
-            && early.purpose() == ReadPurpose::Copy
-        {
-            bytes += early.layer_copy().map_or(0, |copy| copy.bytes);
-            continue;
-        }
-        let (heap_bytes, total_bytes) = view.sizes.get(&oid).copied().unwrap_or_default();
-        tables.push(RelationSize {
-            layout: entry.layout.clone(),
-            heap_bytes,
-            total_bytes,
-        });
-    }
-    let mut copies = copy_tables(settling, &tables, held, replica, layer_writer).await?;
-    for entry in &mut catalog.relations {
-        if let Some(copy) = copies.remove(&entry.layout.oid)
-            && let Content::Whole { objects } = &mut entry.content
-        {
-            objects.extend(copy.objects);
-            entry.rows = Some(copy.sum.rows.0);
-            entry.sum = Some(copy.sum);
-            bytes += copy.bytes;
-        }
-    }
-    Ok(bytes)
+/// Copies tables, and records the tables that cannot be read in `unreadable`.
+pub(super) struct TableCopier<'a> {
+    pub(super) source: &'a SourceDatabase<'a>,
+    pub(super) guard: &'a HoldGuard<'a>,
+    pub(super) unreadable: &'a UnreadableRelations,
 }
 
-/// Copies tables into the layer, as `held` sees them.
-pub(super) async fn copy_tables<'a>(
-    settling: &'a SettleContext<'a>,
-    tables: &[RelationSize],
-    held: &mut HeldSnapshot,
-    replica: ReplicaSnapshot<'a>,
-    layer_writer: &mut dyn LayerWriter,
-) -> Result<BTreeMap<Oid, CopiedPart>, Fault> {
-    let page_bytes = settling.session.info().page_bytes;
-    let pieces = split_into_parts(tables, page_bytes, &settling.bad_pages.lock());
-    let count = pieces.len();
-    let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
-    settling
-        .backup
-        .steps
-        .begin("copying relations whole", count as u64, bytes);
-    let usable = if held.is_exported() { MORE_STREAMS } else { 0 };
-    let more = settling
-        .member
-        .throttle
-        .idle_streams(usable.min(count.saturating_sub(1)));
-    let mut idle = Vec::new();
-    for _ in 0..=more.len() {
-        idle.push(CopyStream {
-            layer_writer: layer_writer.tuple_writer()?,
-            session: None,
-        });
+impl<'a> TableCopier<'a> {
+    /// Copies all relations that the catalog stores in full and that have no early copy, and records their
+    /// objects in it. Returns the bytes copied.
+    pub(super) async fn copy_all(
+        &self,
+        view: &DatabaseSnapshot,
+        early_tables: &EarlyTables,
+        held: &mut HeldSnapshot,
+        replica: ReplicaSnapshot<'a>,
+        catalog: &mut DatabaseCatalog,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<u64, Fault> {
+        let mut bytes = 0;
+        let mut tables = Vec::new();
+        for entry in &catalog.relations {
+            // A relation with a sum was already copied as a small relation.
+            if !matches!(entry.content, Content::Whole { .. }) || entry.sum.is_some() {
+                continue;
+            }
+            let oid = entry.layout.oid;
+            if let Some(early) = early_tables.get(&oid)
+                && early.purpose() == ReadPurpose::Copy
+            {
+                bytes += early.layer_copy().map_or(0, |copy| copy.bytes);
+                continue;
+            }
+            let (heap_bytes, total_bytes) = view.sizes.get(&oid).copied().unwrap_or_default();
+            tables.push(RelationSize {
+                layout: entry.layout.clone(),
+                heap_bytes,
+                total_bytes,
+            });
+        }
+        let mut copies = self
+            .copy_tables(&tables, held, replica, layer_writer)
+            .await?;
+        for entry in &mut catalog.relations {
+            if let Some(copy) = copies.remove(&entry.layout.oid)
+                && let Content::Whole { objects } = &mut entry.content
+            {
+                objects.extend(copy.objects);
+                entry.rows = Some(copy.sum.rows.0);
+                entry.sum = Some(copy.sum);
+                bytes += copy.bytes;
+            }
+        }
+        Ok(bytes)
     }
-    let at_once = idle.len();
-    let pool = CopyPool {
-        settling,
-        idle: Mutex::new(idle),
-        snapshot: Mutex::new(held.access()?),
-        replica,
-    };
-    let mut copying = stream::iter(pieces)
-        .map(|relation_part| pool.copy(relation_part))
-        .buffer_unordered(at_once);
-    let mut copied: BTreeMap<(Oid, usize), CopiedPart> = BTreeMap::new();
-    while let Some((place, part)) = copying.try_next().await? {
-        copied.insert(place, part);
-        settling.check_wal_budget().await?;
-        held.keep(&settling.member.env, &settling.dsn).await?;
-        *lock(&pool.snapshot) = held.access()?;
+
+    /// Copies tables into the layer, as `held` sees them.
+    pub(super) async fn copy_tables(
+        &self,
+        tables: &[RelationSize],
+        held: &mut HeldSnapshot,
+        replica: ReplicaSnapshot<'a>,
+        layer_writer: &mut dyn LayerWriter,
+    ) -> Result<BTreeMap<Oid, CopiedPart>, Fault> {
+        let Self {
+            source,
+            guard,
+            unreadable,
+        } = *self;
+        let page_bytes = source.session.info().page_bytes;
+        let pieces = split_into_parts(tables, page_bytes, |table| unreadable.find_bad_page(table));
+        let count = pieces.len();
+        let bytes = pieces.iter().map(|relation_part| relation_part.bytes).sum();
+        source
+            .backup
+            .steps
+            .begin("copying relations whole", count as u64, bytes);
+        let usable = if held.is_exported() { MORE_STREAMS } else { 0 };
+        let more = source
+            .member
+            .throttle
+            .idle_streams(usable.min(count.saturating_sub(1)));
+        let mut idle = Vec::new();
+        for _ in 0..=more.len() {
+            idle.push(CopyStream {
+                layer_writer: layer_writer.tuple_writer()?,
+                session: None,
+            });
+        }
+        let at_once = idle.len();
+        let pool = CopyPool {
+            source,
+            unreadable,
+            idle: Mutex::new(idle),
+            snapshot: Mutex::new(held.access()?),
+            replica,
+        };
+        let mut copying = stream::iter(pieces)
+            .map(|relation_part| pool.copy(relation_part))
+            .buffer_unordered(at_once);
+        let mut copied: BTreeMap<(Oid, usize), CopiedPart> = BTreeMap::new();
+        while let Some((place, part)) = copying.try_next().await? {
+            copied.insert(place, part);
+            guard.check_wal_budget().await?;
+            held.keep(&source.member.env, &source.dsn).await?;
+            *pool.snapshot.lock() = held.access()?;
+        }
+        drop(copying);
+        let mut copies: BTreeMap<Oid, CopiedPart> = BTreeMap::new();
+        for ((table, _), part) in copied {
+            let copy = copies.entry(table).or_default();
+            copy.objects.extend(part.objects);
+            copy.sum.merge(&part.sum);
+            copy.bytes += part.bytes;
+        }
+        Ok(copies)
     }
-    drop(copying);
-    let mut copies: BTreeMap<Oid, CopiedPart> = BTreeMap::new();
-    for ((table, _), part) in copied {
-        let copy = copies.entry(table).or_default();
-        copy.objects.extend(part.objects);
-        copy.sum.merge(&part.sum);
-        copy.bytes += part.bytes;
-    }
-    Ok(copies)
 }
 
 /// Splits the relations to copy into parts. If reading a relation failed before, the part that
@@ -178,7 +199,7 @@ pub(super) async fn copy_tables<'a>(
 fn split_into_parts(
     tables: &[RelationSize],
     page_bytes: u64,
-    bad_pages: &BTreeMap<Oid, u32>,
+    find_bad_page: impl Fn(Oid) -> Option<u32>,
 ) -> Vec<RelationPart> {
     let mut pieces = Vec::new();
     for table in tables {
@@ -193,8 +214,8 @@ fn split_into_parts(
         let is_cut = ranges.len() > 1;
         let bytes = table.total_bytes / ranges.len().max(1) as u64;
         let mut ranges: Vec<(usize, PageRange)> = ranges.into_iter().enumerate().collect();
-        if let Some(page) = bad_pages.get(&layout.oid) {
-            ranges.sort_by_key(|(_, range)| range.start.abs_diff(*page));
+        if let Some(page) = find_bad_page(layout.oid) {
+            ranges.sort_by_key(|(_, range)| range.start.abs_diff(page));
         }
         pieces.extend(ranges.into_iter().map(|(number, range)| RelationPart {
             number,
@@ -211,25 +232,25 @@ impl CopyPool<'_> {
     /// Copies a part. The result is empty if the relation cannot be read.
     async fn copy(&self, relation_part: RelationPart) -> Result<((Oid, usize), CopiedPart), Fault> {
         let place = (relation_part.layout.oid, relation_part.number);
-        let settling = self.settling;
-        if settling.unread().contains_key(&relation_part.layout.oid) {
+        let source = self.source;
+        if self.unreadable.contains(relation_part.layout.oid) {
             return Ok((place, CopiedPart::default()));
         }
-        let copy_stream = lock(&self.idle).pop();
+        let copy_stream = self.idle.lock().pop();
         let mut copy_stream = copy_stream
             .ok_or_else(|| Fault::internal("more parts are being read than there are streams"))?;
         let kept = copy_stream.session.take();
         let connect = async {
             match kept {
                 Some(session) => Ok(session),
-                None => settling.member.data(&settling.plan.name).await,
+                None => source.open_data_session().await,
             }
         };
-        let steps = &settling.backup.steps;
+        let steps = &source.backup.steps;
         let name = relation_part.name();
         steps.started(&name);
         // Each part has its own transaction, so a relation is only locked while it is read.
-        let snapshot = lock(&self.snapshot).clone();
+        let snapshot = self.snapshot.lock().clone();
         let session = snapshot.enter(Purpose::Data, connect).await?;
         let types = ColumnTypes::of(&session, [&relation_part.layout]).await?;
         let writer = copy_stream.layer_writer.as_mut();
@@ -245,12 +266,12 @@ impl CopyPool<'_> {
             }
         };
         // An altered type can also be the cause of an error.
-        let checked = types.check(&settling.session).await;
+        let checked = types.check(&source.session).await;
         checked.map_err(|fault| fault.context(relation_part.layout.display_name()))?;
         let copied = match read {
             Ok((session, copied)) => {
                 if types.has_names {
-                    check_names(&session, &settling.session).await?;
+                    check_names(&session, &source.session).await?;
                 }
                 session.end_read().await?;
                 if !session.is_loan() {
@@ -260,11 +281,15 @@ impl CopyPool<'_> {
             }
             Err(fault) => {
                 let page = relation_part.range.map_or(0, |range| range.start);
-                settling.leave_out(&relation_part.layout, Some(page), fault)?;
+                self.unreadable.add(UnreadRelation {
+                    layout: relation_part.layout.clone(),
+                    fault: of_relation(source.backup, fault)?,
+                    page: Some(page),
+                });
                 CopiedPart::default()
             }
         };
-        lock(&self.idle).push(copy_stream);
+        self.idle.lock().push(copy_stream);
         steps.ended(&name, relation_part.bytes);
         Ok((place, copied))
     }
@@ -275,7 +300,7 @@ impl CopyPool<'_> {
         session: Session,
         layer_writer: &mut dyn TupleWriter,
     ) -> Result<(Session, CopiedPart), Fault> {
-        let settling = self.settling;
+        let source = self.source;
         let layout = &relation_part.layout;
         let forms = RowForms::read(&session, layout, &layout.schema, &layout.name).await?;
         let forms = Arc::new(forms);
@@ -304,7 +329,7 @@ impl CopyPool<'_> {
             };
             let rows = match chunk {
                 Some(chunk) => {
-                    settling.member.throttle.pass(chunk.len() as u64).await;
+                    source.member.throttle.pass(chunk.len() as u64).await;
                     reader.feed(chunk)?
                 }
                 None => blocks.take().unwrap_or_default().finish()?,
@@ -314,13 +339,13 @@ impl CopyPool<'_> {
             };
             let forms = Arc::clone(&forms);
             let own = rows.clone();
-            let summing = settling
+            let summing = source
                 .member
                 .env
                 .blocking(move || sum_of(&forms, &own, columns));
             let (sum, ()) = futures::try_join!(summing, writer.push(rows))?;
             copied.sum.merge(&sum);
-            if writer.bytes() >= settling.backup.part_size.0 {
+            if writer.bytes() >= source.backup.part_size.0 {
                 writer = writer
                     .next(layout, &mut copied.objects, &mut copied.bytes)
                     .await?;
@@ -340,8 +365,4 @@ pub(super) fn sum_of(forms: &RowForms, rows: &Bytes, columns: usize) -> Result<R
         forms.add_stored(&mut sum, row?, &mut buffers)?;
     }
     Ok(sum)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

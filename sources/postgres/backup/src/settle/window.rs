@@ -5,10 +5,12 @@ use holdfast_postgres_layer::catalog::{
     DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id,
 };
 use holdfast_postgres_log::visibility::SnapshotIds;
+use holdfast_postgres_schema::coverage::covered_relations;
 use holdfast_postgres_schema::definition_marks::DefinitionState;
+use holdfast_postgres_schema::system_catalog::RelationFacts;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_source::LoggedBackup;
-use holdfast_types::{Fault, LayerEnd, Relation, RowSum, TargetIndex};
+use holdfast_types::{Fault, LayerEnd, Relation, RowSum, Target, TargetIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -126,13 +128,12 @@ impl WindowStart {
 
     pub(crate) fn of_parent(mut parent: DatabaseCatalog) -> Self {
         let mut window = Self::default();
-        let snapshot = window
-            .parent
-            .insert(ParentState::of(&parent))
-            .snapshot
-            .clone();
-        window.parent_objects =
-            snapshot.map(|snapshot| (std::mem::take(&mut parent.large_objects), snapshot));
+        let state = ParentState::of(&parent);
+        if let Some(snapshot) = &state.snapshot {
+            let objects = std::mem::take(&mut parent.large_objects);
+            window.parent_objects = Some((objects, snapshot.clone()));
+        }
+        window.parent = Some(state);
         window.parent_schema = ParentSchema::take(&mut parent);
         for entry in parent.relations {
             if !entry.is_only_a_partition {
@@ -149,6 +150,16 @@ impl WindowStart {
         self.planned
             .get(&layout.oid)
             .is_some_and(|planned| planned.layout.handling == layout.handling)
+    }
+
+    /// Returns the relations of `database` that the backup covers.
+    pub(super) fn list_covered(
+        &self,
+        target: &Target,
+        database: &str,
+        relations: &[RelationFacts],
+    ) -> BTreeSet<Oid> {
+        covered_relations(target, database, &self.by_number, relations)
     }
 
     /// Returns the layouts with which the window's changes are read.

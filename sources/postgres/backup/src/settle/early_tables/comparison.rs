@@ -7,7 +7,7 @@ use holdfast_postgres_log::fold::{
 };
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset::content_of;
-use holdfast_postgres_log::scratch_dirs::ScratchDir;
+use holdfast_postgres_log::scratch_dirs::{ScratchDir, ScratchDirs};
 use holdfast_postgres_state::{RowBlock, TableItem, TableReader, new_fold};
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, LayerEnd};
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use super::{EarlyRead, EarlyReads};
 use crate::early_reads::row_digests::{HashSum, RowDigester, hash_bytes};
 use crate::plan::ReadPurpose;
-use crate::settle::SettleContext;
 use crate::settle::changes::WindowChanges;
 use crate::settle::comparison::{ComparisonOutcome, describe_rows};
 use crate::settle::final_snapshot::DatabaseSnapshot;
@@ -43,10 +42,11 @@ pub(in crate::settle) fn list_usable_comparisons(
 
 /// Compares one table. `logged` are the layer's changes, and `range` is the table's part of them.
 pub(in crate::settle) async fn compare_early_read(
-    settling: &SettleContext<'_>,
+    scratch_dirs: &Arc<ScratchDirs>,
     view: &DatabaseSnapshot,
     read: &Arc<EarlyRead>,
-    (logged, range): (&NetChanges, RelationRange),
+    logged: &NetChanges,
+    range: RelationRange,
     chain: &Arc<TableReader>,
     layer_reader: &dyn LayerReader,
 ) -> Result<ComparisonOutcome, Fault> {
@@ -55,7 +55,7 @@ pub(in crate::settle) async fn compare_early_read(
     };
     let layout = &read.plan.layout;
     let oid = layout.oid;
-    let scratch = settling.member.scratch_dirs.take().await?;
+    let scratch = scratch_dirs.take().await?;
     let logged = logged.clone();
     let own = Arc::clone(read);
     let hashing = scratch.blocking(move |scratch| {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use super::{EarlyTable, EarlyTables};
 use crate::plan::ReadPurpose;
 use crate::read::RowWriter;
-use crate::settle::SettleContext;
 use crate::settle::final_snapshot::DatabaseSnapshot;
 use crate::settle::scan_merge::SortedEntries;
+use crate::settle::source_database::SourceDatabase;
 use crate::settle::whole_tables::sum_of;
 
 /// The size of a block of late rows, in bytes.
@@ -25,13 +25,13 @@ const BLOCK_BYTES: usize = 256 << 10;
 
 /// Writes the early copies that the catalog needs, and records their objects in it.
 pub(in crate::settle) async fn write_early_copies(
-    settling: &SettleContext<'_>,
+    source: &SourceDatabase<'_>,
     view: &DatabaseSnapshot,
     tables: &EarlyTables,
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<(), Fault> {
-    let env = &settling.member.env;
+    let env = &source.member.env;
     for entry in &mut catalog.relations {
         let layout = &entry.layout;
         let table = tables
@@ -43,8 +43,8 @@ pub(in crate::settle) async fn write_early_copies(
             continue;
         };
         let step = format!("storing {}", layout.display_name().escape_debug());
-        settling.backup.steps.begin(step, 0, 0);
-        let identity = RowIdentity::new(layout, settling.plugin(), Some(&view.shapes));
+        source.backup.steps.begin(step, 0, 0);
+        let identity = RowIdentity::new(layout, source.plugin(), Some(&view.shapes));
         let own = table.clone();
         let late = env.blocking(move || own.open_late_rows()).await?;
         let mut blocks = stream_standing_rows(env, table, identity)
@@ -65,7 +65,7 @@ pub(in crate::settle) async fn write_early_copies(
             let summing = env.blocking(move || sum_of(&forms, &summed, columns));
             let (own, ()) = futures::try_join!(summing, writer.push(rows))?;
             sum.merge(&own);
-            if writer.bytes() >= settling.backup.part_size.0 {
+            if writer.bytes() >= source.backup.part_size.0 {
                 writer = writer.next(layout, objects, &mut 0).await?;
             }
         }

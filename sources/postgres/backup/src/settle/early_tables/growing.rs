@@ -15,10 +15,10 @@ use super::{EarlyRead, EarlyReads, EarlyRows};
 use crate::early_reads::find_snapshot_limit;
 use crate::log_drain::is_drained;
 use crate::plan::{ReadPurpose, RelationPlan};
-use crate::settle::SettleContext;
 use crate::settle::final_snapshot::take_snapshot;
 use crate::settle::replica_snapshot::ReplicaSnapshot;
-use crate::settle::whole_tables::{CopiedPart, copy_tables};
+use crate::settle::whole_tables::{CopiedPart, TableCopier};
+use crate::settle::window::WindowStart;
 use crate::spans::RelationSize;
 use crate::yielding::{Lookout, YieldingWork};
 
@@ -27,36 +27,35 @@ const MAX_INTERRUPTIONS: u32 = 10;
 
 /// Gives each large table a snapshot of its own, so that an interruption costs only that table.
 pub(in crate::settle) async fn copy_growing_tables(
-    settling: &SettleContext<'_>,
+    copier: &TableCopier<'_>,
+    window: &WindowStart,
     lookout: &Lookout<'_>,
     work: YieldingWork<'_>,
     writer: &mut dyn LayerWriter,
 ) -> Result<EarlyReads, Fault> {
+    let source = copier.source;
     let mut reads = EarlyReads::new();
     // A standby has no statistics of writes.
-    if !is_drained(settling.backup) || settling.session.info().in_recovery {
+    if !is_drained(source.backup) || source.session.info().in_recovery {
         return Ok(reads);
     }
-    let Some(planner) = make_planner(settling) else {
+    let Some(planner) = make_planner(source, window) else {
         return Ok(reads);
     };
     let (mut tables, mut stamps): (Vec<_>, Vec<_>) =
         planner.list_growing().await?.into_iter().unzip();
     let mut first_snapshot = None;
     let mut interruptions = 0;
-    while !tables.is_empty()
-        && interruptions < MAX_INTERRUPTIONS
-        && settling.given_up.get().is_none()
-    {
-        let count = count_batch(&tables, find_snapshot_limit(settling.member));
-        let copying = Box::pin(lookout.watch(work, copy_batch(settling, &tables[..count], writer)));
-        let outcome = settling.drain().run_beside(copying).await;
+    while !tables.is_empty() && interruptions < MAX_INTERRUPTIONS && !copier.guard.is_given_up() {
+        let count = count_batch(&tables, find_snapshot_limit(source.member));
+        let copying = Box::pin(lookout.watch(work, copy_batch(copier, &tables[..count], writer)));
+        let outcome = source.drain().run_beside(copying).await;
         if let Err(fault) = &outcome
             && fault.code == ErrorCode::Unavailable
         {
             interruptions += 1;
             let name = tables[0].layout.display_name();
-            settling.backup.notes.add(format!(
+            source.backup.notes.add(format!(
                 "the copy of {name} starts again: {}",
                 fault.message
             ));
@@ -100,14 +99,14 @@ fn count_batch(tables: &[RelationSize], max_bytes: u64) -> usize {
 
 /// Returns the position of the snapshot, and the copies of the tables that could be read.
 async fn copy_batch(
-    settling: &SettleContext<'_>,
+    copier: &TableCopier<'_>,
     tables: &[RelationSize],
     writer: &mut dyn LayerWriter,
 ) -> Result<(WalPosition, BTreeMap<Oid, CopiedPart>), Fault> {
     let mut replica = ReplicaSnapshot::default();
-    let mut held = Box::pin(take_snapshot(settling, &mut replica)).await?;
-    let mut copies = Box::pin(copy_tables(settling, tables, &mut held, replica, writer)).await?;
-    copies.retain(|table, _| !settling.unread().contains_key(table));
+    let mut held = Box::pin(take_snapshot(copier.source, &mut replica)).await?;
+    let mut copies = Box::pin(copier.copy_tables(tables, &mut held, replica, writer)).await?;
+    copies.retain(|table, _| !copier.unreadable.contains(*table));
     Ok((held.lsn(), copies))
 }
 
