@@ -17,62 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// Only recently changed rows are returned. In the snapshot those have an `xmax`, and now they have
 /// an `xmin` that is not older than `$1`. Roles have no such columns, so all are returned.
-const NAMES: &str = "
-SELECT class, object, part, label, pg_catalog.hashtextextended(printed, 0) FROM (
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, oid, ROW(nspname)::pg_catalog.text FROM pg_catalog.pg_namespace
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, relnamespace, ROW(relname, relnamespace)::pg_catalog.text FROM pg_catalog.pg_class
-    UNION ALL
-    SELECT 'pg_catalog.pg_class'::pg_catalog.regclass::pg_catalog.oid, attrelid, attnum::pg_catalog.int4, 0::pg_catalog.oid, xmin, xmax,
-           (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = attrelid), ROW(attname)::pg_catalog.text FROM pg_catalog.pg_attribute WHERE attnum > 0
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, typnamespace, ROW(typname, typnamespace)::pg_catalog.text FROM pg_catalog.pg_type
-    UNION ALL
-    SELECT 'pg_catalog.pg_type'::pg_catalog.regclass::pg_catalog.oid, enumtypid, 0, oid, xmin, xmax, 0::pg_catalog.oid, ROW(enumlabel)::pg_catalog.text FROM pg_catalog.pg_enum
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, pronamespace,
-           ROW(proname, pronamespace, proargnames, proargdefaults, prosqlbody)::pg_catalog.text FROM pg_catalog.pg_proc
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, 0::pg_catalog.oid,
-           ROW(tgname, tgfoid, tgtype, tgattr, tgargs, tgqual, tgoldtable, tgnewtable)::pg_catalog.text FROM pg_catalog.pg_trigger WHERE NOT tgisinternal
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, collnamespace, ROW(collname, collnamespace)::pg_catalog.text FROM pg_catalog.pg_collation
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, oprnamespace, ROW(oprnamespace)::pg_catalog.text FROM pg_catalog.pg_operator
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, opcnamespace, ROW(opcname, opcnamespace)::pg_catalog.text FROM pg_catalog.pg_opclass
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, stxnamespace, ROW(stxname, stxnamespace)::pg_catalog.text FROM pg_catalog.pg_statistic_ext
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, cfgnamespace, ROW(cfgname, cfgnamespace)::pg_catalog.text FROM pg_catalog.pg_ts_config
-    UNION ALL
-    SELECT tableoid, oid, 0, 0::pg_catalog.oid, xmin, xmax, dictnamespace, ROW(dictname, dictnamespace)::pg_catalog.text FROM pg_catalog.pg_ts_dict
-) AS named(class, object, part, label, written, removed, schema, printed)
-WHERE (removed <> 0 OR pg_catalog.age(written) <= pg_catalog.age($1::pg_catalog.text::pg_catalog.xid))
-  AND schema <> 'pg_toast'::pg_catalog.regnamespace AND NOT pg_catalog.pg_is_other_temp_schema(schema)
-UNION ALL
-SELECT 'pg_catalog.pg_authid'::pg_catalog.regclass::pg_catalog.oid, oid, 0, 0::pg_catalog.oid, pg_catalog.hashtextextended(rolname::pg_catalog.text, 0) FROM pg_catalog.pg_roles";
+const NAMES: &str = include_str!("late_ddl/names.sql");
 
 /// Follows the types in `$1` to their components. Returns a mark for each enum label and composite
 /// type, which any change to it alters, and whether any value is the name of an object.
-const TYPES: &str = "
-WITH RECURSIVE used(oid) AS (
-    SELECT pg_catalog.unnest($1::pg_catalog.oid[])
-    UNION
-    SELECT part.oid FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid, LATERAL (
-        VALUES (t.typbasetype), (t.typelem)
-        UNION ALL SELECT rngsubtype FROM pg_catalog.pg_range WHERE t.oid IN (rngtypid, rngmultitypid)
-        UNION ALL SELECT atttypid FROM pg_catalog.pg_attribute WHERE attrelid = t.typrelid AND attnum > 0
-    ) AS part(oid)
-)
-SELECT ARRAY(
-           SELECT e.oid || ':' || e.xmin FROM used u JOIN pg_catalog.pg_enum e ON e.enumtypid = u.oid
-           UNION ALL
-           SELECT t.oid || ':' || pg_catalog.string_agg(a.xmin::pg_catalog.text, ',' ORDER BY a.attnum)
-           FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid
-           JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid AND a.attnum > 0 GROUP BY t.oid),
-       EXISTS (SELECT FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid
-               WHERE t.typnamespace = 'pg_catalog'::pg_catalog.regnamespace AND t.typname ~ '^(reg|aclitem)')";
+const TYPES: &str = include_str!("late_ddl/types.sql");
 
 /// An object's catalog, OID and column number, and the OID of an enum label.
 type ObjectAddress = (u32, u32, i32, u32);
@@ -140,8 +89,17 @@ async fn next_transaction(session: &Session) -> Result<u32, Fault> {
 
 async fn names(session: &Session, oldest: u32) -> Result<BTreeMap<ObjectAddress, i64>, Fault> {
     let rows = session.query(NAMES, &[&oldest.to_string()]).await?;
-    let entry =
-        |row: &tokio_postgres::Row| ((row.get(0), row.get(1), row.get(2), row.get(3)), row.get(4));
+    let entry = |row: &tokio_postgres::Row| {
+        (
+            (
+                row.get("class"),
+                row.get("object"),
+                row.get("part"),
+                row.get("label"),
+            ),
+            row.get("hash"),
+        )
+    };
     Ok(rows.iter().map(entry).collect())
 }
 
@@ -176,8 +134,8 @@ impl ColumnTypes {
         let row = session.query_one(TYPES, &[&oids]).await?;
         Ok(Self {
             oids,
-            marks: row.get::<_, Vec<String>>(0).into_iter().collect(),
-            has_names: row.get(1),
+            marks: row.get::<_, Vec<String>>("marks").into_iter().collect(),
+            has_names: row.get("has_names"),
         })
     }
 

@@ -7,17 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::PostgresMember;
 
 /// Selects the names (`$1`) and name prefixes (`$2`) that match no relation that can be backed up.
-const MISSING: &str = "
-WITH present AS MATERIALIZED (
-    SELECT n.nspname::text || '.' || c.relname::text AS name
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'f', 'm') AND c.relpersistence <> 't'
-)
-SELECT wanted FROM unnest($1::text[]) AS wanted
-WHERE NOT EXISTS (SELECT FROM present WHERE present.name = wanted)
-UNION ALL
-SELECT prefix || '*' FROM unnest($2::text[]) AS prefix
-WHERE NOT EXISTS (SELECT FROM present WHERE pg_catalog.starts_with(present.name, prefix))";
+const MISSING: &str = include_str!("missing_names/missing.sql");
 
 /// See [`holdfast_source::LoggedSource::missing`].
 pub(crate) async fn missing(
@@ -82,7 +72,7 @@ async fn missing_tables(
         .iter()
         .map(|row| TableName {
             database: database.to_owned(),
-            table: row.get(0),
+            table: row.get("wanted"),
         })
         .collect())
 }

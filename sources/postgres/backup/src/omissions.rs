@@ -60,50 +60,15 @@ enum OmissionReason {
 /// selects all relations that can be excluded. Extension tables are skipped, because their
 /// extension creates them. In a database without an encoding, it also selects the tables with
 /// columns whose names are not ASCII.
-const CANDIDATES: &str = "
-WITH relation AS (
-    SELECT c.oid, n.nspname::text AS schema, c.relname::text AS name, c.relkind IN ('r', 'p') AS is_read,
-           coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), true) AS may_use,
-           coalesce(pg_catalog.has_table_privilege(c.oid, 'SELECT'), true) AS may_select,
-           c.relkind = 'r' AND coalesce(pg_catalog.row_security_active(c.oid), false) AS is_hidden,
-           CASE WHEN pg_catalog.getdatabaseencoding() = 'SQL_ASCII' THEN ARRAY(
-               SELECT pg_catalog.convert_to(a.attname, 'SQL_ASCII') FROM pg_catalog.pg_attribute a
-               WHERE a.attrelid = c.oid AND a.attname ~ '[^[:ascii:]]') ELSE '{}' END AS foreign_columns
-    FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'f', 'm', 'v', 'S') AND c.relpersistence <> 't'
-      AND n.nspname !~ '^(pg_|holdfast_restore_)' AND n.nspname <> 'information_schema'
-      AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid
-                      WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e'
-                        AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass AND NOT coalesce(c.oid = ANY (x.extconfig), false))
-)
-SELECT oid, schema, name, may_use, may_select, is_hidden, is_read, foreign_columns FROM relation
-WHERE $1 OR is_read AND (NOT may_use OR NOT may_select OR is_hidden OR foreign_columns <> '{}') ORDER BY oid";
+const CANDIDATES: &str = include_str!("omissions/candidates.sql");
 
 /// Selects all partitions and inheritance descendants of the given tables, each with its root
 /// table.
-const DESCENDANTS_QUERY: &str = "
-WITH RECURSIVE heir(oid, root) AS (
-    SELECT i.inhrelid, i.inhparent FROM pg_catalog.pg_inherits i WHERE i.inhparent = ANY ($1)
-    UNION
-    SELECT i.inhrelid, h.root FROM heir h JOIN pg_catalog.pg_inherits i ON i.inhparent = h.oid
-)
-SELECT c.oid, n.nspname::text, c.relname::text, h.root::pg_catalog.regclass::text, h.root, c.relispartition
-FROM heir h JOIN pg_catalog.pg_class c ON c.oid = h.oid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p', 'f') ORDER BY c.oid";
+const DESCENDANTS_QUERY: &str = include_str!("omissions/descendants.sql");
 
 /// Selects the objects that depend on the given tables without being part of them: foreign keys,
 /// views, functions, and columns of their row types. For a view's rule, it returns the view.
-const DEPENDENTS: &str = "
-SELECT DISTINCT CASE WHEN v.oid IS NULL THEN d.classid ELSE 'pg_catalog.pg_class'::pg_catalog.regclass::oid END, coalesce(v.oid, d.objid)
-FROM pg_catalog.pg_depend d
-LEFT JOIN pg_catalog.pg_rewrite r ON d.classid = 'pg_catalog.pg_rewrite'::pg_catalog.regclass AND r.oid = d.objid
-LEFT JOIN pg_catalog.pg_class v ON v.oid = r.ev_class AND v.relkind IN ('v', 'm')
-WHERE d.deptype = 'n' AND (
-    d.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.refobjid = ANY ($1)
-    OR d.refclassid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.refobjid IN (
-        SELECT t.oid FROM pg_catalog.pg_type t WHERE t.typrelid = ANY ($1)
-        UNION ALL SELECT t.typarray FROM pg_catalog.pg_type t WHERE t.typrelid = ANY ($1)))
-ORDER BY 1, 2";
+const DEPENDENTS: &str = include_str!("omissions/dependents.sql");
 
 impl OmittedObjects {
     /// Determines the objects of the session's database that a backup omits.
@@ -205,7 +170,9 @@ impl OmittedObjects {
         let left: Vec<u32> = self.relations.iter().map(|oid| oid.0).collect();
         if !left.is_empty() {
             let rows = session.query(DEPENDENTS, &[&left]).await?;
-            let dependents = rows.iter().map(|row| (Oid(row.get(0)), Oid(row.get(1))));
+            let dependents = rows
+                .iter()
+                .map(|row| (Oid(row.get("catalog")), Oid(row.get("object"))));
             self.left_out.dependents = dependents.collect();
         }
         let unread = self.findings.iter();
@@ -227,16 +194,18 @@ impl OmittedObjects {
             return Ok(());
         }
         for row in session.query(DESCENDANTS_QUERY, &[&parents]).await? {
-            let oid = Oid(row.get(0));
+            let oid = Oid(row.get("oid"));
             if !self.relations.insert(oid) {
                 continue;
             }
-            let (schema, name): (String, String) = (row.get(1), row.get(2));
+            let schema: String = row.get("schema");
+            let name: String = row.get("name");
             let table = format!("{schema}.{name}");
             // A partitioned table is excluded together with its partitions.
-            let is_meant = self.excluded.contains(&Oid(row.get(4))) && row.get(5);
+            let is_meant =
+                self.excluded.contains(&Oid(row.get("root_oid"))) && row.get("is_partition");
             if !is_meant && covers(target, database, &table) {
-                let root: String = row.get(3);
+                let root: String = row.get("root_name");
                 let what = format!("it inherits from {root}, which is left out");
                 let finding = Finding::new(Severity::Blocks, table.clone(), what);
                 self.findings.push(finding);
@@ -254,9 +223,9 @@ impl OmittedObjects {
             return Ok(());
         }
         for row in session.query(DESCENDANTS_QUERY, &[&parents]).await? {
-            let is_partition: bool = row.get(5);
+            let is_partition: bool = row.get("is_partition");
             if is_partition {
-                self.without_rows.insert(Oid(row.get(0)));
+                self.without_rows.insert(Oid(row.get("oid")));
             }
         }
         Ok(())
@@ -367,21 +336,28 @@ async fn candidates(
     let rows = session.query(CANDIDATES, &[&has_patterns]).await?;
     let mut candidates = Vec::new();
     for row in &rows {
-        let (schema, name): (String, String) = (row.get(1), row.get(2));
-        let is_table: bool = row.get(6);
+        let schema: String = row.get("schema");
+        let name: String = row.get("name");
+        let is_table: bool = row.get("is_read");
         let reason = if patterns.has_table(database, &schema, &name) {
             OmissionReason::Excluded
         } else if is_table {
-            let mut findings =
-                relation::missing("TABLE", &schema, &name, row.get(3), row.get(4), role);
+            let mut findings = relation::missing(
+                "TABLE",
+                &schema,
+                &name,
+                row.get("may_use"),
+                row.get("may_select"),
+                role,
+            );
             // pg_dump must lock a table, but row security does not hide its definition.
             if findings.is_empty() && patterns.has_table_data(database, &schema, &name) {
                 OmissionReason::RowsExcluded
             } else {
-                if findings.is_empty() && row.get(5) {
+                if findings.is_empty() && row.get("is_hidden") {
                     findings.push(relation::hidden(&schema, &name, role));
                 }
-                let columns: Vec<&[u8]> = row.get(7);
+                let columns: Vec<&[u8]> = row.get("foreign_columns");
                 findings.extend(refuse_column_names(&schema, &name, &columns));
                 if findings.is_empty() {
                     continue;
@@ -392,7 +368,7 @@ async fn candidates(
             continue;
         };
         candidates.push(OmissionCandidate {
-            oid: Oid(row.get(0)),
+            oid: Oid(row.get("oid")),
             schema,
             name,
             reason,
@@ -615,7 +591,7 @@ pub(crate) async fn note_unused_exclusions(
         for database in chosen {
             let session = member.control(&database.name).await?;
             let rows = session.query(CANDIDATES, &[&true]).await?;
-            let name = |row: &Row| [database.name.clone(), row.get(1), row.get(2)];
+            let name = |row: &Row| [database.name.clone(), row.get("schema"), row.get("name")];
             names.extend(rows.iter().map(name));
         }
     }

@@ -66,25 +66,20 @@ async fn watch_wal<T>(
 
 /// Checks the Holdfast slot that retains the most WAL.
 async fn check(session: &Session, budget: u64) -> Result<(), Fault> {
-    let sql = "SELECT s.slot_name::text, s.safe_wal_size,
-            pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_lsn(), s.restart_lsn)::int8
-        FROM pg_catalog.pg_replication_slots s
-        WHERE pg_catalog.starts_with(s.slot_name::text, $1) AND s.restart_lsn IS NOT NULL
-          AND NOT pg_catalog.pg_is_in_recovery()
-        ORDER BY s.restart_lsn LIMIT 1";
+    let sql = include_str!("restore_watch/oldest_slot.sql");
     let rows = session.query(sql, &[&PREFIX]).await?;
     let Some(row) = rows.first() else {
         return Ok(());
     };
     let bytes = |count: i64| u64::try_from(count).unwrap_or(0);
-    let retained = bytes(row.get(2));
+    let retained = bytes(row.get("retained_bytes"));
     // The server's own limit may be lower than the budget.
-    let safe: Option<i64> = row.get(1);
+    let safe: Option<i64> = row.get("safe_bytes");
     let limit = safe.map_or(budget, |safe| budget.min(retained + bytes(safe)));
     if retained <= limit / 2 {
         return Ok(());
     }
-    let slot: String = row.get(0);
+    let slot: String = row.get("slot");
     let message = format!(
         "the restore test was stopped to protect a chain: replication slot {slot} retains {} of WAL, more than half of the {} at which it is dropped",
         ByteCount(retained),

@@ -44,30 +44,20 @@ struct Capacity {
 impl Capacity {
     async fn read(session: &Session) -> Result<Self, Fault> {
         let sql = format!(
-            "SELECT pg_catalog.current_setting('max_connections')::int8,
-                pg_catalog.current_setting('superuser_reserved_connections')::int8
-                  + coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0),
-                {CLIENTS} - (SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a
-                    WHERE a.application_name = pg_catalog.current_setting('application_name') AND a.backend_type = 'client backend'),
-                (SELECT CASE WHEN rolsuper THEN -1 ELSE rolconnlimit END::int8 FROM pg_catalog.pg_roles WHERE rolname = session_user),
-                pg_catalog.current_setting('max_replication_slots')::int8,
-                (SELECT count(*) FROM pg_catalog.pg_replication_slots WHERE NOT temporary),
-                pg_catalog.current_setting('max_wal_senders')::int8,
-                (SELECT count(*) FROM pg_catalog.pg_stat_replication
-                    WHERE application_name <> pg_catalog.current_setting('application_name')),
-                pg_catalog.current_setting('max_slot_wal_keep_size') <> '-1'"
+            include_str!("schedule_needs/capacity.sql"),
+            clients = CLIENTS
         );
         let row = session.query_one(&sql, &[]).await?;
         Ok(Self {
-            max_connections: row.get(0),
-            reserved: row.get(1),
-            clients: row.get(2),
-            role_limit: row.get(3),
-            slots: row.get(4),
-            used_slots: row.get(5),
-            senders: row.get(6),
-            used_senders: row.get(7),
-            limits_slots: row.get(8),
+            max_connections: row.get("max_connections"),
+            reserved: row.get("reserved"),
+            clients: row.get("clients"),
+            role_limit: row.get("role_limit"),
+            slots: row.get("slots"),
+            used_slots: row.get("used_slots"),
+            senders: row.get("senders"),
+            used_senders: row.get("used_senders"),
+            limits_slots: row.get("limits_slots"),
         })
     }
 

@@ -46,84 +46,7 @@ pub(crate) struct DatabaseStamps {
 /// may be newer than the slot. A relation with a row filter or column list (`$NARROWED`)
 /// counts as unpublished. Transaction ids that are too old to compare count as new, which only
 /// causes an unnecessary full copy.
-const STAMPS: &str = "
-WITH RECURSIVE part(whole, oid) AS (
-    SELECT d.oid, d.typbasetype FROM pg_catalog.pg_type d WHERE d.typtype = 'd'
-    UNION ALL
-    SELECT a.oid, a.typelem FROM pg_catalog.pg_type a WHERE a.typelem <> 0 AND a.typcategory = 'A'
-    UNION ALL
-    SELECT r.rngtypid, r.rngsubtype FROM pg_catalog.pg_range r
-    UNION ALL
-    SELECT r.rngmultitypid, r.rngtypid FROM pg_catalog.pg_range r
-    UNION ALL
-    SELECT t.oid, a.atttypid FROM pg_catalog.pg_type t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid
-    WHERE t.typtype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND t.oid >= 16384
-), used(relation, oid) AS (
-    SELECT a.attrelid, a.atttypid FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
-    WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384 AND a.attnum > 0 AND a.atttypid >= 16384
-    UNION
-    SELECT u.relation, p.oid FROM used u JOIN part p ON p.whole = u.oid WHERE p.oid >= 16384
-), made(relation, name, xid, type) AS (
-    SELECT u.relation, 'a' || t.oid || '.' || a.attnum, a.xmin, t.oid
-    FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'c'
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid AND a.attnum > 0
-    UNION ALL
-    SELECT u.relation, 't' || t.oid, t.xmin, t.oid
-    FROM used u JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'b' AND t.typcategory <> 'A'
-    UNION ALL
-    SELECT a.attrelid, 'c' || a.attnum, a.xmin, NULL
-    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
-    WHERE c.relkind = 'r' AND a.attrelid >= 16384 AND a.attnum > 0
-), form(relation, digest, age) AS (
-    SELECT relation, pg_catalog.encode(pg_catalog.sha256(pg_catalog.string_agg(
-               name || ':' || xid::pg_catalog.text, ',' ORDER BY name COLLATE \"C\")::pg_catalog.bytea), 'hex'), min(pg_catalog.age(xid))
-    FROM made GROUP BY relation
-), labels(relation, labels, age) AS (
-    SELECT u.relation, pg_catalog.jsonb_object_agg(e.oid::pg_catalog.text, e.xmin::pg_catalog.text)::pg_catalog.text, min(pg_catalog.age(e.xmin))
-    FROM used u JOIN pg_catalog.pg_enum e ON e.enumtypid = u.oid GROUP BY u.relation
-), types(relation, types) AS (
-    SELECT relation, pg_catalog.jsonb_object_agg(type::pg_catalog.text, digest)::pg_catalog.text
-    FROM (SELECT relation, type, pg_catalog.sum(pg_catalog.hashtextextended(name || ':' || xid, 0))::pg_catalog.text
-          FROM made WHERE type IS NOT NULL GROUP BY relation, type) AS one(relation, type, digest)
-    GROUP BY relation
-), keys(relation, key, age) AS (
-    SELECT c.oid, pg_catalog.concat_ws(' ', c.relreplident, coalesce(o.oid, i.indexrelid), CASE c.relreplident WHEN 'i' THEN i.xmin END,
-           CASE WHEN c.relreplident = 'f' OR $1::pg_catalog.name IS NULL
-             THEN (SELECT pg_catalog.string_agg(a.xmin::pg_catalog.text, ' ' ORDER BY a.attnum) FROM pg_catalog.pg_attribute a
-                   WHERE a.attrelid = c.oid AND a.attnum = ANY (i.indkey)) END),
-         CASE WHEN c.relreplident <> 'd' OR $1 IS NULL THEN pg_catalog.age(i.xmin) END
-  FROM pg_catalog.pg_class c
-    JOIN pg_catalog.pg_index i ON i.indrelid = c.oid AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END
-    LEFT JOIN pg_catalog.pg_constraint o ON o.conindid = i.indexrelid AND o.contype IN ('p', 'u')
-    WHERE c.oid >= 16384
-)
-SELECT c.oid,
-       CASE WHEN NOT $NARROWED THEN r.oid END,
-       coalesce(f.digest, ''), coalesce(l.labels, '{}'), c.xmin::pg_catalog.text::pg_catalog.int8,
-       coalesce(least(pg_catalog.age(c.xmin), pg_catalog.age(r.xmin), pg_catalog.age(p.xmin), f.age, l.age, k.age,
-                      pg_catalog.age(t.xmin), pg_catalog.age(n.xmin))
-                <= pg_catalog.age(s.catalog_xmin), false),
-       coalesce(y.types, '{}'), coalesce(k.key, ''),
-       t.xmin::pg_catalog.text::pg_catalog.int8, n.xmin::pg_catalog.text::pg_catalog.int8, c.relfilenode, c.reltoastrelid,
-       e.relation IS NOT NULL,
-       pg_catalog.hashtextextended(ROW(c.relname, c.relnamespace, c.relowner, c.relfilenode, c.relnatts, c.relchecks, c.relhasrules,
-         c.relhastriggers, c.relrowsecurity, c.relforcerowsecurity, c.relispartition, c.relacl, c.reloptions)::pg_catalog.text, 0),
-       g.attnum, coalesce(e.xid = c.xmin, false)
-FROM pg_catalog.pg_class c
-LEFT JOIN pg_catalog.pg_type t ON t.oid = c.reltype AND $1 IS NULL AND c.relpersistence = 'p'
-LEFT JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
-LEFT JOIN (SELECT i.indrelid, x.relfilenode::pg_catalog.int8 - 1, x.xmin FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x ON x.oid = i.indexrelid
-           WHERE i.indrelid >= 16384) AS e(relation, file, xid) ON e.relation = c.oid AND e.file = c.relfilenode::pg_catalog.int8
-LEFT JOIN pg_catalog.pg_publication p ON p.pubname = $1
-LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
-LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
-LEFT JOIN (SELECT attrelid, max(attnum) FROM pg_catalog.pg_attribute WHERE attgenerated <> '' AND NOT attisdropped
-           GROUP BY attrelid) AS g(relation, attnum) ON g.relation = c.oid
-LEFT JOIN form f ON f.relation = c.oid
-LEFT JOIN labels l ON l.relation = c.oid
-LEFT JOIN types y ON y.relation = c.oid
-LEFT JOIN keys k ON k.relation = c.oid
-WHERE c.relkind = 'r' AND c.relpersistence <> 't' AND c.oid >= 16384";
+const STAMPS: &str = include_str!("stamps/stamps.sql");
 
 /// Reads the stamps of all tables under the session's snapshot. Without a publication, they are for
 /// `test_decoding`.
@@ -145,29 +68,31 @@ pub(crate) async fn read(
     let seen = |row: &tokio_postgres::Row| {
         let seen = StampedRelation {
             standing: RelationStamp {
-                membership: row.get::<_, Option<u32>>(1).map(Oid),
-                columns: row.get(2),
-                labels: from_json(row.get::<_, &str>(3).as_bytes())?,
-                types: from_json(row.get::<_, &str>(6).as_bytes())?,
-                key: row.get(7),
-                last_generated: row.get(14),
+                membership: row.get::<_, Option<u32>>("membership").map(Oid),
+                columns: row.get("columns"),
+                labels: from_json(row.get::<_, &str>("labels").as_bytes())?,
+                types: from_json(row.get::<_, &str>("types").as_bytes())?,
+                key: row.get("key"),
+                last_generated: row.get("last_generated"),
                 lag: None,
-                content: contents.get(&Oid(row.get(0))).copied(),
-                named: row.get::<_, Option<i64>>(8).map(|name_xid| NameStamp {
-                    name_xid: xid_of(name_xid),
-                    schema_xid: row.get::<_, Option<i64>>(9).map_or(0, xid_of),
-                    class_xid: xid_of(row.get(4)),
-                    class: row.get(13),
-                    file: FileNode(row.get(10)),
-                    toast: Oid(row.get(11)),
-                    is_emptied: row.get(12),
-                }),
+                content: contents.get(&Oid(row.get("oid"))).copied(),
+                named: row
+                    .get::<_, Option<i64>>("name_xid")
+                    .map(|name_xid| NameStamp {
+                        name_xid: xid_of(name_xid),
+                        schema_xid: row.get::<_, Option<i64>>("schema_xid").map_or(0, xid_of),
+                        class_xid: xid_of(row.get("class_xid")),
+                        class: row.get("class_hash"),
+                        file: FileNode(row.get("file")),
+                        toast: Oid(row.get("toast")),
+                        is_emptied: row.get("is_emptied"),
+                    }),
             },
-            file_node_xid: xid_of(row.get(4)),
-            ends_with_truncation: row.get(15),
-            is_recent: row.get(5),
+            file_node_xid: xid_of(row.get("class_xid")),
+            ends_with_truncation: row.get("ends_with_truncation"),
+            is_recent: row.get("is_recent"),
         };
-        Ok((Oid(row.get(0)), seen))
+        Ok((Oid(row.get("oid")), seen))
     };
     Ok(DatabaseStamps {
         publication: publication_mark,
@@ -243,16 +168,11 @@ impl CatalogChanges {
 /// # Errors
 /// The query fails.
 pub(crate) async fn changed_since(session: &Session, oldest: u32) -> Result<CatalogChanges, Fault> {
-    const CHANGES: &str = "
-WITH since(age) AS (SELECT pg_catalog.age($1::pg_catalog.text::pg_catalog.xid))
-SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace n, since WHERE pg_catalog.age(n.xmin) <= since.age AND n.nspname !~ '^pg_(toast_)?temp_'),
-       EXISTS (SELECT FROM pg_catalog.pg_class c, since WHERE pg_catalog.age(c.xmin) <= since.age AND c.relpersistence <> 't')
-       OR EXISTS (SELECT FROM pg_catalog.pg_attribute a, since WHERE pg_catalog.age(a.xmin) <= since.age AND a.attnum > 0)
-       OR EXISTS (SELECT FROM pg_catalog.pg_enum e, since WHERE pg_catalog.age(e.xmin) <= since.age)";
+    const CHANGES: &str = include_str!("stamps/changes.sql");
     let row = session.query_one(CHANGES, &[&oldest.to_string()]).await?;
     Ok(CatalogChanges {
-        are_schemas: row.get(0),
-        are_relations: row.get(1),
+        are_schemas: row.get("are_schemas"),
+        are_relations: row.get("are_relations"),
     })
 }
 

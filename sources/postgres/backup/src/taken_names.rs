@@ -6,12 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::PostgresMember;
 
 /// Selects all names that a table cannot have: those of relations, types and statistics objects.
-const NAMES: &str = "
-SELECT n.nspname::text || '.' || x.name::text
-FROM (SELECT relname AS name, relnamespace AS place FROM pg_catalog.pg_class
-      UNION ALL SELECT typname, typnamespace FROM pg_catalog.pg_type
-      UNION ALL SELECT stxname, stxnamespace FROM pg_catalog.pg_statistic_ext) AS x
-JOIN pg_catalog.pg_namespace AS n ON n.oid = x.place";
+const NAMES: &str = include_str!("taken_names/names.sql");
 
 /// See [`holdfast_source::LoggedSource::taken_endings`].
 pub(crate) async fn taken_endings(
@@ -32,7 +27,7 @@ pub(crate) async fn taken_endings(
             Err(fault) => return Err(fault),
         };
         let rows = session.query(NAMES, &[]).await?;
-        let names: BTreeSet<String> = rows.iter().map(|row| row.get(0)).collect();
+        let names: BTreeSet<String> = rows.iter().map(|row| row.get("qualified_name")).collect();
         let is_taken = |ending: &&String| {
             let name = |table: &&TableName| (*table).clone().with_ending(ending).table;
             tables.iter().any(|table| names.contains(&name(table)))

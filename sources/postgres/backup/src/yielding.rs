@@ -35,26 +35,7 @@ const LONGEST_GRACE: Duration = Duration::from_secs(1);
 ///
 /// On a standby, the process that replays DDL waits too, and all later commits and readers wait behind it.
 /// `pg_blocking_pids` does not know that process.
-const WAITS: &str = "
-WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE NOT granted OR locktype = 'object')
-SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
-       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
-       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid)), pg_catalog.pg_is_in_recovery()
-FROM lock l, pg_catalog.unnest(pg_catalog.pg_blocking_pids(l.pid)) AS b(pid),
-    pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
-WHERE NOT l.granted AND l.locktype IN ('relation', 'virtualxid')
-UNION ALL
-SELECT d.datname::text, l.pid, l.relation, b.pid, a.application_name,
-       coalesce(pg_catalog.date_part('epoch', pg_catalog.clock_timestamp() - l.waitstart), 0),
-       (SELECT application_name FROM pg_catalog.pg_stat_get_activity(l.pid)), true
-FROM lock l JOIN pg_catalog.pg_locks b ON b.granted AND (b.database, b.relation) = (l.database, l.relation),
-    pg_catalog.pg_stat_get_activity(b.pid) a JOIN pg_catalog.pg_database d ON d.oid = a.datid
-WHERE pg_catalog.pg_is_in_recovery() AND NOT l.granted AND l.mode = 'AccessExclusiveLock'
-UNION ALL
-SELECT d.datname::text, l.pid, NULL, NULL, NULL, 0, NULL, false
-FROM lock l JOIN pg_catalog.pg_database d ON d.oid = l.objid
-WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
-  AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND l.pid IS NOT NULL";
+const WAITS: &str = include_str!("yielding/waits.sql");
 
 /// A statement that waits.
 #[derive(Debug, Clone)]
@@ -79,18 +60,24 @@ struct LockHolder {
 
 impl Wait {
     fn from_row(row: &Row) -> Self {
-        let holder = row.get::<_, Option<i32>>(3).map(|pid| LockHolder {
-            pid,
-            application_name: row.get::<_, Option<String>>(4).unwrap_or_default(),
-        });
+        let holder = row
+            .get::<_, Option<i32>>("holder_pid")
+            .map(|pid| LockHolder {
+                pid,
+                application_name: row
+                    .get::<_, Option<String>>("holder_application")
+                    .unwrap_or_default(),
+            });
         Self {
-            database: row.get(0),
-            pid: row.get(1),
-            application_name: row.get::<_, Option<String>>(6).unwrap_or_default(),
-            table: row.get(2),
+            database: row.get("database"),
+            pid: row.get("waiter_pid"),
+            application_name: row
+                .get::<_, Option<String>>("waiter_application")
+                .unwrap_or_default(),
+            table: row.get("relation"),
             holder,
-            waited: Duration::try_from_secs_f64(row.get(5)).unwrap_or_default(),
-            is_replay: row.get(7),
+            waited: Duration::try_from_secs_f64(row.get("waited_seconds")).unwrap_or_default(),
+            is_replay: row.get("is_replay"),
         }
     }
 }

@@ -77,7 +77,8 @@ impl AlertCandidates {
         {
             let tables: Vec<_> = self.largest.keys().cloned().collect();
             for row in session.query(ESTIMATES, &[&tables]).await? {
-                let (table, total): (&str, i64) = (row.get(0), row.get(1));
+                let table: &str = row.get(0);
+                let total: i64 = row.get(1);
                 let allowed = u64::try_from(total).unwrap_or_default() * u64::from(share) / 100;
                 if self
                     .largest

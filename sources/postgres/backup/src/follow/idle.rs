@@ -15,14 +15,6 @@ use holdfast_types::{Fault, Timestamp};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The statement's time precedes its snapshot.
-const ACTIVITY: &str = "SELECT (extract(epoch FROM pg_catalog.statement_timestamp()) * 1000000)::pg_catalog.int8,
-  pg_catalog.pg_current_wal_insert_lsn(), pg_catalog.pg_current_snapshot(),
-  (SELECT count(*) FROM pg_catalog.pg_get_replication_slots()),
-  coalesce(pg_catalog.current_setting('idle_replication_slot_timeout', true), '0') <> '0',
-  (SELECT pg_catalog.string_agg(objid::pg_catalog.text, ' ') FROM pg_catalog.pg_locks WHERE locktype = 'object'
-    AND classid = 'pg_catalog.pg_database'::pg_catalog.regclass AND mode IN ('ShareLock', 'AccessExclusiveLock'))";
-
 /// The first half of a claim's key: "idle" in ASCII. The second is a hash of the slot's name.
 const CLAIM: i32 = 0x6964_6c65;
 
@@ -49,22 +41,27 @@ pub(super) struct ServerActivity {
 
 impl ServerActivity {
     async fn read(session: &Session) -> Result<Self, Fault> {
-        let sql = format!("{ACTIVITY}, {}, {CLIENTS}", Connections::USABLE);
+        // The query uses the time of the statement, because that time precedes its snapshot.
+        let sql = format!(
+            include_str!("idle/activity.sql"),
+            usable = Connections::USABLE,
+            clients = CLIENTS
+        );
         let rows = query_rows(session, "cannot check whether the server is idle", &sql).await?;
         let row = rows
             .first()
             .ok_or_else(|| Fault::internal("a query returned no row"))?;
-        let wanted = row.text(5);
+        let wanted = row.text("wanted_databases");
         Ok(Self {
-            time: Timestamp::from_micros(row.number(0)?),
+            time: Timestamp::from_micros(row.number("now_micros")?),
             state: ServerState {
-                end: row.number(1)?,
-                snapshot: row.text(2),
-                slots: row.number(3)?,
-                invalidates_idle_slots: row.flag(4),
+                end: row.number("wal_end")?,
+                snapshot: row.text("snapshot"),
+                slots: row.number("slots")?,
+                invalidates_idle_slots: row.flag("invalidates_idle_slots"),
             },
             wanted: wanted.split(' ').flat_map(str::parse).map(Oid).collect(),
-            connections: Connections::of(row.number(6)?, row.number(7)?),
+            connections: Connections::of(row.number("usable_connections")?, row.number("clients")?),
         })
     }
 }

@@ -39,12 +39,7 @@ const MAX_SEQUENCE_FAILURES: u32 = 10;
 /// The maximum number of objects, other than relations, whose names are looked up.
 const MAX_NAMES: usize = 100;
 
-const RELATIONS: &str = "SELECT c.oid, n.nspname::text,
-  pg_catalog.convert_to(c.relname, CASE pg_catalog.getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END),
-  c.relkind IN ('r', 'p')
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p', 'f', 'v', 'm', 'S') AND c.relpersistence <> 't' AND c.oid >= 16384
-  AND n.nspname !~ '^holdfast_restore_'";
+const RELATIONS: &str = include_str!("observer/relations.sql");
 
 const NAMES: &str = "SELECT o.catalog, o.id, pg_catalog.pg_describe_object(o.catalog, o.id, 0)
 FROM ROWS FROM (pg_catalog.unnest($1::oid[]), pg_catalog.unnest($2::oid[])) AS o(catalog, id)";
@@ -316,12 +311,12 @@ impl Observer {
         let mut stamps = stamps::read(session, publication, slot).await?;
         let mut relations = BTreeMap::new();
         for row in session.query(RELATIONS, &[]).await? {
-            let oid = Oid(row.get(0));
+            let oid = Oid(row.get("oid"));
             let state = RelationState {
-                schema: row.get(1),
+                schema: row.get("schema"),
                 // A sequence has the name of its column, which may not be valid UTF-8.
-                name: String::from_utf8_lossy(row.get(2)).into_owned(),
-                is_table: row.get(3),
+                name: String::from_utf8_lossy(row.get("name")).into_owned(),
+                is_table: row.get("is_table"),
                 stamp: stamps
                     .relations
                     .remove(&oid)

@@ -28,12 +28,7 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Selects whether a statement waits for this session's transaction, and whether one has waited for that of
 /// the slot's WAL sender for a while.
-const AWAITED: &str = "
-WITH lock AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks WHERE locktype = 'virtualxid')
-SELECT coalesce(pg_catalog.bool_or(holder.pid = pg_catalog.pg_backend_pid()), false),
-       coalesce(pg_catalog.bool_or(holder.pid = s.active_pid AND waiter.waitstart < pg_catalog.clock_timestamp() - '400 ms'::interval), false)
-FROM lock waiter JOIN lock holder ON holder.virtualxid = waiter.virtualxid AND holder.granted AND NOT waiter.granted
-LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name::pg_catalog.text = $1";
+const AWAITED: &str = include_str!("stream_guard/awaited.sql");
 
 /// Tells the slot's WAL sender to end, if it has one.
 pub(super) async fn end_stream(session: &Session, slot: &str) -> Result<(), Fault> {
@@ -112,8 +107,8 @@ async fn find_reason_to_yield(session: &Session, slot: &str) -> Result<Option<Fa
         return Ok(Some(yield_database()));
     }
     let awaited = session.query_one(AWAITED, &[&slot]).await?;
-    let is_guard_awaited: bool = awaited.get(0);
-    let is_sender_awaited: bool = awaited.get(1);
+    let is_guard_awaited: bool = awaited.get("is_guard_awaited");
+    let is_sender_awaited: bool = awaited.get("is_sender_awaited");
     if is_sender_awaited {
         let message = "a statement waited for the WAL sender's snapshot, and Holdfast yields";
         return Ok(Some(Fault::unavailable(message)));

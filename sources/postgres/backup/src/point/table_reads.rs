@@ -56,18 +56,17 @@ pub(super) async fn read_traits(
     tables: Vec<u32>,
 ) -> Result<BTreeMap<Oid, ScanTraits>, Fault> {
     let sql = format!(
-        "SELECT c.oid, a.amname <> 'heap', c.relpersistence = 'u', {}
-         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_am a ON a.oid = c.relam WHERE c.oid = ANY ($1)",
-        HAS_EXPRESSIONS.replace("$1", "c.oid")
+        include_str!("table_reads/traits.sql"),
+        has_expressions = HAS_EXPRESSIONS.replace("$1", "c.oid")
     );
     let rows = session.query(&sql, &[&tables]).await?;
     let traits = rows.iter().map(|row| {
         let traits = ScanTraits {
-            is_foreign_storage: row.get(1),
-            is_unlogged: row.get(2),
-            has_expressions: row.get(3),
+            is_foreign_storage: row.get("is_foreign_storage"),
+            is_unlogged: row.get("is_unlogged"),
+            has_expressions: row.get("has_expressions"),
         };
-        (Oid(row.get(0)), traits)
+        (Oid(row.get("oid")), traits)
     });
     Ok(traits.collect())
 }

@@ -110,7 +110,8 @@ async fn inside(
             &[],
         )
         .await?;
-    let (objects, foreign): (i64, i64) = (row.get(0), row.get(1));
+    let objects: i64 = row.get(0);
+    let foreign: i64 = row.get(1);
     if objects > 0 {
         report.findings.push(Finding::new(
             Severity::Note,
@@ -155,26 +156,14 @@ async fn inside(
 
 /// Returns the owners of the database and its objects whose rights the role lacks.
 async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
-    const OWNERS: &str = "WITH object(catalog, oid, owner) AS (
-            SELECT tableoid, oid, relowner FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S', 'f') AND relpersistence <> 't'
-            UNION ALL SELECT tableoid, oid, nspowner FROM pg_catalog.pg_namespace WHERE nspname !~ '^pg_'
-            UNION ALL SELECT tableoid, oid, proowner FROM pg_catalog.pg_proc
-            UNION ALL SELECT tableoid, oid, typowner FROM pg_catalog.pg_type WHERE typtype IN ('d', 'e', 'r'))
-        SELECT r.rolname::text, r.rolsuper FROM pg_catalog.pg_roles r
-        WHERE NOT pg_catalog.pg_has_role(r.oid, 'USAGE') AND r.rolname !~ '^pg_' AND r.oid IN (
-            SELECT datdba FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
-            UNION SELECT x.extowner FROM pg_catalog.pg_extension x JOIN pg_catalog.pg_available_extension_versions v
-                ON (v.name, v.version) = (x.extname, x.extversion) WHERE $1 AND v.superuser AND NOT v.trusted
-            UNION SELECT o.owner FROM object o WHERE o.oid >= 16384 AND NOT EXISTS (
-                SELECT FROM pg_catalog.pg_depend d WHERE d.classid = o.catalog AND d.objid = o.oid AND d.deptype = 'e'))
-        ORDER BY 1";
+    const OWNERS: &str = include_str!("database/foreign_owners.sql");
     let provider = Provider::find(session).await?;
     // A provider lets other roles create the extensions that need a superuser.
     let is_own_server = provider == Provider::Own;
     let rows = session.query(OWNERS, &[&is_own_server]).await?;
     let owners = rows.iter().map(|row| Owner {
-        name: row.get(0),
-        is_superuser: row.get(1),
+        name: row.get("name"),
+        is_superuser: row.get("is_superuser"),
     });
     // A restore needs none of the provider's roles, and no customer can become one.
     let owners = owners.filter(|owner| !provider.profile().roles.has(&owner.name));

@@ -28,15 +28,7 @@ const LARGE_VALUE_BYTES: u32 = 500 << 20;
 
 /// The `bytea` columns that may have such a value, which needs 2 MiB even if it is compressed. They
 /// are searched as long as their heaps add up to 128 MiB.
-const LARGE_COLUMNS: &str = "SELECT schema, name, attname FROM (
-    SELECT n.nspname::text AS schema, c.relname::text AS name, a.attname::text,
-           sum(pg_catalog.pg_relation_size(c.oid)) OVER (ORDER BY c.relpages, c.oid, a.attnum) AS bytes
-    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
-    JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE a.atttypid = 'pg_catalog.bytea'::pg_catalog.regtype AND NOT a.attisdropped AND c.relkind = 'r' AND c.relpersistence = 'p'
-      AND CASE WHEN c.oid >= 16384 AND a.atttypid = 'pg_catalog.bytea'::pg_catalog.regtype AND c.relpersistence = 'p'
-          THEN pg_catalog.pg_relation_size(nullif(c.reltoastrelid, 0)) > 2 << 20 END) AS found
-  WHERE bytes <= 128 << 20";
+const LARGE_COLUMNS: &str = include_str!("plugin/large_columns.sql");
 
 /// The reason that a chain reads its log through a publication.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,7 +128,9 @@ pub(super) async fn choose(
 /// that it cannot read at once.
 async fn find_large_value(session: &Session) -> Option<String> {
     for row in session.query(LARGE_COLUMNS, &[]).await.ok()? {
-        let (schema, name, column): (&str, &str, &str) = (row.get(0), row.get(1), row.get(2));
+        let schema: &str = row.get("schema");
+        let name: &str = row.get("name");
+        let column: &str = row.get("attname");
         let sql = format!(
             "SELECT FROM ONLY {} WHERE pg_catalog.octet_length({}) >= {LARGE_VALUE_BYTES} LIMIT 1",
             qualified(schema, name),

@@ -21,19 +21,7 @@ const LONG_SECONDS: f64 = 300.0;
 const SMALL_KEEP_MB: i64 = 1024;
 
 /// Selects the server's settings and usage.
-const FACTS: &str = "
-WITH settings AS MATERIALIZED (SELECT name, setting FROM pg_catalog.pg_settings)
-SELECT pg_catalog.current_setting('wal_level'),
-       r.rolreplication OR r.rolsuper OR coalesce((SELECT pg_catalog.pg_has_role(m.oid, 'USAGE') FROM pg_catalog.pg_roles m
-                                                   WHERE m.rolname = 'rds_replication'), false),
-       pg_catalog.current_setting('max_replication_slots')::int8, (SELECT count(*) FROM pg_catalog.pg_replication_slots),
-       pg_catalog.current_setting('max_wal_senders')::int8,
-       (SELECT count(*) FROM pg_catalog.pg_stat_replication),
-       (SELECT setting::int8 FROM settings WHERE name = 'max_slot_wal_keep_size'),
-       coalesce((SELECT setting::int8 FROM settings WHERE name = 'idle_replication_slot_timeout'), 0),
-       coalesce((SELECT setting::int8 FROM settings WHERE name = 'old_snapshot_threshold'), -1),
-       pg_catalog.current_setting('effective_wal_level', true) IS NOT NULL
-FROM pg_catalog.pg_roles r WHERE r.rolname = current_user";
+const FACTS: &str = include_str!("server/facts.sql");
 
 /// Checks the server. `databases` is the number of slots that a backup needs.
 pub(super) async fn check_server(
@@ -144,9 +132,9 @@ pub(super) async fn try_replication(
 }
 
 fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
-    let level: &str = row.get(0);
+    let level: &str = row.get("wal_level");
     // Version 19 and later raise the level automatically while a logical slot exists.
-    let raised_by_itself: bool = row.get(9);
+    let raised_by_itself: bool = row.get("raises_wal_level");
     if level != "logical" && !(level == "replica" && raised_by_itself) {
         let message = format!("it is {level}, so logical decoding is not available");
         findings.push(
@@ -156,7 +144,7 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
 }
 
 fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut Vec<Finding>) {
-    if !row.get::<_, bool>(1) {
+    if !row.get::<_, bool>("may_replicate") {
         let about = format!("role {role}");
         let message = "it may not create replication slots";
         findings.push(
@@ -171,7 +159,8 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
     let needed = i64::try_from(databases)
         .unwrap_or(i64::MAX)
         .saturating_add(1);
-    let (slots, used): (i64, i64) = (row.get(2), row.get(3));
+    let slots: i64 = row.get("max_slots");
+    let used: i64 = row.get("used_slots");
     if slots - used < needed {
         let message =
             format!("{used} of {slots} slots are in use, and the backup needs {needed} more");
@@ -180,7 +169,8 @@ fn room(row: &Row, provider: Provider, databases: usize, findings: &mut Vec<Find
                 .with_remedy(provider.raise("max_replication_slots", used + needed)),
         );
     }
-    let (senders, used): (i64, i64) = (row.get(4), row.get(5));
+    let senders: i64 = row.get("max_senders");
+    let used: i64 = row.get("used_senders");
     if senders - used < 1 {
         let message =
             format!("{used} of {senders} WAL senders are in use, and creating a slot needs one");
@@ -196,18 +186,12 @@ pub(super) async fn connections(
     session: &Session,
     request: &Request,
 ) -> Result<Option<Finding>, Fault> {
-    let sql = format!(
-        "SELECT pg_catalog.current_setting('max_connections')::int8
-                  - CASE WHEN r.rolsuper THEN 0 ELSE pg_catalog.current_setting('superuser_reserved_connections')::int8 END
-                  - coalesce(pg_catalog.current_setting('reserved_connections', true)::int8, 0)
-                  - {CLIENTS},
-                r.rolconnlimit::int8,
-                (SELECT count(*) FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.usesysid = r.oid AND a.backend_type = 'client backend')
-         FROM pg_catalog.pg_roles r WHERE r.rolname = current_user"
-    );
+    let sql = format!(include_str!("server/connections.sql"), clients = CLIENTS);
     let row = session.query_one(&sql, &[]).await?;
     let needed = i64::try_from(request.connections).unwrap_or(i64::MAX);
-    let (free, limit, own): (i64, i64, i64) = (row.get(0), row.get(1), row.get(2));
+    let free: i64 = row.get("free");
+    let limit: i64 = row.get("role_limit");
+    let own: i64 = row.get("role_connections");
     let free = match limit {
         0.. => free.min(limit - own),
         _ => free,
@@ -220,7 +204,7 @@ pub(super) async fn connections(
 }
 
 fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
-    let keep: i64 = row.get(6);
+    let keep: i64 = row.get("slot_keep_size");
     match keep {
         0..SMALL_KEEP_MB => findings.push(Finding {
             remedy: provider.limit_slots(),
@@ -237,7 +221,7 @@ fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
         )),
         SMALL_KEEP_MB.. => {}
     }
-    let idle: i64 = row.get(7);
+    let idle: i64 = row.get("idle_slot_timeout");
     if idle > 0 {
         findings.push(
             Finding::new(
@@ -248,7 +232,7 @@ fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
             .with_remedy(provider.set("idle_replication_slot_timeout", "0", Takes::Reload)),
         );
     }
-    let threshold: i64 = row.get(8);
+    let threshold: i64 = row.get("old_snapshot_threshold");
     if threshold >= 0 {
         findings.push(
             Finding::new(
@@ -273,7 +257,9 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
     let mut findings: Vec<Finding> = prepared
         .iter()
         .map(|row| {
-            let (gid, database, since): (String, String, String) = (row.get(0), row.get(1), row.get(2));
+            let gid: String = row.get(0);
+            let database: String = row.get(1);
+            let since: String = row.get(2);
             let message = format!(
                 "prepared at {since} in database {database}: a hold waits for it to end, and until then vacuum cannot clean up"
             );
@@ -291,7 +277,9 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
         )
         .await?;
     findings.extend(writers.iter().map(|row| {
-        let (pid, role, since): (i32, String, String) = (row.get(0), row.get(1), row.get(2));
+        let pid: i32 = row.get(0);
+        let role: String = row.get(1);
+        let since: String = row.get(2);
         let message = format!(
             "it belongs to role {role} and has been writing since {since}: a hold waits for it to \
              end"
@@ -308,15 +296,12 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
 
 /// Reports what drops Holdfast's slots, or stumbles over them.
 async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
-    const HAZARDS: &str = "SELECT
-        EXISTS (SELECT FROM pg_catalog.pg_stat_get_activity(NULL) a WHERE a.application_name LIKE 'Patroni%'),
-        ARRAY(SELECT s.slot_name::text FROM pg_catalog.pg_replication_slots s
-              WHERE pg_catalog.starts_with(s.slot_name::text, $1) AND NOT s.temporary
-                AND pg_catalog.to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true' ORDER BY 1)";
+    const HAZARDS: &str = include_str!("server/slot_hazards.sql");
     /// The first version whose logical slots `pg_upgrade` tries to carry over.
     const UPGRADES_SLOTS: u32 = 17;
     let row = session.query_one(HAZARDS, &[&PREFIX]).await?;
-    let (has_patroni, slots): (bool, Vec<String>) = (row.get(0), row.get(1));
+    let has_patroni: bool = row.get("has_patroni");
+    let slots: Vec<String> = row.get("slots");
     let mut findings = Vec::new();
     if has_patroni {
         let what = "it drops the replication slots that it does not know, which ends a chain";
@@ -350,20 +335,13 @@ const LARGE_LOG_BYTES: i64 = 1 << 30;
 /// Reports inactive slots that retain a lot of WAL.
 async fn idle_slots(session: &Session) -> Result<Vec<Finding>, Fault> {
     let rows = session
-        .query(
-            "SELECT slot, kept FROM (
-                 SELECT s.slot_name::text AS slot, pg_catalog.pg_wal_lsn_diff(
-                     CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_last_wal_replay_lsn()
-                          ELSE pg_catalog.pg_current_wal_lsn() END, s.restart_lsn)::int8 AS kept
-                 FROM pg_catalog.pg_replication_slots s WHERE NOT s.active) i
-             WHERE kept >= $1 ORDER BY slot",
-            &[&LARGE_LOG_BYTES],
-        )
+        .query(include_str!("server/idle_slots.sql"), &[&LARGE_LOG_BYTES])
         .await?;
     Ok(rows
         .iter()
         .map(|row| {
-            let (slot, kept): (String, i64) = (row.get(0), row.get(1));
+            let slot: String = row.get("slot");
+            let kept: i64 = row.get("kept");
             let message = format!(
                 "it is inactive, and retains {} MiB of WAL",
                 kept >> 20

@@ -12,19 +12,10 @@ use super::source_database::SourceDatabase;
 use crate::omissions::OmittedObjects;
 
 /// The tables that inherit from some tables, other than partitions.
-const CHILDREN: &str = "
-    SELECT i.inhrelid, i.inhparent::pg_catalog.regclass::text, i.inhrelid::pg_catalog.regclass::text
-    FROM pg_catalog.pg_inherits i JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid
-    WHERE i.inhparent = ANY ($1) AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition
-    ORDER BY 1";
+const CHILDREN: &str = include_str!("hidden_objects/children.sql");
 
 /// The user mappings whose options the view hides from a role that is no superuser.
-const HIDDEN_MAPPINGS: &str = "
-    SELECT m.usename::text, m.srvname::text
-    FROM pg_catalog.pg_user_mappings m JOIN pg_catalog.pg_foreign_server s ON s.oid = m.srvid
-    WHERE m.umoptions IS NULL AND NOT CASE WHEN m.umuser = 0 THEN pg_catalog.pg_has_role(s.srvowner, 'USAGE')
-        ELSE m.usename = current_user AND pg_catalog.has_server_privilege(s.oid, 'USAGE') END
-    ORDER BY 2, 1";
+const HIDDEN_MAPPINGS: &str = include_str!("hidden_objects/hidden_mappings.sql");
 
 const SUBSCRIPTIONS: &str = "
     SELECT s.subname::text FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid
@@ -121,9 +112,12 @@ impl HiddenObjects<'_> {
         let known: BTreeSet<&u32> = covered.iter().collect();
         let mut children: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for row in self.source.session.query(CHILDREN, &[&covered]).await? {
-            let child: u32 = row.get(0);
+            let child: u32 = row.get("child_oid");
             if !known.contains(&child) && !omitted.has(Oid(child)) {
-                children.entry(row.get(1)).or_default().push(row.get(2));
+                children
+                    .entry(row.get("parent_name"))
+                    .or_default()
+                    .push(row.get("child_name"));
             }
         }
         for (parent, children) in &children {
@@ -142,7 +136,8 @@ impl HiddenObjects<'_> {
 
     async fn report_hidden_definitions(&mut self) -> Result<(), Fault> {
         for row in self.source.session.query(HIDDEN_MAPPINGS, &[]).await? {
-            let (role, server): (&str, &str) = (row.get(0), row.get(1));
+            let role: &str = row.get("role");
+            let server: &str = row.get("server");
             let what = format!(
                 "the options of the user mapping for {} on server {} are not in the backup: the role may not see them",
                 role.escape_debug(),

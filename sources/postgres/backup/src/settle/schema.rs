@@ -160,7 +160,8 @@ async fn row_versions(
     let mut queries = Vec::new();
     let without = WITHOUT_DEFINITIONS.to_vec();
     for catalog in session.query(CATALOGS, &[&without]).await? {
-        let (name, is_readable): (&str, bool) = (catalog.get(0), catalog.get(1));
+        let name: &str = catalog.get(0);
+        let is_readable: bool = catalog.get(1);
         if !is_readable {
             return Ok(None);
         }
