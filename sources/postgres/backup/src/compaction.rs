@@ -227,7 +227,8 @@ impl LayerMerge<'_> {
         let mut rows = items.try_filter_map(|item| {
             future::ready(match item {
                 TableItem::Rows(bytes, _) => Ok(Some(bytes).filter(|bytes| !bytes.is_empty())),
-                // A new copy would hide a difference.
+                // A failed check must fail the compaction, because a new copy of the wrong rows
+                // would look correct.
                 TableItem::End(checked) => checked.map(|_| None),
             })
         });

@@ -56,7 +56,8 @@ pub(crate) async fn fork_after(
 }
 
 /// Adapts the plan of a followed chain's incremental to a promotion since. Returns whether it did.
-/// It does not beside other databases, which may have ended with commits that the standby lacks.
+/// The plan stays if the backup has other databases, because those may have ended with commits that
+/// the standby lacks.
 ///
 /// # Errors
 /// As [`fork_after`].

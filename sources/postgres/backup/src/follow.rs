@@ -72,7 +72,7 @@ struct Follower {
     request: LoggedFollow,
     server: FollowedServer,
     base: BaseState,
-    /// `None` for a visitor.
+    /// `None` for a visitor, which is a follower that connects anew for each round.
     seated: Option<Seated>,
     /// When a round last had something to store.
     busy_at: Duration,
@@ -350,7 +350,8 @@ impl Follower {
             }
         };
         let until = if read_end.is_behind {
-            // An earlier time ends before one of these commits.
+            // A restore as of an earlier time stops before a commit of this round, and so needs
+            // none of the unread log.
             Timestamp::from_micros(read.latest.as_micros().saturating_sub(1))
         } else {
             read_end.now
@@ -508,7 +509,8 @@ impl LogFollower for Follower {
             .relations
             .iter()
             .any(|entry| entry.standing.lag.is_some());
-        // The segment that reaches the new layer may still be to come, and needs those since the old one.
+        // The segment that reaches the new layer may still be to come, and needs the revisions
+        // since the old layer.
         if let Some(revisions) = &mut self.observer.ddl.revisions
             && self.base.catalog.end < base.catalog.end
         {

@@ -114,7 +114,7 @@ pub(crate) async fn release(member: &PostgresMember, hold: HoldId) -> Result<(),
         return Ok(());
     }
     if is_unplaced && !hold::has_slots(&session, &member.hold_tag(hold)).await? {
-        // An earlier process created none either.
+        // Neither this process nor an earlier process has created a slot.
         return Ok(());
     }
     let present = databases(&session).await?;

@@ -136,7 +136,8 @@ impl DrainTimes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DrainScope {
     Member,
-    /// The others may have taken their final snapshots.
+    /// Only the task's own database, because the other databases may have taken their final
+    /// snapshots.
     OwnDatabase,
 }
 

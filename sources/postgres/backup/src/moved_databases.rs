@@ -1,4 +1,5 @@
-//! The databases that a cutover has closed. They are no loss, and nobody must be told to open them.
+//! The databases that a cutover has closed. Their data has moved to another server, so a backup
+//! does not report them as missing, and no hint may advise opening them.
 
 use holdfast_postgres_schema::system_catalog::{Database, databases};
 use holdfast_postgres_server::layout::Oid;

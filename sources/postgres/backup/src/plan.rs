@@ -84,14 +84,14 @@ pub(crate) struct RelationPlan {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReadPurpose {
-    /// They are the base copy of a full.
+    /// The ranges are the base copy of a full.
     #[default]
     Base,
-    /// They become a whole copy.
+    /// The ranges become a whole copy.
     Copy,
-    /// They give all keys, and the rows that this transaction or a later one has written.
+    /// The ranges give all keys, and the rows that this transaction or a later one has written.
     Scan { recent_from: u64 },
-    /// They give a digest of each row.
+    /// The ranges give a digest of each row.
     Comparison {
         planned_at: Timestamp,
         plugin: Plugin,

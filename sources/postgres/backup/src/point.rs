@@ -224,7 +224,8 @@ impl DatabasePoints {
         let exported = export_snapshot(control).await?;
         prepare(control).await?;
 
-        // The follower discards a point whose time is before it shares a new one of these.
+        // If the follower finds another unusable table after this check, the follower discards this
+        // point.
         let base = self.base.as_mut().ok_or_else(out_of_order)?;
         if base.give_up(&self.unusable.lock()) {
             self.definitions = None;

@@ -50,7 +50,8 @@ pub struct Request {
     pub is_pgoutput_refused: bool,
     /// Whether to find the owners whose objects the role cannot restore.
     pub finds_owners: bool,
-    /// Whether a standby may decode its log. Its slots wait for the primary, which only a chain is worth.
+    /// Whether a standby may decode its log. Creating a slot on a standby waits for the primary,
+    /// and that wait only pays if incrementals follow.
     pub decodes_on_standby: bool,
     /// Whether to use snapshot mode even if the server supports log mode.
     pub snapshot_mode: bool,

@@ -273,7 +273,8 @@ async fn check_locks(session: &Session, report: &PreflightReport) -> Result<Opti
     Ok((peak > capacity.locks / 4 * 3).then(|| lack(Need::Backup, what, remedy)))
 }
 
-/// Checks that a scratch database could be entered. The server must get as far as missing it.
+/// Checks that a scratch database could be entered. The trial database does not exist, so the only
+/// acceptable error is the server's own "does not exist".
 async fn check_scratch_database(member: &PostgresMember, session: &Session) -> Option<Lack> {
     let fault = member.control(&format!("{HIDDEN}trial")).await.err()?;
     let remedy = match (sql_state(&fault), fault.code) {

@@ -28,7 +28,8 @@ const MIN_SPANS_PER_DATABASE: u64 = 32;
 const RING_THRESHOLD: &str =
     "SELECT setting::pg_catalog.int8 / 4 FROM pg_catalog.pg_settings WHERE name = 'shared_buffers'";
 
-/// TOAST values get no ring, so a table that has more times its heap in them gains nothing by one.
+/// The server reads TOAST data without a ring of buffers. So a ring does not help a table whose
+/// TOAST data exceeds its heap by more than this factor.
 const MAX_TOAST_PER_HEAP: u64 = 4;
 
 /// The maximum total heap size of the published relations that are copied in full at the end, in

@@ -5,7 +5,8 @@ use holdfast_types::changes::{SchemaChange, TransactionSummary};
 use holdfast_types::{AlertRule, Fault, LargeChange, Timestamp};
 use std::collections::BTreeMap;
 
-/// Fewer rows are no large share of any table. Otherwise each update of a small one would count.
+/// A rule in percent ignores changes of fewer rows than this. Otherwise each update of a small
+/// table would raise an alert.
 const MIN_SHARE_ROWS: u64 = 100;
 
 /// Estimates the rows that some tables had. The statistics may already lack the deleted ones.
@@ -18,7 +19,7 @@ const ESTIMATES: &str = "SELECT n.nspname || '.' || c.relname,
 #[derive(Debug, Default)]
 pub(super) struct AlertCandidates {
     pub(super) rule: Option<AlertRule>,
-    /// The largest of each table, with its number of rows. A truncation or a drop has none.
+    /// The largest change of each table, with its number of rows. A truncation or a drop has none.
     largest: BTreeMap<String, (Option<u64>, LargeChange)>,
 }
 

@@ -35,7 +35,7 @@ struct Baseline {
     marks: NamedMarks,
     /// The tables with a stamp.
     tables: BTreeMap<Oid, RelationState>,
-    /// Those of them whose values the log keeps.
+    /// The layouts of the tables whose values the log keeps.
     layouts: BTreeMap<Oid, Layout>,
     /// The oldest transaction that may have been open.
     oldest_open: u64,
@@ -51,7 +51,7 @@ pub(super) struct DdlWatch {
     baseline: Option<Baseline>,
     /// The DDL that the log has not passed yet, oldest first.
     open: Vec<SeenDdl>,
-    /// `None` if the log has OIDs, and so needs none.
+    /// `None` if the log identifies tables by OID, and so needs no revisions.
     pub(super) revisions: Option<Revisions>,
     /// The end of the last commit that changed each table, by the table's printed name.
     last_changes: BTreeMap<String, LogMoment>,

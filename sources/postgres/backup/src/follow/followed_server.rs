@@ -95,7 +95,7 @@ impl FollowedServer {
         let connecting = Session::connect(&self.member.env, &self.dsn, Purpose::Control);
         match tokio::time::timeout(PROBE_TIMEOUT, connecting).await {
             Ok(Err(fault)) if sql_state(&fault) == Some(SqlState::CANNOT_CONNECT_NOW.code()) => {
-                // The others must see it too.
+                // The other followers must notice the shutdown too, so they may probe at once.
                 *self.member.next_probe.lock() = now;
                 Err(fault)
             }

@@ -23,7 +23,7 @@ const CLAIM: i32 = 0x6964_6c65;
 pub(super) struct ServerState {
     pub(super) end: WalPosition,
     pub(super) snapshot: String,
-    /// A slot is dropped without any WAL.
+    /// The number of replication slots, which is needed because dropping a slot writes no WAL.
     slots: u64,
     pub(super) invalidates_idle_slots: bool,
 }

@@ -441,7 +441,8 @@ async fn read_sequences(
         }
     }
     if failures > 0 {
-        // This reports a lost connection.
+        // The errors above were ignored. If the connection was lost, this statement reports the
+        // loss.
         session.execute("SELECT").await?;
     }
     Ok(values)

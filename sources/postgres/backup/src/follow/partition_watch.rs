@@ -25,14 +25,15 @@ pub(super) struct PartitionWatch {
     watch: Option<Watch>,
     /// Whether the statement was analysed again since the previous round's end.
     is_round_unsteady: bool,
-    /// Whether it was since the last read of the log began.
+    /// Whether the statement was analysed again since the last read of the log began.
     is_read_unsteady: bool,
 }
 
 /// What has happened to the partitions during a round.
 pub(super) struct PartitionReport {
     pub(super) state: PartitionState,
-    /// Whether none came or went since the round's last read of the log began, although one may have before.
+    /// Whether no partition came or went since the round's last read of the log began, although one
+    /// may have before.
     pub(super) has_steady_end: bool,
 }
 

@@ -27,7 +27,7 @@ const IDLE_POLL: Duration = Duration::from_millis(250);
 pub(super) struct StillRounds {
     end: WalPosition,
     snapshot: String,
-    /// The time of the first. The round before had read the same sequences.
+    /// The time of the first of these rounds. The round before had read the same sequences.
     since: Timestamp,
 }
 

@@ -34,7 +34,8 @@ impl OpenWriters {
     pub(super) fn update(&mut self, end: WalPosition, open: &BTreeSet<u32>) {
         self.earliest.retain(|xid, _| open.contains(xid));
         for xid in open {
-            // It had no id in the previous round.
+            // A new transaction had no id in the previous round, so its commit follows the end of
+            // that round.
             self.earliest.entry(*xid).or_insert(self.end);
         }
         self.end = end;

@@ -65,7 +65,8 @@ pub(super) struct WindowWriter<'a> {
     pub(super) filter: &'a mut MessageFilter,
     pub(super) counter: &'a mut TransactionCounter,
     pub(super) sink: &'a mut dyn LogSink,
-    /// It watches the database while the sink waits for its store.
+    /// While the sink waits for its store, this session checks whether a statement needs the
+    /// database for itself.
     pub(super) control: &'a Session,
     pub(super) batch: BytesMut,
     pub(super) is_in_transaction: bool,
@@ -117,7 +118,8 @@ impl WindowWriter<'_> {
                 }
                 if self.is_batch_full() {
                     self.flush().await?;
-                    // The server's own requests wait behind the changes.
+                    // The server's requests for a reply are queued behind the changes, so the
+                    // follower replies unasked.
                     stream.ping().await?;
                 }
                 continue;

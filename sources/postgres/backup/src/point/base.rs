@@ -37,11 +37,13 @@ pub(super) struct PointBase {
     snapshot: SnapshotIds,
     /// The size up to which a table is cheap to scan, in bytes.
     small_bytes: u64,
-    /// The tables that the log did not cover at some point. It never does again.
+    /// The tables that the log did not cover at some point. They stay uncovered until the next
+    /// layer.
     uncovered: BTreeSet<Oid>,
-    /// The others that DDL has touched. They are too large to scan, so the log carries them by rule.
+    /// The covered tables that DDL has touched. They are too large to scan, so the log carries them
+    /// by rule.
     pub(super) doubted: BTreeSet<Oid>,
-    /// The last stamps of the others. They have the types that the layer does not know.
+    /// The last stamps of the covered tables. They have the types that the layer does not know.
     stamps: BTreeMap<Oid, RelationStamp>,
     /// The tables that a point could not read.
     pub(super) unreadable: Vec<UnreadRelation>,

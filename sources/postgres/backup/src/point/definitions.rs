@@ -37,7 +37,7 @@ SELECT ROW(oid, rolname, rolsuper, rolinherit, rolbypassrls)::text FROM pg_catal
 UNION ALL SELECT xmin::text FROM pg_catalog.pg_auth_members
 UNION ALL SELECT ROW(oid, spcname)::text FROM pg_catalog.pg_tablespace) AS shared(x)";
 
-/// If it is unchanged, so are the definitions.
+/// A digest of the system catalogs. While the digest stays the same, no definition has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CatalogDigest {
     own: String,
@@ -51,19 +51,19 @@ pub(super) async fn digest(session: &Session) -> Result<CatalogDigest, Fault> {
     })
 }
 
-/// All that only DDL changes.
+/// The parts of a point that only DDL can change.
 pub(super) struct PointDefinitions {
     pub(super) digest: CatalogDigest,
     marks: DefinitionState,
     exclusions: DumpExclusions,
     /// The point's catalog, which starts at the end of its layer.
     pub(super) catalog: DatabaseCatalog,
-    /// Its stored form, or nothing.
+    /// The stored form of the catalog, which is empty until the catalog is first encoded.
     encoded: Bytes,
     pub(super) scanned: Vec<TableToScan>,
     /// By `schema.table`, the statements after which tables would need no scan.
     pub(super) remedies: BTreeMap<String, String>,
-    /// `None` if the role may not read them.
+    /// `None` if the role may not read `pg_largeobject`.
     pub(super) large_object_pages: Option<TableToScan>,
     /// The tables whose sums can be compared with a restore's.
     pub(super) sampled: Vec<Layout>,

@@ -19,7 +19,7 @@ const COLUMNS: [(&str, &str, u32); 3] = [
     ("data", "bytea", 17),
 ];
 
-/// It is null if there are no large objects.
+/// Hashes the list of large objects. The result is null if there are no large objects.
 const DIGEST: &str = "SELECT sum(pg_catalog.hashtextextended(ROW(oid, xmin)::text, 0))::text
 FROM pg_catalog.pg_largeobject_metadata";
 

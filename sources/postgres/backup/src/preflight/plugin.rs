@@ -63,7 +63,7 @@ pub(crate) async fn find_refusal(env: &Env, dsn: &Dsn, plugin: Plugin) -> Option
         .create_slot(&name, plugin, true, TRIAL_DEADLINE)
         .await
     {
-        // The following check counts the free slots.
+        // The slot is dropped at once, because the following check counts the free slots.
         Ok(_) => {
             let _ = session.drop_slot(&name).await;
             None

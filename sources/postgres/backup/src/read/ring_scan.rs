@@ -4,9 +4,9 @@
 //! `synchronize_seqscans`, a sequential scan starts about where the table's last one stopped. So a part
 //! is a scan with a `LIMIT`, and the next part continues it under a new snapshot.
 //!
-//! That **scan position** is only a hint: other scans move it, and a restart loses it. The addresses of
-//! the rows say what a scan has really covered, and the rest of the part is read by address. A wrong hint
-//! costs cache, and never a row.
+//! That **scan position** is only a hint: other scans move it, and a restart loses it. The
+//! addresses of the rows say what a scan has really covered, and the rest of the part is read by
+//! address. So a wrong hint can push pages out of the cache, but cannot lose a row.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use holdfast_postgres_server::copy::rows_of;

@@ -89,7 +89,7 @@ impl<'a> SpanReader<'a> {
             Err(fault) => fault,
         };
         drop(session);
-        // No backup waits for a comparison, so it is only tried again while it gets somewhere.
+        // A comparison is optional, so its read is only retried if this try has stored some pages.
         let is_stuck = fault.code == ErrorCode::Unavailable && self.rest.start == first_page;
         if self.plan.purpose == ReadPurpose::Base {
             unreadable_objects::give_up_ranges(

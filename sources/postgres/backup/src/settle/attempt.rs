@@ -33,8 +33,8 @@ pub(super) struct Attempt<'a> {
     window: &'a WindowStart,
     pub(super) held: HeldSnapshot,
     replica: ReplicaSnapshot<'a>,
-    /// The schemas and types before the snapshot was requested. No transaction that is open in it had
-    /// begun then.
+    /// The schemas and types before the snapshot was requested. Every transaction that is open in
+    /// the snapshot began later.
     before: NameVersions,
     /// A time up to which the snapshot has all commits.
     asked_at: Timestamp,
@@ -226,7 +226,8 @@ impl<'a> Attempt<'a> {
         writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
         let source = self.source;
-        // Text may hold names, and only the individual copies check those again.
+        // A value in text format may be the name of an object. Only the copy of a single table
+        // checks for a later rename, so tables with such values are left out here.
         let replaced =
             self.small
                 .list_remaining(source.member.limits.small_relation, view, |layout| {

@@ -1,4 +1,5 @@
-//! Looks for hidden updates of keys without the server.
+//! Finds updates of keys that the log has missed, by counting the chain's rows. The server is not
+//! read.
 //!
 //! A repeated `GRANT` looks like a replica identity that was changed and changed back. Only the latter can
 //! leave a row under its old key, which the [balance of rows](holdfast_postgres_layer::row_balance) shows.
@@ -27,8 +28,8 @@ pub(super) struct BalanceCheck<'a> {
 }
 
 impl BalanceCheck<'_> {
-    /// Counts the chain's rows of the tables in [`WindowChanges::counted`]. A table whose rows do not add
-    /// up is added to `must_copy`. This needs no snapshot.
+    /// Counts the chain's rows of the tables in [`WindowChanges::counted`]. Requests a copy of each
+    /// table whose rows do not add up. This needs no snapshot.
     pub(super) async fn check_balances(
         &self,
         changes: &WindowChanges,

@@ -35,9 +35,9 @@ pub(super) struct ChangeCollector {
     upto: WalPosition,
     steps: Steps,
     times: Option<Times>,
-    /// Only with history.
+    /// `None` unless the layer keeps history.
     transactions: Option<TransactionWriter>,
-    /// By their OIDs and names.
+    /// The relations that have changes and were not planned, by their OIDs, schemas and names.
     unplanned: BTreeMap<(Oid, String, String), UnplannedRelation>,
     tallies: BTreeMap<Oid, RowTally>,
     /// The reshaped relations whose changed keys are not all known.

@@ -64,7 +64,8 @@ pub(super) async fn check_source(
     check_database(&source.session, source.plan.database).await?;
     let Some(log) = &source.plan.log else {
         return if source.plan.is_exact {
-            // The snapshot will show its server.
+            // An exact snapshot reports the system id, so the server is checked when the snapshot
+            // is taken.
             Ok(())
         } else {
             check_server(source.plan, system(&source.session).await?.0)

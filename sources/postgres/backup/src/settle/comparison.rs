@@ -1,7 +1,9 @@
-//! Compares what a layer is about to say with what the server has, once the snapshot is released.
+//! Compares the rows that a restore of the new layer would give with the rows of the server. The
+//! final snapshot is already released by then.
 //!
-//! A rule may cost time, and only this is trusted. A table that differs is copied by the next attempt,
-//! so the layer is right. It also records the period in which the chain may have been wrong.
+//! The rules in [`super::doubts`] catch only the cases that their authors knew, so this comparison
+//! checks the rows themselves. A table that differs is copied by the next attempt, so the new layer
+//! is right. That layer also records the period in which the chain may have been wrong.
 
 use futures::{StreamExt, stream};
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, RelationEntry};
@@ -28,7 +30,7 @@ pub(super) const AT_ONCE: usize = 4;
 pub(super) enum ComparisonOutcome {
     /// The chain has the server's rows, with this sum.
     Equal(RowSum),
-    /// It has the server's rows, apart from those that changed from this moment on.
+    /// The chain has the server's rows, apart from the rows that changed from this moment on.
     EqualBefore(LayerEnd),
     Different(String),
 }
@@ -43,7 +45,7 @@ pub(super) struct ChainComparison<'a> {
 }
 
 impl ChainComparison<'_> {
-    /// Compares the sums of tables with the chain's. One that differs is added to `must_copy`.
+    /// Compares the sums of tables with the chain's. Requests a copy of each table that differs.
     pub(super) async fn compare(
         &self,
 
@@ -73,7 +75,8 @@ impl ChainComparison<'_> {
                 && entry.truncated.is_none()
                 && !changed.contains_key(&oid);
             let known = self.window.parent_table(oid).and_then(|table| table.sum);
-            // On request, the objects themselves are read, which also finds lost ones.
+            // If the user has asked for a comparison, the stored sum is not used. The objects are
+            // read instead, which also finds lost objects.
             if let Some(sum) = known
                 && !self.source.backup.job_options.compare
                 && is_unchanged

@@ -1,9 +1,11 @@
-//! Decides for each planned table whether the log continues it.
+//! Decides for each planned table whether the log *continues* the table: whether its earlier rows
+//! and its logged changes together give the rows of the final snapshot.
 //!
-//! Doubt is the default. The log continues a table only if nothing that gives its lines their meaning
-//! was written in the window, or while one of the window's transactions was open. Otherwise the table
-//! itself is asked: by a [scan](super::scan) if its older rows still stand, and else by a copy.
-//! Harmless DDL on a large table is [excused](crate::stamps::excuses).
+//! A logged change, or *line*, can only be read with the table's name, columns, key and types. So a
+//! table is *in doubt* if any of those definitions was written in the window, or while one of the
+//! window's transactions was open. A table in doubt is read from the server: by a
+//! [scan](super::scan) if its older rows are still valid, and otherwise by a copy. Harmless DDL on
+//! a large table is [excused](crate::stamps::excuses).
 
 use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_log::carry::can_carry;
@@ -40,12 +42,13 @@ pub(super) struct DoubtedTable {
 /// The planned tables that the log does not simply continue.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    /// Those that were dropped, or are copied in full.
+    /// The tables that were dropped, or are copied in full.
     pub(super) replaced: BTreeSet<Oid>,
     pub(super) scanned: Vec<DoubtedTable>,
-    /// Those that it continues, and that are compared at once because DDL has touched them.
+    /// The tables that the log continues, and that are compared at once because DDL has touched
+    /// them.
     pub(super) touched: BTreeSet<Oid>,
-    /// Those that it continues if the chain's rows [add up](super::balances).
+    /// The tables that the log continues if the chain's rows [add up](super::balances).
     pub(super) counted: BTreeSet<Oid>,
 }
 
@@ -147,7 +150,7 @@ impl DoubtFinder<'_> {
         let sizes = system_catalog::sizes(&self.source.session, &oids).await?;
         for table in candidates {
             let oid = table.now.oid;
-            // A locked table has no size.
+            // The sizes lack each table that was locked.
             let size = sizes.get(&oid);
             let is_small =
                 size.is_some_and(|(_, bytes)| *bytes <= self.source.member.limits.small_relation);
@@ -206,7 +209,8 @@ impl DoubtFinder<'_> {
     }
 
     /// Returns the names of the earlier tables that may have had lines under another schema's name.
-    /// They explain stray lines, so their namesakes are only compared.
+    /// Such a table explains the lines in an unknown schema. So other tables with the same name
+    /// need only a comparison.
     fn list_renamed(&self, view: &DatabaseSnapshot) -> BTreeSet<&str> {
         let renamed = self.window.planned.iter().filter(|(oid, then)| {
             let now = view.stamps.relations.get(oid);

@@ -56,7 +56,8 @@ enum EarlyRows {
         folder: WorkFolder,
         extents: Vec<Extent>,
     },
-    /// The log can only add to these rows.
+    /// The rows are in the layer already, so the read is only usable if all later changes are
+    /// insertions.
     Layer {
         copy: CopiedPart,
         /// The copy has all commits before this position.
@@ -259,7 +260,8 @@ impl LateLog {
         let (changes, failed) =
             fix_up(env, &session, &layouts, logged, limits, fixes, held.lsn()).await?;
         unusable.extend(failed.into_keys());
-        // Later DDL on a type shows in what an older snapshot reads.
+        // The server prints values with its current types, so DDL after the snapshot may have
+        // changed the rows that were read.
         let types = ColumnTypes::of(&session, self.layouts.iter().map(Arc::as_ref)).await?;
         types.check(&source.session).await?;
 

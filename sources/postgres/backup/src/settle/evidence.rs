@@ -1,7 +1,7 @@
 //! Sums the server's own rows under the final snapshot, for a comparison with the chain.
 //!
-//! The worker hashes the rows, which costs the server less. No backup depends on this: a table that is
-//! locked, damaged or altered meanwhile keeps its turn.
+//! The worker hashes the rows, which costs the server less. These reads are optional: a table that
+//! is locked, damaged or altered meanwhile is compared by a later layer.
 
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
@@ -62,7 +62,7 @@ impl EvidenceReader<'_, '_> {
         let oids: Vec<_> = continued.iter().map(|entry| entry.layout.oid).collect();
         let sizes = system_catalog::sizes(&self.source.session, &oids).await?;
         let is_requested = self.source.backup.job_options.compare;
-        // A locked table has no size.
+        // The sizes lack each table that was locked.
         let candidates = continued.iter().filter_map(|entry| {
             let oid = entry.layout.oid;
             Some(ComparableTable {
@@ -72,7 +72,8 @@ impl EvidenceReader<'_, '_> {
                 is_urgent: is_requested || touched.contains(&oid),
             })
         });
-        // The next chain would not learn of a later difference. It compares for itself.
+        // Once a new full exists, tables get no more turns in this chain. The new chain would not
+        // learn of a difference, and makes its own comparisons.
         let has_turns = self.source.backup.job_options.next_full.is_none();
         let turn = choose_turn(
             candidates
@@ -159,7 +160,7 @@ impl EvidenceReader<'_, '_> {
         for group in groups(small, &expressive, |layout| view.total_bytes(layout)) {
             match self.sum_group(held, view, Arc::new(group)).await {
                 Ok(sums) => evidence.extend(sums),
-                // Its tables are read one by one.
+                // The loop below reads the tables of a failed group one by one.
                 Err(fault) => self.guard.tolerate(&fault)?,
             }
         }
@@ -180,7 +181,8 @@ impl EvidenceReader<'_, '_> {
             }
         }
 
-        // Later DDL shows in what an older snapshot reads.
+        // The server prints values with its current catalogs, so DDL after the snapshot may have
+        // changed the sums.
         types.check(&self.source.session).await?;
         check_names(&held.session().await?, &self.source.session).await?;
         if !stamps::changed_since(&self.source.session, view.oldest_running)

@@ -37,8 +37,8 @@ const BATCH_BYTES: usize = 1 << 20;
 /// or its columns or key changed. `file_node_xid` is the `xmin` of its `pg_class` row in the final
 /// snapshot.
 ///
-/// A TRUNCATE explains a new filenode and nothing else, and only if its transaction was the last to
-/// write that row.
+/// A new filenode is harmless if a TRUNCATE has made the file, and its transaction was the last to
+/// write the `pg_class` row. A TRUNCATE never excuses a change of the columns or the key.
 #[must_use]
 pub fn must_be_read_whole(
     planned: &Layout,

@@ -1,4 +1,5 @@
-//! Names what a user would expect in a backup, and what it lacks although no read has failed.
+//! Reports objects that a user would expect in the backup, and that are missing although no read
+//! has failed. An example is a subscription, which only a superuser may see.
 
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_server::identifier::quote;

@@ -44,7 +44,7 @@ pub(super) fn has_few_changes(layers: &[LayerCatalog], table: Oid, lines: u64) -
     false
 }
 
-/// Sorts whole rows, each followed by whether it is recent. It keeps the values of only those.
+/// Sorts whole rows, each followed by whether it is recent. An older row is reduced to its digest.
 pub(super) struct MultisetSink {
     pub(super) layout: Arc<Layout>,
     pub(super) is_recent: String,

@@ -58,8 +58,8 @@ impl<'c> NextFullComparison<'c> {
         }
     }
 
-    /// Compares once, if the job asks for it. A table that differs is added to `must_copy`. Call it
-    /// once the layer has its changes, because the collected log then reaches the full.
+    /// Compares once, if the job asks for it. Requests a copy of each table that differs. Call this
+    /// method after the layer has its changes, because the collected log then reaches the full.
     pub(super) async fn run_once(&mut self, repairs: &mut TableRepairs<'_>) -> Result<(), Fault> {
         let parent = self.source.backup.parent_layer.as_deref();
         let Some((parent, log)) = parent.zip(self.source.backup.log.as_deref()) else {

@@ -114,7 +114,7 @@ struct ObjectChanges {
     earlier: VecDeque<Oid>,
     /// The oldest transaction that the parent may lack.
     since: u32,
-    /// Those that are new, written or removed.
+    /// The objects that are new, written or removed.
     changed: BTreeSet<Oid>,
 }
 

@@ -83,7 +83,7 @@ async fn refresh_decoding(
     })
     .await?;
     match hold::refresh_decoding(&source.session, &log.names.publication).await {
-        // Its table was dropped meanwhile.
+        // A published table was dropped meanwhile, so a retry can succeed.
         Err(fault) if fault.code == ErrorCode::NotFound => Err(Fault {
             code: ErrorCode::Unavailable,
             ..fault

@@ -27,7 +27,7 @@ SELECT FROM pg_catalog.pg_locks l, pg_catalog.unnest(pg_catalog.pg_blocking_pids
 WHERE NOT l.granted AND l.locktype = 'virtualxid' AND d.datname = pg_catalog.current_database()
   AND a.application_name = pg_catalog.current_setting('application_name')";
 
-/// Takes what a statement gives of a table.
+/// Chooses the statement that reads a table, and receives the rows of that statement.
 pub(super) trait RangeSink: Send + 'static {
     /// Whether the server sends all that it reads. Otherwise the throttle counts the pages.
     const HAS_WHOLE_ROWS: bool = true;
@@ -44,7 +44,8 @@ pub(super) trait RangeSink: Send + 'static {
 pub(super) enum ReadPatience {
     /// The layer needs the rows, so it waits as for a copy.
     Required,
-    /// It gives up after a moment, and as soon as a statement waits for it.
+    /// The read waits only briefly for its lock, and ends as soon as a statement waits for the
+    /// snapshot.
     Optional,
 }
 

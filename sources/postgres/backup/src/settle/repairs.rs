@@ -20,11 +20,11 @@ struct Difference {
 /// The earlier states that a difference concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DifferenceScope {
-    /// All since the table was last found equal.
+    /// All states since the table was last found equal to the server.
     Period,
-    /// The complete points that carried it across DDL.
+    /// The complete points that carried the table across DDL.
     CarriedPoints,
-    /// None that can be read: the chain's own objects are damaged.
+    /// No readable state is wrong, but the stored objects of the chain are damaged.
     Damage,
 }
 

@@ -30,7 +30,7 @@ const MAX_READERS: usize = 4;
 #[derive(Default)]
 pub(super) struct ReplicaSnapshot<'a> {
     idle: Mutex<Vec<SnapshotReader<'a>>>,
-    /// The tables that meet the first condition.
+    /// The tables that lost no row between the final snapshot and the replica's snapshots.
     tables: BTreeSet<Oid>,
     /// The `xmin` of the final snapshot.
     oldest_running: u32,
@@ -165,7 +165,8 @@ impl<'a> ReplicaSnapshot<'a> {
         Ok(result)
     }
 
-    /// Checks the second condition.
+    /// Checks that all rows of a range are older than the transactions that the final snapshot may
+    /// not see.
     async fn is_same(
         &self,
         reader: &SnapshotReader<'_>,

@@ -40,7 +40,7 @@ impl ChangeResolver<'_> {
         replaced.extend(outweighed);
         let mut doubted = doubts.scanned;
         let untrusted = doubted.iter().filter(|table| table.trust != Trust::Whole);
-        // Their scans will find the added values.
+        // The values of added columns stay empty until these tables are scanned.
         let carried: BTreeMap<_, _> = untrusted.map(|table| (table.now.oid, Vec::new())).collect();
 
         let now: BTreeMap<_, _> = view

@@ -1,4 +1,4 @@
-//! Asks a table what has changed since the parent layer, without the log.
+//! Finds a table's changes since the parent layer by reading the table instead of the log.
 //!
 //! A row that is older than the parent's snapshot is in the chain already. So a scan reads the keys of
 //! all rows, and the values of only the recent ones. The chain's keys then show which rows are gone.
@@ -62,7 +62,7 @@ pub(super) struct TableScanner<'a, 'r> {
 }
 
 impl TableScanner<'_, '_> {
-    /// Scans the tables in doubt. One that needs a copy after all is added to `must_copy`.
+    /// Scans the tables in doubt. Requests a copy of each table whose scan is not enough.
     pub(super) async fn scan_doubted(
         &mut self,
         held: &mut HeldSnapshot,
@@ -92,7 +92,7 @@ impl TableScanner<'_, '_> {
                     changes.scans.push(scan);
                 }
                 Err(fault) if table.trust == Trust::Whole => self.guard.tolerate(&fault)?,
-                // The copy says what is wrong with it.
+                // If the copy fails too, the copy reports the error and leaves the table out.
                 Err(fault) if is_permanent_read_error(&fault) => {
                     repairs.request_copy(oid);
                 }
@@ -171,7 +171,8 @@ impl TableScanner<'_, '_> {
                 .await?;
             ServerRows::Sorted(scratch.blocking(move |_| sink.fold.finish()).await?)
         };
-        // Later DDL on a type shows in what an older snapshot reads.
+        // The server prints values with its current types, so DDL after the snapshot may have
+        // changed the rows that were read.
         types.check(&self.source.session).await?;
         Ok(TableScan {
             table: table.clone(),

@@ -33,24 +33,24 @@ pub(super) struct ScannedChanges {
 pub(super) struct MergeCounts {
     pub(super) on_server: i64,
     pub(super) in_chain: i64,
-    /// Those that are older than the parent layer, and that the chain lacks.
+    /// The rows that are older than the parent layer, and that the chain lacks.
     pub(super) lacking: u64,
-    /// Those that are gone, although the log does not delete them.
+    /// The rows that are gone, although the log does not delete them.
     undeleted: u64,
-    /// Those that changed without a line, or have a line without a change.
+    /// The rows that changed without a line, or have a line without a change.
     unlogged: u64,
-    /// Those to which the log gives other values.
+    /// The rows to which the log gives other values.
     misread: u64,
 }
 
 /// What a scan says about the log of its window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogAgreement {
-    /// It gives the same rows.
+    /// The log gives the same rows as the scan.
     Confirmed,
-    /// It gives other rows, for a reason that the table's doubt names.
+    /// The log gives other rows, and the DDL on the table explains why.
     Explained,
-    /// It gives other rows, and should not.
+    /// The log gives other rows, and nothing explains why.
     Wrong,
 }
 
@@ -73,7 +73,7 @@ impl MergeCounts {
 /// The keys of the chain that are sorted.
 pub(super) enum KeyChoice {
     All,
-    /// Those in any of these sets.
+    /// Only the keys in any of these sets are sorted.
     Within(Vec<Arc<ChangedKeys>>),
 }
 

@@ -33,7 +33,8 @@ pub(super) struct ScanResults<'a> {
 }
 
 impl ScanResults<'_> {
-    /// Gives the scanned tables their changes. One that needs a copy after all is added to `must_copy`.
+    /// Gives the scanned tables their changes. Requests a copy of each table whose scan is not
+    /// enough.
     pub(super) async fn apply_scans(
         &self,
         view: &DatabaseSnapshot,

@@ -339,8 +339,8 @@ impl<'a> Settler<'a> {
         resolver.resolve(doubts, logged, history, view, held).await
     }
 
-    /// Adds the large tables to `must_copy` that need a copy for a reason that only their lines have shown. The
-    /// next attempt reads them before its snapshot.
+    /// Requests a copy of each large table whose logged changes have turned out to be unusable. The
+    /// next attempt reads such tables before its snapshot.
     fn request_early_copies(&mut self, view: &DatabaseSnapshot, changes: &WindowChanges) {
         let limits = &self.source.member.limits;
         for layout in &view.relations {

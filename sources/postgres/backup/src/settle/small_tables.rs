@@ -164,7 +164,9 @@ impl SmallCopies {
                             .insert(layout.oid, SmallRelation { layout, bytes });
                         continue;
                     }
-                    // An extension may add rows to a query. The size of a changing one is outdated.
+                    // An extension may add rows to a query, so a result with more rows than the
+                    // file can hold is not used. A changing relation is exempt, because its size is
+                    // from an earlier attempt.
                     if sum.rows.0 > size(layout) / SMALLEST_ROW_BYTES
                         && !changing.0.contains_key(&layout.oid)
                     {

@@ -94,7 +94,7 @@ pub(super) async fn record(
             dropped_at: Some(position),
             definition: missing.definition(),
         }],
-        // For a database that was never read, the others decide.
+        // A database that was never read must not end the history of the other databases.
         keeps_history: plan.log.is_some() || plan.unreadable.is_some(),
     })
 }

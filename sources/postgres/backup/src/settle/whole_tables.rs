@@ -70,7 +70,7 @@ struct CopyPool<'a> {
     source: &'a SourceDatabase<'a>,
     unreadable: &'a UnreadableRelations,
     idle: Mutex<Vec<CopyStream>>,
-    /// It changes if a holder is replaced.
+    /// The access to the snapshot, which changes when a lost session of the snapshot is replaced.
     snapshot: Mutex<SnapshotAccess>,
     replica: ReplicaSnapshot<'a>,
 }

@@ -53,7 +53,7 @@ pub(crate) struct WindowStart {
 /// The end of the parent layer.
 pub(crate) struct ParentState {
     pub(crate) end: LayerEnd,
-    /// Both are `None` in layers from older releases.
+    /// The snapshot and the definitions are `None` in layers from older releases.
     pub(crate) snapshot: Option<SnapshotIds>,
     pub(super) definitions: Option<DefinitionState>,
     /// See [`DatabaseCatalog::allowance`].

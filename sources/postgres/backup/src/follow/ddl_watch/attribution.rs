@@ -1,7 +1,8 @@
 //! Says which transaction has changed which definition.
 //!
-//! A row of the system catalogs names its writer. A row that was deleted names nobody, so a drop is only
-//! given to a transaction if no other looks like a migration. Whatever is left becomes a stand-in.
+//! A row of the system catalogs names its writer. A row that was deleted names nobody, so a drop is
+//! only given to a transaction if no other looks like a migration. The remaining changes go into a
+//! *stand-in*: a summary with a range of time instead of a transaction.
 
 use holdfast_postgres_layer::revisions::LogMoment;
 use holdfast_postgres_layer::schema_changes::{ChangedObject, name_changes};
@@ -98,7 +99,7 @@ impl RoundCommits {
         self.commits.sort_by_key(|logged| logged.commit);
     }
 
-    /// Returns the moment after all of them.
+    /// Returns the moment after the last commit of the round.
     pub(super) fn last_moment(&self) -> Option<LogMoment> {
         Some(LogMoment {
             end: self.commits.last()?.commit.plus(1),
@@ -122,11 +123,11 @@ struct WrittenAlteration {
 
 /// The DDL between two descriptions.
 pub(super) struct SeenDdl {
-    /// It committed somewhere in these ranges.
+    /// The DDL committed somewhere in these ranges of positions and of times.
     pub(super) commits: Range<WalPosition>,
     times: Range<Timestamp>,
     objects: Vec<WrittenObject>,
-    /// Those that no transaction was found for yet.
+    /// The alterations for which no transaction was found yet.
     alterations: Vec<WrittenAlteration>,
     /// The writers, each with its commit once the log has shown that.
     writers: BTreeMap<u32, Option<LoggedCommit>>,
@@ -211,7 +212,8 @@ impl SeenDdl {
         }
     }
 
-    /// Returns the first moment that is known to follow all of it. The log must have passed it.
+    /// Returns the first moment that is known to follow all of this DDL. The log must have been
+    /// read past the DDL.
     pub(super) fn first_moment_after(&self) -> LogMoment {
         let is_traced = self.writers.values().all(Option::is_some);
         self.moment_after(if is_traced { self.last } else { None })

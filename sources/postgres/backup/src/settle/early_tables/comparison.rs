@@ -65,7 +65,8 @@ pub(in crate::settle) async fn compare_early_read(
     let has_late_keys = !late.is_empty();
 
     let mut on_server = HashSum::default();
-    // The caller takes a missing object for damage to the chain.
+    // A missing work file must not give `NotFound`, because the caller takes that code for damage
+    // to the chain.
     let mut blocks = read
         .read_blocks()
         .map_err(|fault| Fault::unavailable(fault.message));

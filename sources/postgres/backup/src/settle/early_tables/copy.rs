@@ -73,7 +73,8 @@ pub(in crate::settle) async fn write_early_copies(
         entry.rows = Some(sum.rows.0);
         entry.sum = Some(sum);
         if table.late.ranges.contains_key(&layout.oid) {
-            // Rows from the log are no evidence of the server's.
+            // Some rows of this copy come from the log, so the copy does not count as a comparison
+            // with the server.
             entry.equal = None;
         }
     }

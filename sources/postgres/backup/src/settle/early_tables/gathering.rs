@@ -109,7 +109,8 @@ pub(super) fn make_planner<'a>(
     })
 }
 
-/// Reads on after transient errors while that gets somewhere. A new lease would start at the first page.
+/// Reads a span, and retries after a transient error if the failed try has stored some pages. If
+/// the task failed instead, the next task would start at the first page.
 async fn read_span(mut reader: SpanReader<'_>) -> Result<(), Fault> {
     loop {
         let page = reader.next_page();

@@ -79,7 +79,7 @@ async fn sort_scan(
     scratch.blocking(move |_| sorter.finish()).await
 }
 
-/// All its methods block.
+/// Sorts the rows of an early scan by key. All methods block.
 struct ScanSorter {
     table: EarlyTable,
     identity: RowIdentity,
