@@ -90,15 +90,13 @@ async fn next_transaction(session: &Session) -> Result<u32, Fault> {
 async fn names(session: &Session, oldest: u32) -> Result<BTreeMap<ObjectAddress, i64>, Fault> {
     let rows = session.query(NAMES, &[&oldest.to_string()]).await?;
     let entry = |row: &tokio_postgres::Row| {
-        (
-            (
-                row.get("class"),
-                row.get("object"),
-                row.get("part"),
-                row.get("label"),
-            ),
-            row.get("hash"),
-        )
+        let address = (
+            row.get("class"),
+            row.get("object"),
+            row.get("part"),
+            row.get("label"),
+        );
+        (address, row.get("hash"))
     };
     Ok(rows.iter().map(entry).collect())
 }

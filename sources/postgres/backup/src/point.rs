@@ -142,7 +142,11 @@ impl DatabasePoints {
 
     /// Reads the chain's newest layer if it is new, and an earlier follower's copies.
     async fn read_collection(&mut self, layer_reader: &dyn LayerReader) -> Result<(), Fault> {
-        if !(self.base.as_ref()).is_some_and(|base| base.is_newest_of(layer_reader)) {
+        if !self
+            .base
+            .as_ref()
+            .is_some_and(|base| base.is_newest_of(layer_reader))
+        {
             let removals = SharedRemovals::clone(&self.removals);
             let reading =
                 PointBase::read(&self.server, self.request.database, layer_reader, removals);

@@ -87,7 +87,7 @@ impl<'a> Attempt<'a> {
             .copy(source, &held, changing.list(), changing, writer)
             .await?;
         wait_until_flushed(&source.session, held.lsn()).await?;
-        source.backup.steps.begin("the schema", 0, 0);
+        source.begin_step("the schema");
         Ok(Self {
             omitted: source.find_omitted().await?,
             source,
@@ -319,14 +319,12 @@ impl<'a> Attempt<'a> {
             return Ok(0);
         }
         self.keep_snapshot().await?;
-        source.backup.steps.begin("large objects", 0, 0);
+        source.begin_step("large objects");
         objects::large_objects(source, self.window, lacks, &self.held, catalog, writer).await
     }
 
     /// Replaces a lost session of the snapshot.
     pub(super) async fn keep_snapshot(&mut self) -> Result<(), Fault> {
-        self.held
-            .keep(&self.source.member.env, &self.source.dsn)
-            .await
+        self.held.keep(self.source.env(), &self.source.dsn).await
     }
 }

@@ -44,10 +44,7 @@ impl BalanceCheck<'_> {
         if tables.is_empty() {
             return Ok(());
         }
-        self.source
-            .backup
-            .steps
-            .begin("counting the chain's rows", 0, 0);
+        self.source.begin_step("counting the chain's rows");
         let unbalanced = match self
             .find_unbalanced(&tables, &changes.folded, catalog)
             .await

@@ -52,7 +52,6 @@ impl ChangeReader<'_> {
     /// Collects the changes that are there by now.
     pub(super) async fn catch_up(
         &self,
-
         layouts: &[Arc<Layout>],
         collector: &mut ChangeCollector,
         layer_writer: &mut dyn LayerWriter,
@@ -72,7 +71,6 @@ impl ChangeReader<'_> {
     /// Collects the changes up to `upto`. If the plugin cannot print a row, all relations get a copy.
     pub(super) async fn collect_changes(
         &self,
-
         layouts: &[Arc<Layout>],
         collector: &mut ChangeCollector,
         upto: WalPosition,
@@ -116,7 +114,7 @@ impl ChangeReader<'_> {
                 self.source.backup.notes.add(note);
                 collector
                     .skip_to(
-                        &self.source.member.env,
+                        self.source.env(),
                         upto,
                         layouts.iter().map(|layout| layout.oid),
                     )

@@ -71,7 +71,7 @@ pub(super) async fn check_source(
             check_server(source.plan, system(&source.session).await?.0)
         };
     };
-    let now = ReplicationSession::connect(&source.member.env, &source.dsn)
+    let now = ReplicationSession::connect(source.env(), &source.dsn)
         .await?
         .identify()
         .await?;

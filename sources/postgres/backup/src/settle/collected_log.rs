@@ -55,7 +55,7 @@ pub(super) async fn collect_from_log(
         layouts,
         ..
     } = *reader;
-    let env = &source.member.env;
+    let env = source.env();
     let database = relation_id(source.plan.database, Oid(0));
     if reach == Reach::Complete {
         ask_for_segments(&source.session).await;

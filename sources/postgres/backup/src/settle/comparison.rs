@@ -48,7 +48,6 @@ impl ChainComparison<'_> {
     /// Compares the sums of tables with the chain's. Requests a copy of each table that differs.
     pub(super) async fn compare(
         &self,
-
         evidence: Evidence,
         changes: &NetChanges,
         catalog: &mut DatabaseCatalog,
@@ -58,16 +57,9 @@ impl ChainComparison<'_> {
             return Ok(());
         }
         self.source
-            .backup
-            .steps
-            .begin("comparing the chain with the server", 0, 0);
+            .begin_step("comparing the chain with the server");
         let own = changes.clone();
-        let changed = self
-            .source
-            .member
-            .env
-            .blocking(move || own.relations())
-            .await?;
+        let changed = self.source.env().blocking(move || own.relations()).await?;
         let mut outcomes = BTreeMap::new();
         for entry in &catalog.relations {
             let oid = entry.layout.oid;
@@ -99,7 +91,6 @@ impl ChainComparison<'_> {
     /// Like [`Self::compare`], for the tables that spans have read.
     pub(super) async fn compare_early(
         &self,
-
         reads: &EarlyReads,
         changes: &WindowChanges,
         catalog: &mut DatabaseCatalog,
@@ -109,14 +100,11 @@ impl ChainComparison<'_> {
             return Ok(());
         }
         self.source
-            .backup
-            .steps
-            .begin("comparing the chain with the server", 0, 0);
+            .begin_step("comparing the chain with the server");
         let logged = changes.logged.clone();
         let ranges = self
             .source
-            .member
-            .env
+            .env()
             .blocking(move || logged.relations())
             .await?;
         let tables = reads.keys().copied().collect();
@@ -179,7 +167,6 @@ impl ChainComparison<'_> {
     async fn compare_sums<'c>(
         &self,
         evidence: &Evidence,
-
         changes: &NetChanges,
         catalog: &'c DatabaseCatalog,
         tables: &BTreeSet<Oid>,
@@ -198,10 +185,8 @@ impl ChainComparison<'_> {
             };
             let oid = entry.layout.oid;
             let summed = Box::pin(summing).await;
-            (
-                oid,
-                summed.map(|in_chain| judge_sums(in_chain, &evidence[&oid])),
-            )
+            let outcome = summed.map(|in_chain| judge_sums(in_chain, &evidence[&oid]));
+            (oid, outcome)
         };
         let entries = catalog
             .relations

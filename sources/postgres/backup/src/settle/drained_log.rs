@@ -63,7 +63,7 @@ pub(super) async fn collect_drained(
         layouts,
         unreadable,
     } = *reader;
-    let env = &source.member.env;
+    let env = source.env();
     let slot = hold::state(&source.session, &log.names.slot).await?;
     let window = collector.upto()..slot.map_or(log.start, |slot| slot.confirmed.min(upto));
     if window.is_empty() {

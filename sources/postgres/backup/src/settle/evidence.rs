@@ -214,7 +214,7 @@ impl EvidenceReader<'_, '_> {
         let blocks = group.fetch(None, &session).await?;
         session.execute("COMMIT").await?;
         self.source.member.idle.give_back(session);
-        let rows = group.split(&self.source.member.env, blocks).await?;
+        let rows = group.split(self.source.env(), blocks).await?;
         let bytes = rows.iter().map(|relation| relation.sum.bytes.0).sum();
         self.ranges
             .pass_throttle(bytes, ReadPatience::Optional)
@@ -234,7 +234,7 @@ impl EvidenceReader<'_, '_> {
             }
             Ok(sums)
         };
-        self.source.member.env.blocking(summing).await
+        self.source.env().blocking(summing).await
     }
 }
 

@@ -225,7 +225,7 @@ pub(super) async fn schema(
 
     let mut is_last = false;
     loop {
-        let dsn = source.dsn.with_fresh_password(&source.member.env).await?;
+        let dsn = source.dsn.with_fresh_password(source.env()).await?;
         let dumping = dump_yielding(&tool, &dsn, &options, &watcher, LockBackoff::default());
         let fault = match Box::pin(dumping).await {
             Ok(archive) => {
@@ -251,7 +251,7 @@ pub(super) async fn schema(
 
 /// Notes that a restore may misread the archive's `money` constants, if so.
 async fn note_unreadable_money(source: &SourceDatabase<'_>, archive: &[u8]) -> Result<(), Fault> {
-    let env = &source.member.env;
+    let env = source.env();
     let session = &source.session;
     if let Some(locale) = money::unreadable_locale(env, &source.dsn, session, archive).await? {
         source.backup.notes.add(format!(
@@ -330,7 +330,7 @@ pub(super) async fn take_snapshot<'a>(
     source: &'a SourceDatabase<'a>,
     replica: &mut ReplicaSnapshot<'a>,
 ) -> Result<HeldSnapshot, Fault> {
-    let env = &source.member.env;
+    let env = source.env();
     let dsn = &source.dsn;
     let held = if source.plan.log.is_some() || source.plan.is_exact {
         let notes = &source.backup.notes;

@@ -92,9 +92,7 @@ impl<'c> NextFullComparison<'c> {
             return Ok(());
         };
         self.source
-            .backup
-            .steps
-            .begin("comparing the chain with the new full", 0, 0);
+            .begin_step("comparing the chain with the new full");
         let Some(old) = self.open_chain_at(&end, log).await? else {
             return Ok(());
         };

@@ -79,7 +79,7 @@ impl<'a> RangeReader<'a> {
         need: ReadPatience,
         mut sink: S,
     ) -> Result<S, Fault> {
-        let env = &self.source.member.env;
+        let env = self.source.env();
         let (heap, total) = view.sizes.get(&layout.oid).copied().unwrap_or_default();
         let session = self.source.open_data_session().await?;
         let ranges = pages::plan(heap, total, view.page_bytes);

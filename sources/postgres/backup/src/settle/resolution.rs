@@ -26,7 +26,8 @@ pub(super) struct ChangeResolver<'a> {
 }
 
 impl ChangeResolver<'_> {
-    /// Decides which relations to copy in full or to scan, and completes the changed rows of the others.
+    /// Completes the changed rows of the relations that `doubts` leaves to the log. A relation gets a
+    /// copy instead if that is smaller, or if its rows cannot be read by key.
     pub(super) async fn resolve(
         &self,
         doubts: Doubts,
@@ -48,17 +49,14 @@ impl ChangeResolver<'_> {
             .iter()
             .map(|layout| (layout.oid, Arc::clone(layout)))
             .collect();
-        let env = &self.source.member.env;
+        let env = self.source.env();
         let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         let directory = self
             .scratch
             .blocking(|scratch| scratch.part("fixes"))
             .await?;
-        self.source
-            .backup
-            .steps
-            .begin("reading changed rows again", 0, 0);
+        self.source.begin_step("reading changed rows again");
         let fixes = Sorter::new(
             KeepVersions::Last,
             Arc::clone(&env.disk),
@@ -154,6 +152,6 @@ impl ChangeResolver<'_> {
             });
             Ok((folded, smaller.map(|(oid, _)| *oid).collect()))
         };
-        self.source.member.env.blocking(comparing).await
+        self.source.env().blocking(comparing).await
     }
 }

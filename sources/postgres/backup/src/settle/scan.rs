@@ -118,9 +118,7 @@ impl TableScanner<'_, '_> {
         let layout = &table.now;
         let name = layout.display_name();
         self.source
-            .backup
-            .steps
-            .begin(format!("scanning {}", name.escape_debug()), 0, 0);
+            .begin_step(format!("scanning {}", name.escape_debug()));
         let session = self.source.open_data_session().await?;
         import(&session, held.id()?).await?;
         let added = read_added_values(&session, &table.then, layout).await?;

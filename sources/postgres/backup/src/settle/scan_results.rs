@@ -46,10 +46,7 @@ impl ScanResults<'_> {
         if scans.is_empty() {
             return Ok(());
         }
-        self.source
-            .backup
-            .steps
-            .begin("finding the rows that are gone", 0, 0);
+        self.source.begin_step("finding the rows that are gone");
         let tables: BTreeSet<_> = scans.iter().map(|scan| scan.table.now.oid).collect();
         // Without this window's changes, the draft has the parent's rows in the present columns.
         let older = self
@@ -59,8 +56,7 @@ impl ScanResults<'_> {
         let logged = changes.logged.clone();
         let ranges = self
             .source
-            .member
-            .env
+            .env()
             .blocking(move || logged.relations())
             .await?;
         let mut found = Vec::new();

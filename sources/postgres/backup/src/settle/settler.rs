@@ -320,7 +320,7 @@ impl<'a> Settler<'a> {
         writer: &mut dyn LayerWriter,
     ) -> Result<WindowChanges, Fault> {
         let Self { source, window, .. } = *self;
-        let (logged, mut history) = changes::end(&source.member.env, collector, writer).await?;
+        let (logged, mut history) = changes::end(source.env(), collector, writer).await?;
         view.identify(&mut history.unplanned);
         let finder = DoubtFinder {
             source,
@@ -452,14 +452,7 @@ async fn write_changed_rows(
         &changes.replaced,
     );
     backup.steps.begin("writing the rows that changed", 0, 0);
-    let bytes = changes::write(
-        &source.member.env,
-        backup.part_size.0,
-        changes,
-        catalog,
-        writer,
-    )
-    .await?;
+    let bytes = changes::write(source.env(), backup.part_size.0, changes, catalog, writer).await?;
     // The page ranges of a table that nobody wrote to are the server's own rows.
     let end = catalog.layer_end();
     for entry in &mut catalog.relations {

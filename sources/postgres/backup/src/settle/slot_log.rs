@@ -62,7 +62,7 @@ impl SlotReader<'_> {
         collector: &mut ChangeCollector,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let env = &self.source.member.env;
+        let env = self.source.env();
         let window = request.window;
         let mut decoder = None;
         if self.source.plugin().prints_text() {

@@ -134,7 +134,7 @@ impl SmallCopies {
             .map(|group| fetch_group(source, snapshot, group))
             .buffered(1 + more.len())
             // Keep fetching while a group is split.
-            .map(|fetched| split_group(&source.member.env, fetched))
+            .map(|fetched| split_group(source.env(), fetched))
             .buffered(2);
         let part_size = source.backup.part_size.0;
         let objects = std::mem::take(&mut self.objects);

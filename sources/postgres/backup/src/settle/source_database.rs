@@ -1,5 +1,6 @@
 //! The database that is being settled, and the ways to connect to that database.
 
+use holdfast_env::Env;
 use holdfast_postgres_log::snapshot::SnapshotAccess;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::plugin::Plugin;
@@ -22,7 +23,16 @@ pub(super) struct SourceDatabase<'a> {
     pub(super) session: Session,
 }
 
-impl SourceDatabase<'_> {
+impl<'a> SourceDatabase<'a> {
+    pub(super) fn env(&self) -> &'a Env {
+        &self.member.env
+    }
+
+    /// Shows the user that a step of unknown size has begun.
+    pub(super) fn begin_step(&self, name: impl Into<String>) {
+        self.backup.steps.begin(name, 0, 0);
+    }
+
     /// Returns a session that reads rows and changes in the database's own encoding.
     pub(super) async fn open_data_session(&self) -> Result<Session, Fault> {
         self.member.data(&self.plan.name).await

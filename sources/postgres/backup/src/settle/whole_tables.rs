@@ -179,7 +179,7 @@ impl<'a> TableCopier<'a> {
         while let Some((place, part)) = copying.try_next().await? {
             copied.insert(place, part);
             guard.check_wal_budget().await?;
-            held.keep(&source.member.env, &source.dsn).await?;
+            held.keep(source.env(), &source.dsn).await?;
             *pool.snapshot.lock() = held.access()?;
         }
         drop(copying);
@@ -339,10 +339,7 @@ impl CopyPool<'_> {
             };
             let forms = Arc::clone(&forms);
             let own = rows.clone();
-            let summing = source
-                .member
-                .env
-                .blocking(move || sum_of(&forms, &own, columns));
+            let summing = source.env().blocking(move || sum_of(&forms, &own, columns));
             let (sum, ()) = futures::try_join!(summing, writer.push(rows))?;
             copied.sum.merge(&sum);
             if writer.bytes() >= source.backup.part_size.0 {

@@ -31,7 +31,7 @@ pub(in crate::settle) async fn write_early_copies(
     catalog: &mut DatabaseCatalog,
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<(), Fault> {
-    let env = &source.member.env;
+    let env = source.env();
     for entry in &mut catalog.relations {
         let layout = &entry.layout;
         let table = tables
@@ -43,7 +43,7 @@ pub(in crate::settle) async fn write_early_copies(
             continue;
         };
         let step = format!("storing {}", layout.display_name().escape_debug());
-        source.backup.steps.begin(step, 0, 0);
+        source.begin_step(step);
         let identity = RowIdentity::new(layout, source.plugin(), Some(&view.shapes));
         let own = table.clone();
         let late = env.blocking(move || own.open_late_rows()).await?;

@@ -79,10 +79,7 @@ pub(in crate::settle) async fn make_missing_reads(
             spans.push(Box::pin(read_span(reader)));
         }
     }
-    source
-        .backup
-        .steps
-        .begin("reading the large tables that have changed", 0, 0);
+    source.begin_step("reading the large tables that have changed");
     let reading = stream::iter(spans)
         .buffer_unordered(AT_ONCE)
         .try_collect::<()>();
