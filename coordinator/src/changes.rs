@@ -89,14 +89,14 @@ pub(crate) async fn list_changes(
             found.extend(
                 list.transactions
                     .into_iter()
-                    .map(|it| (member.name().clone(), it)),
+                    .map(|transaction| (member.name().clone(), transaction)),
             );
             notes.extend(list.notes);
             kept_until = kept_until.max(list.kept_until);
         }
     }
     // The logs of two chains overlap for a moment.
-    found.sort_by_key(|(member, it)| (Reverse(it.rank()), member.clone()));
+    found.sort_by_key(|(member, transaction)| (Reverse(transaction.rank()), member.clone()));
     found.dedup();
     notes.dedup();
     notes.extend(search.finish()?);
@@ -105,11 +105,11 @@ pub(crate) async fn list_changes(
         transactions: found
             .iter()
             .take(limit as usize)
-            .map(|(member, it)| views::transaction(member, it))
+            .map(|(member, transaction)| views::transaction(member, transaction))
             .collect(),
         buckets: views::buckets(&parsed.scope, &buckets),
         notes,
-        kept_until: kept_until.map(|it| it.to_string()).unwrap_or_default(),
+        kept_until: kept_until.map(|time| time.to_string()).unwrap_or_default(),
         continuation: String::new(),
     })
 }
@@ -155,7 +155,7 @@ pub(crate) async fn show_row(
                         history
                             .versions
                             .into_iter()
-                            .map(|it| (member.name().clone(), it)),
+                            .map(|version| (member.name().clone(), version)),
                     );
                     notes.extend(history.notes);
                     has_table = true;
@@ -177,8 +177,9 @@ pub(crate) async fn show_row(
         return Err(fault);
     }
     notes.dedup();
-    versions.sort_by_key(|(member, (it, _))| (member.clone(), it.summary.commit));
-    versions.dedup_by_key(|(member, (it, _))| (member.clone(), it.summary.commit));
+    versions.sort_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));
+    versions
+        .dedup_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));
     let newest = versions.into_iter().rev().take(limit as usize).rev();
     let view = |(member, (transaction, change))| v1::RowVersion {
         transaction: Some(views::transaction(&member, &transaction)),

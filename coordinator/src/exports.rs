@@ -28,7 +28,7 @@ pub(crate) async fn open(
     let (spec, notes) = export_spec(core, request).await?;
     let database = match &spec.target {
         Target::Databases(names) => names.first(),
-        Target::Tables(names) => names.first().map(|it| &it.database),
+        Target::Tables(names) => names.first().map(|table| &table.database),
         Target::Source => None,
     };
     // Whoever knows this name may read the export.
@@ -60,7 +60,7 @@ pub(crate) async fn read(
     request: v1::ReadExportRequest,
 ) -> Result<v1::ExportChunk, Fault> {
     let term = core.current_term.handle().ok_or_else(no_leader)?.term;
-    let part = Some(request.part.as_str()).filter(|it| !it.is_empty());
+    let part = Some(request.part.as_str()).filter(|part| !part.is_empty());
     let part = part
         .map(|name| ExportPart::read(name, request.table, request.compression))
         .transpose()?;

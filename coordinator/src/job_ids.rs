@@ -74,7 +74,7 @@ mod tests {
     fn two_clusters_that_start_together_give_their_jobs_different_ids() {
         let now = Timestamp::from_millis(1_763_924_880_500);
         let [one, other] =
-            [1, 2].map(|it| JobIds::new(NodeId(1)).next_job(ClusterId([it; 16]), now));
+            [1, 2].map(|byte| JobIds::new(NodeId(1)).next_job(ClusterId([byte; 16]), now));
         assert_ne!(one, other);
     }
 

@@ -130,7 +130,7 @@ fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
         let copy = template
             .copy
             .as_ref()
-            .map(|it| (it.to.collection.as_str(), &it.to.access));
+            .map(|copy| (copy.to.collection.as_str(), &copy.to.access));
         copy.into_iter()
             .chain([(template.collection.as_str(), &template.access)])
     });
@@ -149,8 +149,8 @@ fn as_known(ledger: &Ledger, key: &ClusterKey, text: &str) -> String {
     };
     for (collection, access) in schedules.chain(jobs) {
         let mut others = access.localities.iter();
-        let has_it = collection == address || others.any(|store| store.address == address);
-        if has_it
+        let has_address = collection == address || others.any(|store| store.address == address);
+        if has_address
             && access.sealed.is_some()
             && let Ok((first, more)) = written(key, collection, access)
             && let Some(line) = std::iter::once(first).chain(more).find(leads_there)

@@ -71,7 +71,7 @@ impl ReadKeys {
         let is_copy = template
             .copy
             .as_ref()
-            .is_some_and(|it| it.to.collection == address);
+            .is_some_and(|copy| copy.to.collection == address);
         if template.collection != address && !is_copy {
             return Err(refused(format!(
                 "schedule {id} does not write to {collection}"

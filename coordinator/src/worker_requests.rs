@@ -149,7 +149,7 @@ pub(crate) fn unconnected_member(
                 .source(source)?
                 .members
                 .iter()
-                .find(|it| it.name == *name)?
+                .find(|member| member.name == *name)?
                 .locality
                 .clone(),
         )

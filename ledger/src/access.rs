@@ -111,7 +111,7 @@ impl AccessChange {
     pub(crate) fn names_role(&self, role: Role) -> bool {
         match self {
             Self::Grant(_, grant) | Self::Revoke(_, grant) => grant.role == role,
-            Self::CreateToken { token, .. } => token.grants.iter().any(|it| it.role == role),
+            Self::CreateToken { token, .. } => token.grants.iter().any(|grant| grant.role == role),
             _ => false,
         }
     }

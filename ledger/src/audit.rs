@@ -136,7 +136,11 @@ impl AuditLog {
 impl Ledger {
     /// The audit log, newest first.
     pub fn audit(&self) -> impl Iterator<Item = &Arc<AuditEntry>> {
-        let mut lists = self.audit.0.each_ref().map(|it| it.iter().rev().peekable());
+        let mut lists = self
+            .audit
+            .0
+            .each_ref()
+            .map(|entries| entries.iter().rev().peekable());
         std::iter::from_fn(move || {
             let heads = lists.iter_mut();
             let heads = heads.filter_map(|list| Some((list.peek()?.id, list)));

@@ -154,20 +154,20 @@ impl Catalogue {
             .parent
             .as_ref()
             .filter(|_| !layer.comparisons.is_empty());
-        let parent = parent.and_then(|it| {
+        let parent = parent.and_then(|parent| {
             self.collections
                 .get_mut(&layer.collection)?
-                .get_mut(&it.path)
+                .get_mut(&parent.path)
         });
         for earlier in parent
-            .map(|it| std::mem::take(&mut it.comparisons))
+            .map(|parent| std::mem::take(&mut parent.comparisons))
             .into_iter()
             .flatten()
         {
             let mut own = layer.comparisons.iter_mut();
-            if let Some(own) =
-                own.find(|it| it.member == earlier.member && it.database == earlier.database)
-            {
+            if let Some(own) = own.find(|compared| {
+                compared.member == earlier.member && compared.database == earlier.database
+            }) {
                 own.differed_at = own.differed_at.or(earlier.differed_at);
             }
         }

@@ -61,7 +61,9 @@ impl Job {
     pub fn followed(&self) -> impl Iterator<Item = (u32, &DatabaseName, &FollowedDatabase)> {
         let members = self.follow().into_iter().flat_map(|body| &body.members);
         (0u32..).zip(members).flat_map(|(member, databases)| {
-            databases.iter().map(move |(name, it)| (member, name, it))
+            databases
+                .iter()
+                .map(move |(name, database)| (member, name, database))
         })
     }
 

@@ -43,7 +43,12 @@ fn list_stores(spec: &JobSpec) -> impl Iterator<Item = &str> {
         .map(|to| (to.collection.as_str(), &to.access));
     let collections = std::iter::once((spec.collection(), spec.access())).chain(second);
     collections.flat_map(|(first, access)| {
-        std::iter::once(first).chain(access.localities.iter().map(|it| it.address.as_str()))
+        std::iter::once(first).chain(
+            access
+                .localities
+                .iter()
+                .map(|locality| locality.address.as_str()),
+        )
     })
 }
 

@@ -41,7 +41,7 @@ impl Ledger {
 
     fn visit_secrets(&mut self, mut visitor: impl FnMut(SealPurpose, &mut SealedBytes)) {
         let mut visit = |purpose, sealed: Option<&mut SealedBytes>| {
-            if let Some(sealed) = sealed.filter(|it| !it.as_bytes().is_empty()) {
+            if let Some(sealed) = sealed.filter(|sealed| !sealed.as_bytes().is_empty()) {
                 visitor(purpose, sealed);
             }
         };
@@ -135,7 +135,10 @@ impl Job {
             });
             starts.chain(checkpoints.cloned())
         });
-        let listed = self.backup().into_iter().flat_map(|it| it.list.unwritten());
+        let listed = self
+            .backup()
+            .into_iter()
+            .flat_map(|backup| backup.list.unwritten());
         let listed = listed.flat_map(|entry| [entry.from.clone(), entry.to.clone()]);
         of_spans.chain(listed).filter(|bound| !bound.is_open_end())
     }

@@ -73,7 +73,8 @@ impl MembershipOperator {
             .collect();
         if members.contains(next) {
             // An earlier request lost its response, or was only partly applied.
-            let voter = |it: &v1::Coordinator| it.node == *next && it.voter;
+            let voter =
+                |coordinator: &v1::Coordinator| coordinator.node == *next && coordinator.voter;
             if status.coordinators.iter().any(voter) {
                 *next += 1;
             }

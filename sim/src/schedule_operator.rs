@@ -161,17 +161,22 @@ pub(crate) async fn have_fresh_backups(script: &Script) -> Result<(), Failure> {
     let began = trace::now();
     loop {
         let mut all = surely(|| script.client.list_schedules()).await?.schedules;
-        all.retain(|it| it.state != WAITING);
-        for paused in all.iter().filter(|it| it.status == "PAUSED") {
+        all.retain(|schedule| schedule.state != WAITING);
+        for paused in all.iter().filter(|schedule| schedule.status == "PAUSED") {
             control(script, paused.id, "resume").await?;
         }
         // Full schedules are rarely due.
-        all.retain(|it| it.backup_type == "INCREMENTAL" && !is_later(&it.newest_backup, healed));
+        all.retain(|schedule| {
+            schedule.backup_type == "INCREMENTAL" && !is_later(&schedule.newest_backup, healed)
+        });
         if all.is_empty() {
             return Ok(());
         }
         // Shorten long intervals, because idle time is also expensive to simulate.
-        for seldom in all.iter().filter(|it| it.recurrence != EACH_MINUTE) {
+        for seldom in all
+            .iter()
+            .filter(|schedule| schedule.recurrence != EACH_MINUTE)
+        {
             let request = v1::AlterScheduleRequest {
                 schedule: seldom.id,
                 recurring: Some(EACH_MINUTE.to_owned()),
@@ -207,7 +212,7 @@ pub(crate) fn wait(config: &Config) -> Duration {
 /// Then drops all schedules, so that no new job starts.
 pub(crate) async fn run_each_and_drop(script: &Script) -> Result<(), Failure> {
     let all = surely(|| script.client.list_schedules()).await?.schedules;
-    for schedule in all.iter().filter(|it| it.backup_type == "FULL") {
+    for schedule in all.iter().filter(|schedule| schedule.backup_type == "FULL") {
         if schedule.status == "PAUSED" {
             control(script, schedule.id, "resume").await?;
         }
@@ -248,7 +253,7 @@ async fn begun_after(script: &Script, before: &v1::Schedule) -> Result<u64, Fail
             .progress
             .doing(format!("waiting for a run of schedule {}", before.id));
         let all = surely(|| script.client.list_schedules()).await?.schedules;
-        let now = all.into_iter().find(|it| it.id == before.id);
+        let now = all.into_iter().find(|schedule| schedule.id == before.id);
         match now {
             Some(now) if now.last_job != before.last_job && now.last_job != 0 => {
                 return Ok(now.last_job);

@@ -38,7 +38,7 @@ impl Script {
         self.oracle
             .jobs()
             .into_iter()
-            .filter(|it| it.standby.is_some())
+            .filter(|job| job.standby.is_some())
             .collect()
     }
 
@@ -71,7 +71,7 @@ impl Script {
             .list_keepers()
             .into_iter()
             .filter_map(read_time)
-            .all(|it| it < time)
+            .all(|reached| reached < time)
         {
             self.progress.doing(format!(
                 "the standby is behind: {}",
@@ -87,7 +87,7 @@ impl Script {
             .await?
             .job;
         self.succeed(job, "the promotion").await?;
-        for keeper in self.list_keepers().iter().filter(|it| !is_terminal(it)) {
+        for keeper in self.list_keepers().iter().filter(|job| !is_terminal(job)) {
             self.succeed(keeper.id, "a job of the promoted standby")
                 .await?;
         }

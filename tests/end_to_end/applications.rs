@@ -128,7 +128,9 @@ async fn an_application_migrates_without_an_error_and_comes_back_equal() {
     let log = source.log();
     // An application may ignore an error, or try again.
     let errors = log[logged..].lines();
-    let errors: Vec<_> = errors.filter(|it| it.starts_with("app ERROR")).collect();
+    let errors: Vec<_> = errors
+        .filter(|line| line.starts_with("app ERROR"))
+        .collect();
     assert!(errors.is_empty(), "{errors:#?}");
     let after = count_tables(source);
     assert!(after > before, "the migration has created no table");

@@ -25,8 +25,12 @@ fn everything_is_measured_and_nothing_is_left() {
     let figures = view["figures"].as_array().expect("figures");
     let of = |name: &str| {
         let mut all = figures.iter();
-        let is_it = |figure: &&Value| figure["name"].as_str().is_some_and(|it| it.contains(name));
-        all.find(is_it)
+        let is_match = |figure: &&Value| {
+            figure["name"]
+                .as_str()
+                .is_some_and(|text| text.contains(name))
+        };
+        all.find(is_match)
             .unwrap_or_else(|| panic!("no {name}: {view}"))
     };
     for name in [
@@ -120,7 +124,7 @@ fn following_is_measured_and_nothing_is_left() {
 #[ignore = "long"]
 fn a_standby_is_measured_and_nothing_is_left() {
     let servers = [(); 2].map(|()| Server::start(Options::default()));
-    let [from, to] = servers.each_ref().map(|it| it.dsn("postgres"));
+    let [from, to] = servers.each_ref().map(|server| server.dsn("postgres"));
     let output = run(&[
         "bench",
         "standby",

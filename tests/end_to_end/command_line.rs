@@ -251,7 +251,7 @@ fn find(directory: &std::path::Path, extension: &str) -> Option<std::path::PathB
             find(&path, extension)
         } else {
             path.extension()
-                .is_some_and(|it| it == extension)
+                .is_some_and(|found| found == extension)
                 .then_some(path)
         };
         if found.is_some() {

@@ -165,12 +165,12 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
             "SELECT count(*) FROM orders",
         ];
         Some(cluster.command(&line))
-            .filter(|it| it.code == 0)
-            .and_then(|it| it.json()[0]["count"].as_u64())
+            .filter(|output| output.code == 0)
+            .and_then(|output| output.json()[0]["count"].as_u64())
     };
     let until_count = async |collection: &str, rows| {
         eventually("the rows arrive", || async {
-            count(collection).filter(|it| *it == rows)
+            count(collection).filter(|counted| *counted == rows)
         })
         .await
     };
@@ -247,7 +247,7 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
         Vec::from_iter(
             list_chains(&collection)
                 .iter()
-                .map(|it| it["subdir"].as_str().expect("a name").to_owned()),
+                .map(|chain| chain["subdir"].as_str().expect("a name").to_owned()),
         )
     };
     let backups = |command: &str, more: &[&str]| -> Output {
@@ -265,7 +265,7 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
 
     // A rule with periods to spare keeps the oldest chain too.
     backups("expire", &["--keep-yearly", "5", "--shed"]).assert_ok();
-    assert_eq!(names(), [0, 1, 3].map(|it| all[it].clone()));
+    assert_eq!(names(), [0, 1, 3].map(|index| all[index].clone()));
     assert_eq!(list_chains(&collection)[0]["layers"], 1);
     backups("show", &[&all[0], "--check-files"]).assert_ok();
 
@@ -276,5 +276,5 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
             .contains("nothing was removed")
     );
     backups("remove", &[&all[1], "--yes"]).assert_ok();
-    assert_eq!(names(), [0, 3].map(|it| all[it].clone()));
+    assert_eq!(names(), [0, 3].map(|index| all[index].clone()));
 }

@@ -45,7 +45,7 @@ fn findings(output: &Output, level: &str) -> Vec<String> {
         .flat_map(|member| member["check"]["findings"].as_array().expect("findings"));
     let found = findings.filter(|finding| finding["level"] == level);
     found
-        .map(|it| it["object"].as_str().unwrap_or_default().to_owned())
+        .map(|finding| finding["object"].as_str().unwrap_or_default().to_owned())
         .collect()
 }
 

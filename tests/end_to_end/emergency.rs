@@ -49,7 +49,9 @@ fn new_name(output: &Output) -> &str {
         .stdout
         .lines()
         .find(|line| line.starts_with("restored:"));
-    let (_, name) = line.and_then(|it| it.split_once(" as ")).expect("a name");
+    let (_, name) = line
+        .and_then(|line| line.split_once(" as "))
+        .expect("a name");
     name.split(':').next().unwrap_or_default()
 }
 
@@ -185,7 +187,9 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     server.psql("shop", "DROP TABLE lines; DROP SCHEMA audit CASCADE");
     eventually("incrementals are taken", || async {
         let listed = cluster.client().list_schedules().await.ok()?.schedules;
-        let is_ready = |it: &v1::Schedule| it.backup_type == "INCREMENTAL" && it.status == "ACTIVE";
+        let is_ready = |schedule: &v1::Schedule| {
+            schedule.backup_type == "INCREMENTAL" && schedule.status == "ACTIVE"
+        };
         listed.iter().any(is_ready).then_some(())
     })
     .await;

@@ -225,11 +225,11 @@ async fn an_opened_backup_leaves_nothing_behind_even_if_it_is_killed() {
         fs::read_dir(backup.place.path("tmp"))
             .expect("it exists")
             .flatten()
-            .map(|it| it.path())
+            .map(|entry| entry.path())
     };
     eventually("the rows are gone", || async {
         directories()
-            .all(|it| !it.join("server/data").exists())
+            .all(|directory| !directory.join("server/data").exists())
             .then_some(())
     })
     .await;

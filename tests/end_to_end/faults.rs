@@ -290,7 +290,7 @@ async fn stream_without_end(cluster: &Cluster, address: &str) {
     // Do not read the replies, so that they pile up on the server.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let first = answers.message().await;
-    assert!(first.is_ok_and(|it| it.is_some()), "a welcome");
+    assert!(first.is_ok_and(|message| message.is_some()), "a welcome");
 
     let mut client = WorkerLinkClient::new(connect_over(cluster.node_net(), address));
     let silence = futures::stream::pending::<v1::WorkerMessage>();
@@ -298,13 +298,15 @@ async fn stream_without_end(cluster: &Cluster, address: &str) {
     let mut answers = answers.expect("a stream").into_inner();
     let answer = tokio::time::timeout(STEP_TIMEOUT, answers.message());
     let answer = answer.await.expect("in time").expect("a message");
-    let Some(v1::leader_message::Body::Dismissed(dismissed)) = answer.and_then(|it| it.body) else {
+    let Some(v1::leader_message::Body::Dismissed(dismissed)) =
+        answer.and_then(|message| message.body)
+    else {
         panic!("not dismissed");
     };
     assert!(
         dismissed
             .fault
-            .is_some_and(|it| it.message.contains("hello"))
+            .is_some_and(|fault| fault.message.contains("hello"))
     );
 }
 

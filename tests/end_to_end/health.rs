@@ -36,7 +36,11 @@ async fn health(cluster: &Cluster, code: i32) -> Output {
 /// Returns the problem that mentions `what`.
 fn problem<'a>(health: &'a Value, what: &str) -> Option<&'a Value> {
     let problems = health["problems"].as_array()?;
-    let names = |problem: &&Value| problem["what"].as_str().is_some_and(|it| it.contains(what));
+    let names = |problem: &&Value| {
+        problem["what"]
+            .as_str()
+            .is_some_and(|text| text.contains(what))
+    };
     problems.iter().find(names)
 }
 

@@ -42,10 +42,12 @@ async fn add_channel(cluster: &Cluster, line: &str) {
 async fn until_pending(cluster: &Cluster, is_resolved: bool, channels: &[&str]) {
     eventually(&format!("only {channels:?} are behind"), || async {
         let list = cluster.client().list_channels().await.ok()?;
-        let [it] = list.notifications.as_slice() else {
+        let [notification] = list.notifications.as_slice() else {
             return None;
         };
-        (it.resolved.is_empty() != is_resolved && it.pending_channels == channels).then_some(())
+        (notification.resolved.is_empty() != is_resolved
+            && notification.pending_channels == channels)
+            .then_some(())
     })
     .await;
 }
@@ -152,7 +154,8 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
     assert!(labels["alertname"] == "HoldfastFailed" && labels["key"] == key.as_str());
     eventually("the message is retried under the same id", || async {
         let firing = dead.requests().into_iter();
-        let firing = Vec::from_iter(firing.filter(|it| it.body["type"] == "notification.firing"));
+        let firing =
+            Vec::from_iter(firing.filter(|request| request.body["type"] == "notification.firing"));
         (firing.len() > 1).then(|| assert_eq!(firing[0].id, firing[1].id))
     })
     .await;
@@ -212,7 +215,8 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
     assert_told_once(&hook, &key);
     assert_told_once(&dead, &key);
     assert_eq!(elsewhere.requests().len(), 0);
-    let field = |all: Vec<Value>, name| Vec::from_iter(all.iter().map(|it| it[name].to_string()));
+    let field =
+        |all: Vec<Value>, name| Vec::from_iter(all.iter().map(|body| body[name].to_string()));
     for mut texts in [
         field(mail.mails(), "subject"),
         field(chat.accepted(), "text"),

@@ -92,16 +92,22 @@ fn compare_restores(first_table: Option<&str>) {
     let mut wrong: Vec<String> = Vec::new();
     for database in &databases {
         let ours = differences(&source, &target, &database.name);
-        let unexpected = ours.iter().filter(|it| !database.leaves_out(it));
-        wrong.extend(unexpected.map(|it| format!("{}: {it}", database.name)));
+        let unexpected = ours
+            .iter()
+            .filter(|difference| !database.leaves_out(difference));
+        wrong.extend(unexpected.map(|difference| format!("{}: {difference}", database.name)));
         let unnamed = database.left_out.iter();
-        let unnamed = unnamed.filter(|it| !is_named(&restore.stderr, it));
-        wrong.extend(unnamed.map(|it| format!("{}: {it}: not named", database.name)));
+        let unnamed = unnamed.filter(|object| !is_named(&restore.stderr, object));
+        wrong.extend(unnamed.map(|object| format!("{}: {object}: not named", database.name)));
         if !ours.is_empty() {
             dump_and_restore(&source, &peer, database, "custom");
             let theirs = differences(&source, &peer, &database.name);
-            let worse = ours.iter().filter(|it| !theirs.contains(it));
-            wrong.extend(worse.map(|it| format!("{}: worse than pg_restore: {it}", database.name)));
+            let worse = ours
+                .iter()
+                .filter(|difference| !theirs.contains(difference));
+            wrong.extend(worse.map(|difference| {
+                format!("{}: worse than pg_restore: {difference}", database.name)
+            }));
         }
     }
     assert!(

@@ -541,7 +541,8 @@ async fn a_job_tells_what_it_is_busy_with_and_what_did_not_go_as_usual() {
     let oids = "database app: public.parent: columns of type oid keep their values";
     assert!(text.contains(&format!("note: {oids}")), "{text}");
     let notes = json["notes"].as_array().expect("a list");
-    let is_oids = |note: &&serde_json::Value| note.as_str().is_some_and(|it| it.starts_with(oids));
+    let is_oids =
+        |note: &&serde_json::Value| note.as_str().is_some_and(|text| text.starts_with(oids));
     assert_eq!(notes.iter().filter(is_oids).count(), 1, "{json:#}");
 
     server.psql("app", "DROP OWNED BY gone_role; DROP ROLE gone_role");

@@ -44,7 +44,7 @@ fn passphrase_file(cluster: &Cluster, name: &str) -> String {
 async fn schedule(cluster: &Cluster, label: &str, backup_type: &str) -> v1::Schedule {
     eventually("the schedule is listed", || async {
         let mut all = cluster.client().list_schedules().await.ok()?.schedules;
-        all.retain(|it| it.label == label && it.backup_type == backup_type);
+        all.retain(|schedule| schedule.label == label && schedule.backup_type == backup_type);
         all.pop()
     })
     .await

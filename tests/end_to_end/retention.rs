@@ -103,7 +103,11 @@ async fn the_leader_is_killed_while_chains_are_removed() {
     cluster.coordinators[leader].kill();
     let done = cluster.succeeded(job).await;
     cluster.coordinators[leader].restart();
-    let removed: Vec<&str> = done.expired.iter().map(|it| it.subdir.as_str()).collect();
+    let removed: Vec<&str> = done
+        .expired
+        .iter()
+        .map(|chain| chain.subdir.as_str())
+        .collect();
     assert_eq!(removed, [before[0].as_str(), &before[1]]);
     assert_eq!(listed(&home), [before[2].as_str()]);
     // None of their objects remains in either store.

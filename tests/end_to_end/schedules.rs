@@ -318,19 +318,19 @@ async fn what_a_schedule_cannot_be_is_refused_by_name() {
     let bank = ScheduledBank::start().await;
     type Change = fn(&mut v1::CreateScheduleRequest);
     let cases: [(Change, &str); 6] = [
-        (|it| it.source = "nowhere".into(), "nowhere"),
-        (|it| it.recurring = "0 0 * *".into(), "4 fields"),
+        (|request| request.source = "nowhere".into(), "nowhere"),
+        (|request| request.recurring = "0 0 * *".into(), "4 fields"),
         (
-            |it| it.full_backup = "* * * * *".into(),
+            |request| request.full_backup = "* * * * *".into(),
             "leaves no time for incrementals",
         ),
-        (|it| it.first_run = "soon".into(), "soon"),
+        (|request| request.first_run = "soon".into(), "soon"),
         (
-            |it| it.on_execution_failure = "hope".into(),
+            |request| request.on_execution_failure = "hope".into(),
             "on_execution_failure",
         ),
         // Text that is not a URI may still contain a secret, so the error does not repeat it.
-        (|it| it.into = "nonsense".into(), "not a URI"),
+        (|request| request.into = "nonsense".into(), "not a URI"),
     ];
     for (change, text) in cases {
         let mut request = bank.request();

@@ -88,7 +88,7 @@ impl StandbyPair {
     fn start_as(&self, name: &str, verb: &str, options: &[&str]) -> Process {
         let directory = &self.source.directory;
         let to = self.spare.dsn_as("keeper", "shop");
-        let [from, state] = ["c", name].map(|it| directory.path(it));
+        let [from, state] = ["c", name].map(|name| directory.path(name));
         let words = [
             "standby",
             verb,
@@ -210,7 +210,7 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
             &format!("BEGIN READ WRITE; SET ROLE {role}; {write}"),
         );
         assert!(
-            written.is_err_and(|it| it.contains("permission denied")),
+            written.is_err_and(|error| error.contains("permission denied")),
             "{role}: {write}"
         );
     }
@@ -362,7 +362,7 @@ async fn an_interrupted_promotion_is_completed_only_with_its_own_state() {
     drop(keeper);
     let insert =
         "WITH new AS (INSERT INTO orders DEFAULT VALUES) SELECT 'after:' || txid_current()";
-    let [first, second] = [insert; 2].map(|it| shop.source.sql(it));
+    let [first, second] = [insert; 2].map(|sql| shop.source.sql(sql));
     shop.name_point("last");
 
     let promoter = shop.start("promote", &["--as-of", &second]);

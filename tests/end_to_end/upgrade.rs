@@ -85,7 +85,7 @@ impl UpgradedCluster {
         eventually("the first full is there", || async {
             let listed = cluster.client().list_schedules().await.ok()?;
             let mut schedules = listed.schedules.iter();
-            let found = schedules.find(|it| it.id == schedule)?;
+            let found = schedules.find(|candidate| candidate.id == schedule)?;
             (found.status == "ACTIVE").then_some(())
         })
         .await;
@@ -324,7 +324,7 @@ async fn a_followed_chain_continues() {
     let before = std::env::var_os("HOLDFAST_RELEASED_BIN").map_or(today.clone(), PathBuf::from);
     if ["0.1.0", "0.2.0"]
         .iter()
-        .any(|it| read_version(&before).contains(it))
+        .any(|release| read_version(&before).contains(release))
     {
         // These have no complete points.
         return;

@@ -20,7 +20,7 @@ fn the_last_backup_of_an_excluded_table_stays_and_that_of_a_dropped_one_goes() {
     assert_ends(&shop.backups("expire", &KEEP_ONE), 0, reason);
     assert_eq!(
         list_chains(&shop.first),
-        [1, 3].map(|it| chains[it].clone())
+        [1, 3].map(|index| chains[index].clone())
     );
     assert_ends(&shop.backups("remove", &[&chains[1]]), 0, reason);
 

@@ -92,7 +92,8 @@ impl ShopCollection {
 pub(crate) fn list_chains(collection: &str) -> Vec<String> {
     let listed = run(&["backups", "list", collection, "--local", "--json"]).json();
     let chains = listed["chains"].as_array().into_iter().flatten();
-    let mut names = Vec::from_iter(chains.filter_map(|it| it["subdir"].as_str().map(String::from)));
+    let mut names =
+        Vec::from_iter(chains.filter_map(|chain| chain["subdir"].as_str().map(String::from)));
     names.sort();
     names
 }

@@ -103,7 +103,7 @@ impl ShopServer {
             let packed = self
                 .packed_segments()
                 .into_iter()
-                .map(|it| (it.database, it.id));
+                .map(|segment| (segment.database, segment.id));
             let later = own.chain(packed).filter(|(_, id)| id.until > now);
             BTreeSet::from_iter(later.map(|(database, _)| database)).len() >= databases
         };
@@ -116,7 +116,7 @@ impl ShopServer {
     fn packed_segments(&self) -> Vec<StoredSegment> {
         let packs = self.files("c", ".pack").into_iter().flat_map(std::fs::read);
         packs
-            .flat_map(|it| decode_pack(&it.into()))
+            .flat_map(|bytes| decode_pack(&bytes.into()))
             .flatten()
             .collect()
     }

@@ -81,10 +81,14 @@ pub(super) async fn run(
     let figures: Vec<FigureView> = figures.collect();
     context.output.result(&figures, || {
         let mut table = Table::new(&["figure", "plaintext, ms", "TLS, ms", "ratio"]);
-        for it in &figures {
-            let numbers = [it.plaintext_ms, it.tls_ms, it.tls_against_plaintext];
+        for figure in &figures {
+            let numbers = [
+                figure.plaintext_ms,
+                figure.tls_ms,
+                figure.tls_against_plaintext,
+            ];
             let [plaintext, tls, ratio] = numbers.map(|number| format!("{number:.3}"));
-            table.row([it.figure.to_owned(), plaintext, tls, ratio]);
+            table.row([figure.figure.to_owned(), plaintext, tls, ratio]);
         }
         table.to_string()
     });

@@ -68,7 +68,14 @@ impl GuardedConnector {
         // A proxy would carry the request, and any password in it, off this machine.
         let is_local = url.host_str().is_some_and(is_loopback_host);
         let builder = self.builder(true, Policy::none());
-        let client = builder.and_then(|it| if is_local { it.no_proxy() } else { it }.build());
+        let client = builder.and_then(|builder| {
+            if is_local {
+                builder.no_proxy()
+            } else {
+                builder
+            }
+            .build()
+        });
         let client = client.map_err(|error| {
             let message = format!("the HTTP client cannot be created: {error}");
             Fault::precondition(message)
@@ -239,7 +246,8 @@ mod tests {
     #[test]
     fn a_name_keeps_only_its_allowed_addresses() {
         let policy = AddressPolicy::default();
-        let [refused, allowed] = ["[fe80::1]:0", "10.0.0.1:0"].map(|it| it.parse().expect(it));
+        let [refused, allowed] =
+            ["[fe80::1]:0", "10.0.0.1:0"].map(|address| address.parse().expect(address));
         let kept = keep_allowed(&policy, vec![refused, allowed]);
         assert_eq!(kept, Ok(vec![allowed]));
         keep_allowed(&policy, vec![refused]).expect_err("no address is left");

@@ -193,7 +193,9 @@ impl ClusterKey {
     ) -> Option<(Key, Zeroizing<Vec<u8>>)> {
         let keys = self.keys();
         let label = label(purpose);
-        let open = |key: &Key| (key.open(&label, sealed.as_bytes())).map(|it| (key.clone(), it));
+        let open = |key: &Key| {
+            (key.open(&label, sealed.as_bytes())).map(|plaintext| (key.clone(), plaintext))
+        };
         keys.all().find_map(open)
     }
 

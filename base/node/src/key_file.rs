@@ -189,7 +189,7 @@ impl KeyFile {
                 [] => Some(()),
                 [digits] => key(digits).map(|key| keys.push((KeyState::Current, key))),
                 [state, digits] => {
-                    (KeyState::named(state).zip(key(digits))).map(|it| keys.push(it))
+                    (KeyState::named(state).zip(key(digits))).map(|entry| keys.push(entry))
                 }
                 ["cluster", digits, "revision", revision] if last_line.is_none() => {
                     let values = bytes_of(digits).zip(revision.parse::<u32>().ok());
@@ -389,7 +389,10 @@ mod tests {
         let check = |file: &KeyFile, revision, expected: &[(KeyState, &String)]| {
             let stored = KeyFile::parse(&file.text()).expect("a file");
             assert_eq!(&stored, file);
-            let expected: Vec<_> = expected.iter().map(|it| (it.0, it.1.clone())).collect();
+            let expected: Vec<_> = expected
+                .iter()
+                .map(|(state, key)| (*state, key.clone()))
+                .collect();
             assert_eq!((stored.revision(), stored.keys()), (revision, expected));
             assert_eq!(stored.cluster, first().cluster);
             assert!(stored.text().starts_with("# production\n# 2026\n"));

@@ -27,7 +27,7 @@ impl FromStr for AlertRule {
                 .trim()
                 .parse()
                 .ok()
-                .filter(|it| *it < 100)
+                .filter(|percent| *percent < 100)
                 .map(Self::Percent),
             None => text.trim().parse().ok().map(Self::Rows),
         };

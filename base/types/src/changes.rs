@@ -229,8 +229,8 @@ impl TransactionSummary {
     #[must_use]
     pub fn total(&self) -> RowCounts {
         let counts = self.tables.values();
-        counts.fold(RowCounts::default(), |sum, it| {
-            sum.zip(*it, u64::saturating_add)
+        counts.fold(RowCounts::default(), |sum, table| {
+            sum.zip(*table, u64::saturating_add)
         })
     }
 

@@ -41,7 +41,7 @@ impl ExportPart {
             );
         }
         let archives = [ArchiveFormat::Custom, ArchiveFormat::Directory]
-            .map(|it| Self::Archive(it, compression));
+            .map(|format| Self::Archive(format, compression));
         let mut all = archives.into_iter().chain([
             Self::Roles,
             Self::Definitions,

@@ -27,7 +27,7 @@ pub fn is_active(name: &str) -> bool {
     cfg!(debug_assertions)
         && ACTIVE
             .get()
-            .is_some_and(|active| active.split(',').any(|it| it == name))
+            .is_some_and(|active| active.split(',').any(|point| point == name))
 }
 
 #[cfg(test)]

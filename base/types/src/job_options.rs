@@ -498,7 +498,9 @@ impl ExclusionPatterns {
     /// Returns whether a database is excluded.
     #[must_use]
     pub fn has_database(&self, database: &str) -> bool {
-        self.databases.iter().any(|it| it.matches(&[database]))
+        self.databases
+            .iter()
+            .any(|pattern| pattern.matches(&[database]))
     }
 
     /// Returns whether a schema is excluded, ignoring database patterns.

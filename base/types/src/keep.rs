@@ -72,7 +72,7 @@ impl Calendar {
     }
 
     fn and(self, other: Self) -> Self {
-        let allows_shedding = |it: Self| it.sheds || it.is_empty();
+        let allows_shedding = |rule: Self| rule.sheds || rule.is_empty();
         Self {
             periods: std::array::from_fn(|rule| self.periods[rule].max(other.periods[rule])),
             sheds: (self.sheds || other.sheds) && allows_shedding(self) && allows_shedding(other),

@@ -291,7 +291,9 @@ mod tests {
     }
 
     fn run(start: u64, segments: &[(u64, u64, u64)]) -> Vec<(u64, u64, u64)> {
-        let ids = segments.iter().map(|it| segment(it.0, it.1, it.2));
+        let ids = segments
+            .iter()
+            .map(|&(start, end, until)| segment(start, end, until));
         let run = SegmentId::run_from(start, ids.collect()).into_iter();
         run.map(|id| (id.start, id.end, id.until.as_micros()))
             .collect()

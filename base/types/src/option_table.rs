@@ -289,7 +289,9 @@ enum Field {
 impl JobOption {
     /// The options that a kind of job accepts.
     pub fn of(job: JobKind) -> impl Iterator<Item = &'static Self> {
-        Self::ALL.iter().filter(move |it| it.jobs.contains(&job))
+        Self::ALL
+            .iter()
+            .filter(move |option| option.jobs.contains(&job))
     }
 
     /// The options that manifests record.
@@ -341,13 +343,14 @@ impl JobOption {
             Field::Globals(scope) => (options.globals == scope).then(|| self.switched()),
             Field::Patterns(field) => return std::mem::take(field(options)),
             Field::Duration(field) => field(options).map(Millis::in_words),
-            Field::Text(field) => Some(std::mem::take(field(options))).filter(|it| !it.is_empty()),
+            Field::Text(field) => {
+                Some(std::mem::take(field(options))).filter(|text| !text.is_empty())
+            }
             Field::Percent(field) => field(options).map(|share| format!("{share}%")),
             Field::Number(field) => field(options).map(|number| number.to_string()),
             Field::Alert => options.alert_rows.map(|rule| rule.to_string()),
-            Field::Condition => {
-                Some(std::mem::take(&mut options.condition)).filter(|it| !it.is_empty())
-            }
+            Field::Condition => Some(std::mem::take(&mut options.condition))
+                .filter(|condition| !condition.is_empty()),
         })
     }
 
@@ -395,7 +398,7 @@ impl JobOption {
             Field::Number(field) => *field(options) = parse_number(single()?)?,
             Field::Alert => {
                 options.alert_rows = Some(single()?)
-                    .filter(|it| !it.is_empty())
+                    .filter(|rule| !rule.is_empty())
                     .map(str::parse)
                     .transpose()?
             }
@@ -426,7 +429,7 @@ impl JobOptions {
         let mut copy = self.clone();
         let all = JobOption::ALL
             .iter()
-            .map(move |it| (it, it.take(&mut copy)));
+            .map(move |option| (option, option.take(&mut copy)));
         all.filter(|(_, values)| !values.is_empty())
     }
 

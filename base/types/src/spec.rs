@@ -493,12 +493,14 @@ impl JobSpec {
 
     /// Returns the keys of all chains that the job opens.
     pub fn chain_keys(&self) -> impl Iterator<Item = &ChainKey> {
-        let next = self.job_options().and_then(|it| it.next_full.as_ref());
+        let next = self
+            .job_options()
+            .and_then(|options| options.next_full.as_ref());
         let next = next.and_then(|full| full.key.as_ref());
         let later = self
             .job_options()
             .into_iter()
-            .flat_map(|it| &it.later_chains);
+            .flat_map(|options| &options.later_chains);
         let later = later.filter_map(|chain| chain.key.as_ref());
         self.encryption().into_iter().chain(next).chain(later)
     }
@@ -510,7 +512,7 @@ impl JobSpec {
                 let next = spec.job_options.next_full.as_mut();
                 vec![
                     spec.encryption.as_mut(),
-                    next.and_then(|it| it.key.as_mut()),
+                    next.and_then(|full| full.key.as_mut()),
                 ]
             }
             Self::Restore(spec) => {

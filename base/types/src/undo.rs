@@ -53,7 +53,7 @@ impl FromStr for OnConflict {
         let found = Self::ALL
             .into_iter()
             .chain([Self::Merge])
-            .find(|it| it.as_str().eq_ignore_ascii_case(text));
+            .find(|choice| choice.as_str().eq_ignore_ascii_case(text));
         found.ok_or_else(|| {
             let message = format!(
                 "\"{}\" is not a way to treat conflicts",

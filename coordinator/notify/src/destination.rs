@@ -150,7 +150,12 @@ impl fmt::Display for Destination {
             write!(f, ":{port}")?;
         }
         if let Protocol::Mail(account) = &self.protocol {
-            let to = Vec::from_iter(account.to.iter().map(|it| it.email.to_string()));
+            let to = Vec::from_iter(
+                account
+                    .to
+                    .iter()
+                    .map(|recipient| recipient.email.to_string()),
+            );
             write!(f, " to {}", to.join(", "))?;
         }
         Ok(())
@@ -362,12 +367,14 @@ mod tests {
     fn addresses_and_authorities_are_checked() {
         type Change = fn(&mut ChannelSettings);
         let changes: [Change; 6] = [
-            |it| it.mail_to.clear(),
-            |it| it.mail_to = vec![it.mail_from.clone(); MAX_RECIPIENTS + 1],
-            |it| it.mail_to[0].push_str("\r\nBcc: eve@example.com"),
-            |it| it.mail_from = "\"a\r\nBcc: eve@example.com\" <a@example.com>".to_owned(),
-            |it| it.mail_from = "ann".to_owned(),
-            |it| it.ca_certificates = "not PEM".to_owned(),
+            |settings| settings.mail_to.clear(),
+            |settings| settings.mail_to = vec![settings.mail_from.clone(); MAX_RECIPIENTS + 1],
+            |settings| settings.mail_to[0].push_str("\r\nBcc: eve@example.com"),
+            |settings| {
+                settings.mail_from = "\"a\r\nBcc: eve@example.com\" <a@example.com>".to_owned()
+            },
+            |settings| settings.mail_from = "ann".to_owned(),
+            |settings| settings.ca_certificates = "not PEM".to_owned(),
         ];
         for change in changes {
             let mut settings = settings(Mail, "smtp://h", "");

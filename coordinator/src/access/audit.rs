@@ -85,7 +85,8 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
     let (entries, used_tokens) = {
         let mut pending = core.access.pending.lock();
         let all = std::mem::take(&mut pending.entries).into_iter();
-        let (due, later): (Vec<_>, _) = all.partition(|it| with_strangers || !is_stranger(it));
+        let (due, later): (Vec<_>, _) =
+            all.partition(|entry| with_strangers || !is_stranger(entry));
         pending.entries = later;
         (due, std::mem::take(&mut pending.used_tokens))
     };
@@ -210,7 +211,10 @@ pub(crate) fn list(
     });
     let has_more = entries.len() > limit;
     entries.truncate(limit);
-    let next = entries.last().filter(|_| has_more).map_or(0, |it| it.id);
+    let next = entries
+        .last()
+        .filter(|_| has_more)
+        .map_or(0, |last| last.id);
     Ok(v1::ListAuditResponse { entries, next })
 }
 

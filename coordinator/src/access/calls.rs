@@ -32,107 +32,116 @@ const ADMIN: &[Role] = &[Role::Admin];
 impl ControlApi for Guard {
     async fn submit_backup(
         &self,
-        it: v1::SubmitBackupRequest,
+        request: v1::SubmitBackupRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        let (need, layer) = match &it.layer {
+        let (need, layer) = match &request.layer {
             Some(Layer::Compact(_)) => (Stores(OPERATOR), "compaction"),
-            Some(Layer::Full(_)) => (Source(OPERATOR, it.source.clone()), "full"),
-            _ => (Source(OPERATOR, it.source.clone()), "incremental"),
+            Some(Layer::Full(_)) => (Source(OPERATOR, request.source.clone()), "full"),
+            _ => (Source(OPERATOR, request.source.clone()), "incremental"),
         };
-        let rule = Rule::change("SubmitBackup", need).stores(&it.into, &it.more_into);
-        let rule = rule.keys(&it.encryption).with("layer", layer);
-        let rule = rule.target(&it.target);
-        self.submit(rule, self.inner.submit_backup(it)).await
+        let rule = Rule::change("SubmitBackup", need).stores(&request.into, &request.more_into);
+        let rule = rule.keys(&request.encryption).with("layer", layer);
+        let rule = rule.target(&request.target);
+        self.submit(rule, self.inner.submit_backup(request)).await
     }
 
     async fn submit_restore(
         &self,
-        it: v1::SubmitRestoreRequest,
+        request: v1::SubmitRestoreRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        let rule = restoring(Rule::change("SubmitRestore", Stores(RESTORER)), &it);
-        self.submit(rule, self.inner.submit_restore(it)).await
+        let rule = restoring(Rule::change("SubmitRestore", Stores(RESTORER)), &request);
+        self.submit(rule, self.inner.submit_restore(request)).await
     }
 
     async fn check_restore(
         &self,
-        it: v1::SubmitRestoreRequest,
+        request: v1::SubmitRestoreRequest,
     ) -> Result<v1::CheckRestoreResponse, Fault> {
-        let rule = restoring(Rule::read("CheckRestore", Stores(RESTORER)), &it);
-        self.run(rule, self.inner.check_restore(it)).await
+        let rule = restoring(Rule::read("CheckRestore", Stores(RESTORER)), &request);
+        self.run(rule, self.inner.check_restore(request)).await
     }
 
     async fn submit_verify(
         &self,
-        it: v1::SubmitVerifyRequest,
+        request: v1::SubmitVerifyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        let rule = Rule::change("SubmitVerify", Stores(EITHER)).stores(&it.from, &it.more_from);
-        let rule = rule.keys(&it.encryption).with("chain", &it.subdir);
-        self.submit(rule, self.inner.submit_verify(it)).await
+        let rule =
+            Rule::change("SubmitVerify", Stores(EITHER)).stores(&request.from, &request.more_from);
+        let rule = rule
+            .keys(&request.encryption)
+            .with("chain", &request.subdir);
+        self.submit(rule, self.inner.submit_verify(request)).await
     }
 
-    async fn create_point(&self, it: v1::CreatePointRequest) -> Result<v1::NamedPoints, Fault> {
-        let rule = if it.collection.is_empty() {
-            Rule::change("CreatePoint", Source(OPERATOR, it.source.clone()))
+    async fn create_point(
+        &self,
+        request: v1::CreatePointRequest,
+    ) -> Result<v1::NamedPoints, Fault> {
+        let rule = if request.collection.is_empty() {
+            Rule::change("CreatePoint", Source(OPERATOR, request.source.clone()))
         } else {
             Rule::change("CreatePoint", Stores(OPERATOR))
-                .stores(&it.collection, &it.more_collections)
+                .stores(&request.collection, &request.more_collections)
         };
-        let rule = rule.keys(&it.encryption).with("point", &it.name);
-        self.outside_ledger(rule, self.inner.create_point(it)).await
+        let rule = rule.keys(&request.encryption).with("point", &request.name);
+        self.outside_ledger(rule, self.inner.create_point(request))
+            .await
     }
 
-    async fn list_points(&self, it: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
-        let rule = Rule::read("ListPoints", Stores(EITHER)).stores(&it.collection, &[]);
-        self.run(rule, self.inner.list_points(it)).await
+    async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
+        let rule = Rule::read("ListPoints", Stores(EITHER)).stores(&request.collection, &[]);
+        self.run(rule, self.inner.list_points(request)).await
     }
 
     async fn list_changes(
         &self,
-        it: v1::ListChangesRequest,
+        request: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
         // A condition shows which values the rows have.
-        let roles = if it.condition.is_empty() {
+        let roles = if request.condition.is_empty() {
             EITHER
         } else {
             RESTORER
         };
-        let rule = Rule::read("ListChanges", Stores(roles)).scope(&it.scope);
-        self.run(rule, self.inner.list_changes(it)).await
+        let rule = Rule::read("ListChanges", Stores(roles)).scope(&request.scope);
+        self.run(rule, self.inner.list_changes(request)).await
     }
 
-    async fn show_row(&self, it: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
-        let rule = Rule::read("ShowRow", Stores(RESTORER)).scope(&it.scope);
-        self.run(rule, self.inner.show_row(it)).await
+    async fn show_row(&self, request: v1::ShowRowRequest) -> Result<v1::ShowRowResponse, Fault> {
+        let rule = Rule::read("ShowRow", Stores(RESTORER)).scope(&request.scope);
+        self.run(rule, self.inner.show_row(request)).await
     }
 
-    async fn plan_undo(&self, it: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
-        let rule = Rule::read("PlanUndo", Stores(RESTORER)).undo(&it);
-        self.run(rule, self.inner.plan_undo(it)).await
+    async fn plan_undo(&self, request: v1::UndoRequest) -> Result<v1::UndoPlan, Fault> {
+        let rule = Rule::read("PlanUndo", Stores(RESTORER)).undo(&request);
+        self.run(rule, self.inner.plan_undo(request)).await
     }
 
     // `call::check_undo_into` checks the source that is written.
-    async fn submit_undo(&self, it: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
-        let rule = Rule::change("SubmitUndo", Stores(UNDOER)).undo(&it);
-        self.submit(rule, self.inner.submit_undo(it)).await
+    async fn submit_undo(&self, request: v1::UndoRequest) -> Result<v1::SubmitJobResponse, Fault> {
+        let rule = Rule::change("SubmitUndo", Stores(UNDOER)).undo(&request);
+        self.submit(rule, self.inner.submit_undo(request)).await
     }
 
     async fn create_standby(
         &self,
-        it: v1::CreateStandbyRequest,
+        request: v1::CreateStandbyRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        let restore = it.restore.clone().unwrap_or_default();
+        let restore = request.restore.clone().unwrap_or_default();
         let rule = restoring(Rule::change("CreateStandby", Stores(RESTORER)), &restore);
-        let rule = rule.with("delay", &it.delay).with("reader", &it.reader);
-        self.submit(rule, self.inner.create_standby(it)).await
+        let rule = rule
+            .with("delay", &request.delay)
+            .with("reader", &request.reader);
+        self.submit(rule, self.inner.create_standby(request)).await
     }
 
     // `call::check_promotion_on` checks the source that is written.
     async fn promote_standby(
         &self,
-        it: v1::SubmitRestoreRequest,
+        request: v1::SubmitRestoreRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        let rule = restoring(Rule::change("PromoteStandby", Stores(PROMOTER)), &it);
-        self.submit(rule, self.inner.promote_standby(it)).await
+        let rule = restoring(Rule::change("PromoteStandby", Stores(PROMOTER)), &request);
+        self.submit(rule, self.inner.promote_standby(request)).await
     }
 
     async fn prepare_cutover(
@@ -145,58 +154,71 @@ impl ControlApi for Guard {
 
     async fn expire_backups(
         &self,
-        it: v1::ExpireBackupsRequest,
+        request: v1::ExpireBackupsRequest,
     ) -> Result<v1::ExpireBackupsResponse, Fault> {
-        let rule = unless_dry(it.dry_run, "ExpireBackups", Stores(ADMIN))
-            .stores(&it.collection, &it.more_collections)
-            .keys(&it.encryption)
-            .with("older_than", &it.older_than)
-            .with("keep_fulls", it.keep_fulls)
-            .with("chain", &it.chain)
-            .calendar(it.keep_calendar);
-        let (answer, rights) = self.run_for(rule, self.inner.expire_backups(it)).await?;
+        let rule = unless_dry(request.dry_run, "ExpireBackups", Stores(ADMIN))
+            .stores(&request.collection, &request.more_collections)
+            .keys(&request.encryption)
+            .with("older_than", &request.older_than)
+            .with("keep_fulls", request.keep_fulls)
+            .with("chain", &request.chain)
+            .calendar(request.keep_calendar);
+        let (answer, rights) = self
+            .run_for(rule, self.inner.expire_backups(request))
+            .await?;
         self.check_repeated(&rights, answer.job, answer.existed)
             .await?;
         Ok(answer)
     }
 
-    async fn pin_backup(&self, it: v1::PinBackupRequest) -> Result<v1::PinBackupResponse, Fault> {
-        let rule = Rule::change("PinBackup", Stores(if it.unpin { ADMIN } else { OPERATOR }))
-            .stores(&it.collection, &[]);
+    async fn pin_backup(
+        &self,
+        request: v1::PinBackupRequest,
+    ) -> Result<v1::PinBackupResponse, Fault> {
+        let rule = Rule::change(
+            "PinBackup",
+            Stores(if request.unpin { ADMIN } else { OPERATOR }),
+        )
+        .stores(&request.collection, &[]);
         let rule = rule
-            .with("chain", &it.chain)
-            .with("unpin", it.unpin)
-            .with("reason", &it.reason);
-        self.outside_ledger(rule, self.inner.pin_backup(it)).await
+            .with("chain", &request.chain)
+            .with("unpin", request.unpin)
+            .with("reason", &request.reason);
+        self.outside_ledger(rule, self.inner.pin_backup(request))
+            .await
     }
 
     // Whoever may read the second collection can then read the backups of the first.
-    async fn submit_copy(&self, it: v1::SubmitCopyRequest) -> Result<v1::SubmitJobResponse, Fault> {
+    async fn submit_copy(
+        &self,
+        request: v1::SubmitCopyRequest,
+    ) -> Result<v1::SubmitJobResponse, Fault> {
         let rule = Rule::change("SubmitCopy", Stores(ADMIN))
-            .stores(&it.from, &it.more_from)
-            .stores(&it.to, &it.more_to);
+            .stores(&request.from, &request.more_from)
+            .stores(&request.to, &request.more_to);
         let rule = rule
-            .with("chains", it.chains.join(","))
-            .with("merge_localities", it.merge_localities);
-        self.submit(rule, self.inner.submit_copy(it)).await
+            .with("chains", request.chains.join(","))
+            .with("merge_localities", request.merge_localities);
+        self.submit(rule, self.inner.submit_copy(request)).await
     }
 
     // It changes nothing, but is audited like a restore.
     async fn open_export(
         &self,
-        it: v1::OpenExportRequest,
+        request: v1::OpenExportRequest,
     ) -> Result<v1::OpenExportResponse, Fault> {
         let rule = Rule::change("OpenExport", Stores(RESTORER))
-            .stores(&it.from, &it.more_from)
-            .keys(&it.encryption);
-        let rule = rule.target(&it.target).with("as_of", &it.as_of);
-        self.outside_ledger(rule, self.inner.open_export(it)).await
+            .stores(&request.from, &request.more_from)
+            .keys(&request.encryption);
+        let rule = rule.target(&request.target).with("as_of", &request.as_of);
+        self.outside_ledger(rule, self.inner.open_export(request))
+            .await
     }
 
-    async fn read_export(&self, it: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
+    async fn read_export(&self, request: v1::ReadExportRequest) -> Result<v1::ExportChunk, Fault> {
         self.run(
             Rule::read("ReadExport", Stores(RESTORER)),
-            self.inner.read_export(it),
+            self.inner.read_export(request),
         )
         .await
     }
@@ -206,10 +228,10 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.get_job(job)).await
     }
 
-    async fn list_jobs(&self, it: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
+    async fn list_jobs(&self, request: v1::ListJobsRequest) -> Result<v1::ListJobsResponse, Fault> {
         // The list applies `call::visible_jobs` itself.
         let rule = Rule::read("ListJobs", AnyRole);
-        self.run(rule, self.inner.list_jobs(it)).await
+        self.run(rule, self.inner.list_jobs(request)).await
     }
 
     async fn watch_job(&self, job: u64) -> Result<JobStream, Fault> {
@@ -231,23 +253,26 @@ impl ControlApi for Guard {
 
     async fn control_job(
         &self,
-        it: v1::ControlJobRequest,
+        request: v1::ControlJobRequest,
     ) -> Result<v1::ControlJobResponse, Fault> {
-        let rule = Rule::change("ControlJob", ControlJob(it.job));
-        let rule = rule.with("job", it.job).with("verb", &it.verb);
-        self.run(rule, self.inner.control_job(it)).await
+        let rule = Rule::change("ControlJob", ControlJob(request.job));
+        let rule = rule.with("job", request.job).with("verb", &request.verb);
+        self.run(rule, self.inner.control_job(request)).await
     }
 
     // A member's address decides which server the workers connect to, with their own files and
     // identity. So even an admin of the source may not change it.
-    async fn register_source(&self, it: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
-        let rule = of_source("RegisterSource", &it);
-        self.run(rule, self.inner.register_source(it)).await
+    async fn register_source(
+        &self,
+        request: v1::RegisterSourceRequest,
+    ) -> Result<v1::Source, Fault> {
+        let rule = of_source("RegisterSource", &request);
+        self.run(rule, self.inner.register_source(request)).await
     }
 
-    async fn update_source(&self, it: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
-        let rule = of_source("UpdateSource", &it);
-        self.run(rule, self.inner.update_source(it)).await
+    async fn update_source(&self, request: v1::RegisterSourceRequest) -> Result<v1::Source, Fault> {
+        let rule = of_source("UpdateSource", &request);
+        self.run(rule, self.inner.update_source(request)).await
     }
 
     async fn drop_source(&self, name: &str) -> Result<(), Fault> {
@@ -264,20 +289,25 @@ impl ControlApi for Guard {
 
     async fn check_source(
         &self,
-        it: v1::CheckSourceRequest,
+        request: v1::CheckSourceRequest,
     ) -> Result<v1::CheckSourceResponse, Fault> {
-        let need = match it.proposed {
+        let need = match request.proposed {
             Some(_) => ClusterAdmin,
-            None => Source(EITHER, it.name.clone()),
+            None => Source(EITHER, request.name.clone()),
         };
         let rule = Rule::read("CheckSource", need);
-        self.run(rule, self.inner.check_source(it)).await
+        self.run(rule, self.inner.check_source(request)).await
     }
 
-    async fn put_connection(&self, it: v1::PutConnectionRequest) -> Result<v1::Connection, Fault> {
-        let rule = Rule::change("PutConnection", ClusterAdmin).stores(&it.uri, &[]);
-        let rule = rule.with("name", &it.name).with("alter", it.alter);
-        self.run(rule, self.inner.put_connection(it)).await
+    async fn put_connection(
+        &self,
+        request: v1::PutConnectionRequest,
+    ) -> Result<v1::Connection, Fault> {
+        let rule = Rule::change("PutConnection", ClusterAdmin).stores(&request.uri, &[]);
+        let rule = rule
+            .with("name", &request.name)
+            .with("alter", request.alter);
+        self.run(rule, self.inner.put_connection(request)).await
     }
 
     async fn drop_connection(&self, name: &str) -> Result<(), Fault> {
@@ -308,73 +338,79 @@ impl ControlApi for Guard {
 
     async fn check_connection(
         &self,
-        it: v1::CheckConnectionRequest,
+        request: v1::CheckConnectionRequest,
     ) -> Result<v1::CheckConnectionResponse, Fault> {
-        let rule = Rule::read("CheckConnection", ClusterAdmin).stores(&it.uri, &[]);
-        self.run(rule, self.inner.check_connection(it)).await
+        let rule = Rule::read("CheckConnection", ClusterAdmin).stores(&request.uri, &[]);
+        self.run(rule, self.inner.check_connection(request)).await
     }
 
     async fn check_residency(
         &self,
-        it: v1::CheckResidencyRequest,
+        request: v1::CheckResidencyRequest,
     ) -> Result<v1::CheckResidencyResponse, Fault> {
-        let rule = Rule::read("CheckResidency", Stores(EITHER)).stores(None, &it.collections);
-        let rule = rule.keys(&it.encryption);
-        self.run(rule, self.inner.check_residency(it)).await
+        let rule = Rule::read("CheckResidency", Stores(EITHER)).stores(None, &request.collections);
+        let rule = rule.keys(&request.encryption);
+        self.run(rule, self.inner.check_residency(request)).await
     }
 
     async fn list_backups(
         &self,
-        it: v1::ListBackupsRequest,
+        request: v1::ListBackupsRequest,
     ) -> Result<v1::ListBackupsResponse, Fault> {
-        let rule = Rule::read("ListBackups", Stores(EITHER)).stores(&it.collection, &[]);
-        self.run(rule, self.inner.list_backups(it)).await
+        let rule = Rule::read("ListBackups", Stores(EITHER)).stores(&request.collection, &[]);
+        self.run(rule, self.inner.list_backups(request)).await
     }
 
     async fn show_backup(
         &self,
-        it: v1::ShowBackupRequest,
+        request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowBackupResponse, Fault> {
-        let rule = showing(Rule::read("ShowBackup", Stores(EITHER)), &it);
-        self.run(rule, self.inner.show_backup(it)).await
+        let rule = showing(Rule::read("ShowBackup", Stores(EITHER)), &request);
+        self.run(rule, self.inner.show_backup(request)).await
     }
 
     async fn show_definitions(
         &self,
-        it: v1::ShowBackupRequest,
+        request: v1::ShowBackupRequest,
     ) -> Result<v1::ShowDefinitionsResponse, Fault> {
-        let rule = showing(Rule::read("ShowDefinitions", Stores(RESTORER)), &it);
-        self.run(rule, self.inner.show_definitions(it)).await
+        let rule = showing(Rule::read("ShowDefinitions", Stores(RESTORER)), &request);
+        self.run(rule, self.inner.show_definitions(request)).await
     }
 
-    async fn show_keys(&self, it: v1::ShowKeysRequest) -> Result<v1::ChainKeys, Fault> {
-        let rule = Rule::read("ShowKeys", Stores(EITHER)).stores(&it.collection, &[]);
-        self.run(rule, self.inner.show_keys(it)).await
+    async fn show_keys(&self, request: v1::ShowKeysRequest) -> Result<v1::ChainKeys, Fault> {
+        let rule = Rule::read("ShowKeys", Stores(EITHER)).stores(&request.collection, &[]);
+        self.run(rule, self.inner.show_keys(request)).await
     }
 
     async fn change_keys(
         &self,
-        it: v1::ChangeKeysRequest,
+        request: v1::ChangeKeysRequest,
     ) -> Result<v1::ChangeKeysResponse, Fault> {
-        let rule = Rule::change("ChangeKeys", Stores(ADMIN)).stores(&it.collection, &[]);
-        let rule = rule.keys(&it.old).keys(&it.add).with("chain", &it.subdir);
-        let rule = rule.with("dropped", it.drop.len());
-        self.outside_ledger(rule, self.inner.change_keys(it)).await
+        let rule = Rule::change("ChangeKeys", Stores(ADMIN)).stores(&request.collection, &[]);
+        let rule = rule
+            .keys(&request.old)
+            .keys(&request.add)
+            .with("chain", &request.subdir);
+        let rule = rule.with("dropped", request.drop.len());
+        self.outside_ledger(rule, self.inner.change_keys(request))
+            .await
     }
 
-    async fn drop_hold(&self, it: v1::DropHoldRequest) -> Result<v1::DropHoldResponse, Fault> {
-        let rule = Rule::change("DropHold", DropHold(it.hold));
-        let rule = rule.with("hold", it.hold).with("force", it.force);
-        self.run(rule, self.inner.drop_hold(it)).await
+    async fn drop_hold(&self, request: v1::DropHoldRequest) -> Result<v1::DropHoldResponse, Fault> {
+        let rule = Rule::change("DropHold", DropHold(request.hold));
+        let rule = rule.with("hold", request.hold).with("force", request.force);
+        self.run(rule, self.inner.drop_hold(request)).await
     }
 
     async fn create_schedule(
         &self,
-        it: v1::CreateScheduleRequest,
+        request: v1::CreateScheduleRequest,
     ) -> Result<v1::CreateScheduleResponse, Fault> {
-        let rule = of_new_schedule(&it);
-        let label = it.label.clone();
-        let (answer, rights) = self.run_for(rule, self.inner.create_schedule(it)).await?;
+        let rule = of_new_schedule(&request);
+        let label = request.label.clone();
+        let (answer, rights) = self
+            .run_for(rule, self.inner.create_schedule(request))
+            .await?;
         // Otherwise the caller would believe in backups that nobody takes.
         let is_hidden = self.core().replica.read(|ledger| {
             let mut namesakes = ledger
@@ -391,23 +427,25 @@ impl ControlApi for Guard {
 
     async fn alter_schedule(
         &self,
-        it: v1::AlterScheduleRequest,
+        request: v1::AlterScheduleRequest,
     ) -> Result<v1::ListSchedulesResponse, Fault> {
-        let rule = of_schedule_change(&it);
-        self.run(rule, self.inner.alter_schedule(it)).await
+        let rule = of_schedule_change(&request);
+        self.run(rule, self.inner.alter_schedule(request)).await
     }
 
     async fn control_schedule(
         &self,
-        it: v1::ControlScheduleRequest,
+        request: v1::ControlScheduleRequest,
     ) -> Result<v1::ControlScheduleResponse, Fault> {
-        let need = match it.verb.as_str() {
-            "pause" | "resume" | "run" | "test" => RunSchedule(it.schedule),
-            _ => ChangeSchedule(it.schedule),
+        let need = match request.verb.as_str() {
+            "pause" | "resume" | "run" | "test" => RunSchedule(request.schedule),
+            _ => ChangeSchedule(request.schedule),
         };
         let rule = Rule::change("ControlSchedule", need);
-        let rule = rule.with("schedule", it.schedule).with("verb", &it.verb);
-        self.run(rule, self.inner.control_schedule(it)).await
+        let rule = rule
+            .with("schedule", request.schedule)
+            .with("verb", &request.verb);
+        self.run(rule, self.inner.control_schedule(request)).await
     }
 
     async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
@@ -420,11 +458,13 @@ impl ControlApi for Guard {
 
     async fn put_channel(
         &self,
-        it: v1::PutChannelRequest,
+        request: v1::PutChannelRequest,
     ) -> Result<v1::NotificationChannel, Fault> {
-        let rule = Rule::change("PutChannel", ClusterAdmin).about(&it.source);
-        let rule = rule.with("name", &it.name).with("replace", it.replace);
-        self.run(rule, self.inner.put_channel(it)).await
+        let rule = Rule::change("PutChannel", ClusterAdmin).about(&request.source);
+        let rule = rule
+            .with("name", &request.name)
+            .with("replace", request.replace);
+        self.run(rule, self.inner.put_channel(request)).await
     }
 
     async fn drop_channel(&self, name: &str) -> Result<(), Fault> {
@@ -442,15 +482,17 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.test_channel(name)).await
     }
 
-    async fn put_user(&self, it: v1::PutUserRequest) -> Result<v1::User, Fault> {
-        let need = if it.alter {
-            OwnPassword(it.name.clone())
+    async fn put_user(&self, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
+        let need = if request.alter {
+            OwnPassword(request.name.clone())
         } else {
             ClusterAdmin
         };
         let rule = Rule::change("PutUser", need);
-        let rule = rule.with("user", &it.name).with("alter", it.alter);
-        let user = self.run(rule, self.inner.put_user(it)).await?;
+        let rule = rule
+            .with("user", &request.name)
+            .with("alter", request.alter);
+        let user = self.run(rule, self.inner.put_user(request)).await?;
         // A session survives the change of password that it made itself.
         if let Subject::Password(name, since) = &mut self.session.lock().subject
             && name.as_str() == user.name
@@ -469,39 +511,39 @@ impl ControlApi for Guard {
     async fn list_users(&self) -> Result<v1::ListUsersResponse, Fault> {
         let rule = Rule::read("ListUsers", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_users()).await?;
-        (list.users).retain(|it| rights.is_admin() || rights.is_user(&it.name));
+        (list.users).retain(|user| rights.is_admin() || rights.is_user(&user.name));
         Ok(list)
     }
 
-    async fn grant_role(&self, it: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
-        let rule = of_role("GrantRole", &it);
-        self.run(rule, self.inner.grant_role(it)).await
+    async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        let rule = of_role("GrantRole", &request);
+        self.run(rule, self.inner.grant_role(request)).await
     }
 
-    async fn revoke_role(&self, it: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
-        let rule = of_role("RevokeRole", &it);
-        self.run(rule, self.inner.revoke_role(it)).await
+    async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
+        let rule = of_role("RevokeRole", &request);
+        self.run(rule, self.inner.revoke_role(request)).await
     }
 
     async fn list_grants(
         &self,
-        it: v1::ListGrantsRequest,
+        request: v1::ListGrantsRequest,
     ) -> Result<v1::ListGrantsResponse, Fault> {
         let rule = Rule::read("ListGrants", Nothing);
-        let (mut list, rights) = self.run_for(rule, self.inner.list_grants(it)).await?;
-        (list.grants).retain(|it| rights.is_admin() || rights.is_user(&it.user));
+        let (mut list, rights) = self.run_for(rule, self.inner.list_grants(request)).await?;
+        (list.grants).retain(|grant| rights.is_admin() || rights.is_user(&grant.user));
         Ok(list)
     }
 
-    async fn create_token(&self, it: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
-        let roles = it
+    async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::NewToken, Fault> {
+        let roles = request
             .roles
             .iter()
             .map(|role| format!("{}@{}", role.role, role.source));
         let roles = Vec::from_iter(roles.map(|role| role.trim_end_matches('@').to_owned()));
-        let rule = Rule::change("CreateToken", ClusterAdmin).with("name", &it.name);
+        let rule = Rule::change("CreateToken", ClusterAdmin).with("name", &request.name);
         let rule = rule.with("roles", roles.join(","));
-        self.run(rule, self.inner.create_token(it)).await
+        self.run(rule, self.inner.create_token(request)).await
     }
 
     async fn list_tokens(&self) -> Result<v1::ListTokensResponse, Fault> {
@@ -520,9 +562,9 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.revoke_token(name)).await
     }
 
-    async fn login(&self, it: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
+    async fn login(&self, request: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
         let rule = Rule::change("Login", Nothing);
-        self.run(rule, self.inner.login(it)).await
+        self.run(rule, self.inner.login(request)).await
     }
 
     async fn who_am_i(&self) -> Result<v1::Caller, Fault> {
@@ -530,14 +572,17 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.who_am_i()).await
     }
 
-    async fn allow_store(&self, it: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
-        let rule = of_store("AllowStore", &it);
-        self.run(rule, self.inner.allow_store(it)).await
+    async fn allow_store(&self, store: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
+        let rule = of_store("AllowStore", &store);
+        self.run(rule, self.inner.allow_store(store)).await
     }
 
-    async fn disallow_store(&self, it: v1::AllowedStore) -> Result<v1::AllowStoreResponse, Fault> {
-        let rule = of_store("DisallowStore", &it);
-        self.run(rule, self.inner.disallow_store(it)).await
+    async fn disallow_store(
+        &self,
+        store: v1::AllowedStore,
+    ) -> Result<v1::AllowStoreResponse, Fault> {
+        let rule = of_store("DisallowStore", &store);
+        self.run(rule, self.inner.disallow_store(store)).await
     }
 
     async fn list_allowed_stores(&self) -> Result<v1::ListAllowedStoresResponse, Fault> {
@@ -547,9 +592,12 @@ impl ControlApi for Guard {
         Ok(list)
     }
 
-    async fn list_audit(&self, it: v1::ListAuditRequest) -> Result<v1::ListAuditResponse, Fault> {
+    async fn list_audit(
+        &self,
+        request: v1::ListAuditRequest,
+    ) -> Result<v1::ListAuditResponse, Fault> {
         let rule = Rule::read("ListAudit", ClusterAdmin);
-        self.run(rule, self.inner.list_audit(it)).await
+        self.run(rule, self.inner.list_audit(request)).await
     }
 
     async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
@@ -565,7 +613,7 @@ impl ControlApi for Guard {
             status
                 .foreign_slots
                 .retain(|slot| rights.sees(&slot.source));
-            (status.notification_channels).retain(|it| rights.sees(&it.source));
+            (status.notification_channels).retain(|channel| rights.sees(&channel.source));
             (status.jobs_running, status.jobs_paused) = self.count_jobs(&rights);
         }
         Ok(status)
@@ -573,28 +621,32 @@ impl ControlApi for Guard {
 
     async fn init_cluster(
         &self,
-        it: v1::InitClusterRequest,
+        request: v1::InitClusterRequest,
     ) -> Result<v1::InitClusterResponse, Fault> {
         let rule = Rule::change("InitCluster", ClusterAdmin).founding();
-        let rule = rule.with("secure", it.secure);
-        self.run(rule, self.inner.init_cluster(it)).await
+        let rule = rule.with("secure", request.secure);
+        self.run(rule, self.inner.init_cluster(request)).await
     }
 
-    async fn add_member(&self, it: v1::AddMemberRequest) -> Result<v1::MembersResponse, Fault> {
-        let rule = Rule::change("AddMember", ClusterAdmin).with("node", it.node);
+    async fn add_member(
+        &self,
+        request: v1::AddMemberRequest,
+    ) -> Result<v1::MembersResponse, Fault> {
+        let rule = Rule::change("AddMember", ClusterAdmin).with("node", request.node);
         let rule = rule
-            .with("address", &it.address)
-            .with("replace", it.replace);
-        self.outside_ledger(rule, self.inner.add_member(it)).await
+            .with("address", &request.address)
+            .with("replace", request.replace);
+        self.outside_ledger(rule, self.inner.add_member(request))
+            .await
     }
 
     async fn remove_member(
         &self,
-        it: v1::RemoveMemberRequest,
+        request: v1::RemoveMemberRequest,
     ) -> Result<v1::MembersResponse, Fault> {
         let rule = Rule::change("RemoveMember", ClusterAdmin);
-        let rule = rule.with("node", it.node).with("force", it.force);
-        self.outside_ledger(rule, self.inner.remove_member(it))
+        let rule = rule.with("node", request.node).with("force", request.force);
+        self.outside_ledger(rule, self.inner.remove_member(request))
             .await
     }
 
@@ -611,20 +663,24 @@ impl ControlApi for Guard {
 
     async fn list_trends(
         &self,
-        it: v1::ListTrendsRequest,
+        request: v1::ListTrendsRequest,
     ) -> Result<v1::ListTrendsResponse, Fault> {
-        let rule = Rule::read("ListTrends", Source(&[Role::Viewer], it.source.clone()));
-        self.run(rule, self.inner.list_trends(it)).await
+        let rule = Rule::read(
+            "ListTrends",
+            Source(&[Role::Viewer], request.source.clone()),
+        );
+        self.run(rule, self.inner.list_trends(request)).await
     }
 
     async fn acknowledge_warning(
         &self,
-        it: v1::Acknowledgement,
+        request: v1::Acknowledgement,
     ) -> Result<v1::Acknowledgement, Fault> {
-        let rule = Rule::change("AcknowledgeWarning", ClusterAdmin).with("warning", &it.warning);
+        let rule =
+            Rule::change("AcknowledgeWarning", ClusterAdmin).with("warning", &request.warning);
         self.run(
-            rule.with("until", &it.until),
-            self.inner.acknowledge_warning(it),
+            rule.with("until", &request.until),
+            self.inner.acknowledge_warning(request),
         )
         .await
     }

@@ -156,7 +156,7 @@ async fn issue(
         digest: Digest::of(secret.as_bytes()),
         grants,
         user,
-        created_by: call::current().map_or(Principal::Root, |it| it.rights.principal.clone()),
+        created_by: call::current().map_or(Principal::Root, |call| call.rights.principal.clone()),
         created_at: now,
         expires_at: now.plus(lifetime),
         last_used: None,
@@ -209,7 +209,9 @@ pub(crate) fn who_am_i(core: &Core) -> v1::Caller {
         }
     };
     let expires = match &subject {
-        Subject::Token(digest) => core.replica.read(|it| Some(it.token(digest)?.expires_at)),
+        Subject::Token(digest) => core
+            .replica
+            .read(|ledger| Some(ledger.token(digest)?.expires_at)),
         _ => None,
     };
     v1::Caller {

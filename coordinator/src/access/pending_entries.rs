@@ -18,8 +18,11 @@ impl Pending {
             AuditResult::Failed | AuditResult::Denied => 64,
             AuditResult::Unauthenticated => 16,
         };
-        let alike = self.entries.iter().filter(|it| it.result == entry.result);
-        if alike.count() >= bound && !self.entries.iter().any(|it| is_same(it, &entry)) {
+        let alike = self
+            .entries
+            .iter()
+            .filter(|pending| pending.result == entry.result);
+        if alike.count() >= bound && !self.entries.iter().any(|pending| is_same(pending, &entry)) {
             entry = AuditEntry {
                 at: entry.at,
                 action: "Other".to_owned(),
@@ -29,7 +32,11 @@ impl Pending {
                 ..AuditEntry::default()
             };
         }
-        match self.entries.iter_mut().find(|it| is_same(it, &entry)) {
+        match self
+            .entries
+            .iter_mut()
+            .find(|pending| is_same(pending, &entry))
+        {
             Some(same) => same.count = same.count.saturating_add(entry.count),
             None => self.entries.push(entry),
         }

@@ -161,7 +161,7 @@ pub(super) fn check(
     for uri in uris {
         let place = ComparableUri::read(uri);
         let is_in = |allowed: &[ComparableUri]| {
-            (place.as_ref()).is_some_and(|place| allowed.iter().any(|it| it.covers(place)))
+            (place.as_ref()).is_some_and(|place| allowed.iter().any(|prefix| prefix.covers(place)))
         };
         if !(is_in(&allowed) || is_bare_address(uri) && is_in(&addresses)) {
             let needed = format!("an admin to allow {} for the source", redact_uri(uri));
@@ -182,7 +182,7 @@ fn is_bare_address(uri: &str) -> bool {
 /// Whether an allowed store leads through this connection.
 pub(super) fn uses_connection(store: &AllowedStore, name: &str) -> bool {
     ComparableUri::read(&store.prefix)
-        .is_some_and(|it| it.scheme == "external" && it.authority == name)
+        .is_some_and(|prefix| prefix.scheme == "external" && prefix.authority == name)
 }
 
 /// A URI without its credentials, for errors and the audit log.

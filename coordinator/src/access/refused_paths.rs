@@ -28,14 +28,17 @@ pub(super) async fn list(core: &Core) -> Vec<v1::RefusedPath> {
     let env = core.env.clone();
     let node = core.config.raft.node.0;
     let checking = core.env.blocking(move || {
-        let is_refused =
-            |it: &NamedPath| (env.paths.check_confined(&*env.disk, &it.path, it.usage)).is_err();
+        let is_refused = |named_path: &NamedPath| {
+            (env.paths
+                .check_confined(&*env.disk, &named_path.path, named_path.usage))
+            .is_err()
+        };
         let refused = named.into_iter().filter(is_refused);
-        let views = refused.map(|it| v1::RefusedPath {
-            used_by: it.used_by,
-            path: it.path,
+        let views = refused.map(|named_path| v1::RefusedPath {
+            used_by: named_path.used_by,
+            path: named_path.path,
             node,
-            flag: it.usage.flag().to_owned(),
+            flag: named_path.usage.flag().to_owned(),
         });
         Vec::from_iter(views)
     });

@@ -16,68 +16,80 @@ pub(super) fn unless_dry(is_dry_run: bool, action: &'static str, need: NeededRig
 }
 
 /// Without `into_source`, `call::check_restore_into` checks the source that the backup names.
-pub(super) fn restoring(rule: Rule, it: &v1::SubmitRestoreRequest) -> Rule {
-    rule.stores(&it.from, &it.more_from)
-        .keys(&it.encryption)
-        .restoring_into(&it.into_source)
-        .with("chain", &it.subdir)
-        .with("as_of", &it.as_of)
-        .with("into_db", &it.into_db)
-        .with("new_db_name", &it.new_db_name)
-        .target(&it.target)
+pub(super) fn restoring(rule: Rule, request: &v1::SubmitRestoreRequest) -> Rule {
+    rule.stores(&request.from, &request.more_from)
+        .keys(&request.encryption)
+        .restoring_into(&request.into_source)
+        .with("chain", &request.subdir)
+        .with("as_of", &request.as_of)
+        .with("into_db", &request.into_db)
+        .with("new_db_name", &request.new_db_name)
+        .target(&request.target)
 }
 
-pub(super) fn showing(rule: Rule, it: &v1::ShowBackupRequest) -> Rule {
-    (rule.stores(&it.collection, &it.more_collections)).keys(&it.encryption)
+pub(super) fn showing(rule: Rule, request: &v1::ShowBackupRequest) -> Rule {
+    (rule.stores(&request.collection, &request.more_collections)).keys(&request.encryption)
 }
 
 /// Addresses stay out of the audit log: one may hold a password by mistake.
-pub(super) fn of_source(action: &'static str, it: &v1::RegisterSourceRequest) -> Rule {
-    let members = Vec::from_iter(it.members.iter().map(|member| member.name.as_str()));
-    let rule = Rule::change(action, ClusterAdmin).about(&it.name);
+pub(super) fn of_source(action: &'static str, request: &v1::RegisterSourceRequest) -> Rule {
+    let members = Vec::from_iter(request.members.iter().map(|member| member.name.as_str()));
+    let rule = Rule::change(action, ClusterAdmin).about(&request.name);
     rule.with("members", members.join(","))
 }
 
-pub(super) fn of_role(action: &'static str, it: &v1::RoleRequest) -> Rule {
-    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
-    rule.with("user", &it.user).with("role", &it.role)
+pub(super) fn of_role(action: &'static str, request: &v1::RoleRequest) -> Rule {
+    let rule = Rule::change(action, ClusterAdmin).about(&request.source);
+    rule.with("user", &request.user).with("role", &request.role)
 }
 
-pub(super) fn of_store(action: &'static str, it: &v1::AllowedStore) -> Rule {
-    let rule = Rule::change(action, ClusterAdmin).about(&it.source);
-    rule.with("prefix", prefix::normalize(&it.prefix).unwrap_or_default())
-}
-
-pub(super) fn of_new_schedule(it: &v1::CreateScheduleRequest) -> Rule {
-    unless_dry(
-        it.dry_run,
-        "CreateSchedule",
-        Source(&[Role::Operator], it.source.clone()),
+pub(super) fn of_store(action: &'static str, store: &v1::AllowedStore) -> Rule {
+    let rule = Rule::change(action, ClusterAdmin).about(&store.source);
+    rule.with(
+        "prefix",
+        prefix::normalize(&store.prefix).unwrap_or_default(),
     )
-    .stores(&it.into, &it.more_into)
-    .keys(&it.encryption)
-    .removing_backups(!it.keep.is_empty() || it.keep_fulls > 0)
-    .calendar(it.keep_calendar)
-    .copy(it.copy.as_ref())
-    .with("label", &it.label)
-    .with("keep", &it.keep)
-    .with("keep_fulls", it.keep_fulls)
-    .with("take_up_backups", it.take_up_backups)
-    .target(&it.target)
-    .restore_test(Some(&it.restore_test), Some(&it.restore_test_into))
 }
 
-pub(super) fn of_schedule_change(it: &v1::AlterScheduleRequest) -> Rule {
-    Rule::change("AlterSchedule", ChangeSchedule(it.schedule))
-        .stores(&it.into, &it.more_into)
-        .keys(&it.encryption)
-        .removing_backups(it.keep.is_some() || it.keep_fulls.is_some())
-        .calendar(it.keep_calendar)
-        .copy(it.copy.as_ref())
-        .with("schedule", it.schedule)
-        .with("keys", it.encryption.is_some())
-        .with("recurring", it.recurring.as_deref().unwrap_or_default())
-        .with("keep", it.keep.as_deref().unwrap_or_default())
-        .with("keep_fulls", it.keep_fulls.unwrap_or_default())
-        .restore_test(it.restore_test.as_ref(), it.restore_test_into.as_ref())
+pub(super) fn of_new_schedule(request: &v1::CreateScheduleRequest) -> Rule {
+    unless_dry(
+        request.dry_run,
+        "CreateSchedule",
+        Source(&[Role::Operator], request.source.clone()),
+    )
+    .stores(&request.into, &request.more_into)
+    .keys(&request.encryption)
+    .removing_backups(!request.keep.is_empty() || request.keep_fulls > 0)
+    .calendar(request.keep_calendar)
+    .copy(request.copy.as_ref())
+    .with("label", &request.label)
+    .with("keep", &request.keep)
+    .with("keep_fulls", request.keep_fulls)
+    .with("take_up_backups", request.take_up_backups)
+    .target(&request.target)
+    .restore_test(
+        Some(&request.restore_test),
+        Some(&request.restore_test_into),
+    )
+}
+
+pub(super) fn of_schedule_change(request: &v1::AlterScheduleRequest) -> Rule {
+    Rule::change("AlterSchedule", ChangeSchedule(request.schedule))
+        .stores(&request.into, &request.more_into)
+        .keys(&request.encryption)
+        .removing_backups(request.keep.is_some() || request.keep_fulls.is_some())
+        .calendar(request.keep_calendar)
+        .copy(request.copy.as_ref())
+        .with("schedule", request.schedule)
+        .with("keys", request.encryption.is_some())
+        .with(
+            "recurring",
+            request.recurring.as_deref().unwrap_or_default(),
+        )
+        .with("keep", request.keep.as_deref().unwrap_or_default())
+        .with("keep_fulls", request.keep_fulls.unwrap_or_default())
+        .restore_test(
+            request.restore_test.as_ref(),
+            request.restore_test_into.as_ref(),
+        )
 }

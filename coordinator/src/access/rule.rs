@@ -116,7 +116,10 @@ impl Rule {
     /// Adds the stores and the retention of a schedule's second collection.
     pub(super) fn copy(mut self, options: Option<&v1::CopyOptions>) -> Self {
         let Some(copy) = options else { return self };
-        let to = copy.to.as_ref().filter(|it| !it.is_empty());
+        let to = copy
+            .to
+            .as_ref()
+            .filter(|destination| !destination.is_empty());
         self.copies_backups = to.is_some() || copy.merge_localities == Some(true);
         self.stores(to, &copy.more_to)
             .removing_backups(
@@ -224,7 +227,7 @@ impl Rule {
                 &ledger.schedule(ScheduleId(*id))?.template.source
             }
             NeededRight::DropHold(hold) => &ledger.hold(HoldId(*hold))?.source,
-            _ => return Some(self.about.clone()).filter(|it| !it.is_empty()),
+            _ => return Some(self.about.clone()).filter(|source| !source.is_empty()),
         };
         Some(source.to_string())
     }
@@ -318,7 +321,7 @@ impl Rule {
                 let mut tokens = ledger.tokens();
                 let token = tokens.find(|token| token.name.as_str() == name);
                 (
-                    name.is_empty() || token.is_some_and(|it| rights.owns(&it.principal())),
+                    name.is_empty() || token.is_some_and(|token| rights.owns(&token.principal())),
                     "the role admin on the cluster, unless the token is your own",
                 )
             }
@@ -327,7 +330,9 @@ impl Rule {
             return Err(rights.denied(needed));
         }
         if let Some(id) = self.keys_of {
-            let source = ledger.schedule(id).map(|it| it.template.source.as_str());
+            let source = ledger
+                .schedule(id)
+                .map(|schedule| schedule.template.source.as_str());
             if !rights.has(Role::Admin, source) {
                 return Err(
                     rights.denied("the role admin on the schedule's source, to use its keys")

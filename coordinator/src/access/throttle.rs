@@ -89,7 +89,7 @@ impl Throttle {
         let current = self.get(&key, now);
         if self.0.len() >= MAX_RECORDS && !self.0.contains_key(&key) {
             let records = self.0.iter();
-            let oldest = records.min_by_key(|(_, it)| (it.has_logged_in, it.used));
+            let oldest = records.min_by_key(|(_, record)| (record.has_logged_in, record.used));
             if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
                 self.0.remove(&oldest);
             }

@@ -145,8 +145,10 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     };
     let held = ledger.holds();
     let held = held.filter(|hold| hold.chain.is_some() && hold.releasing.is_none());
-    let unchained = ledger.schedules().filter(|it| it.keeps_no_hold());
-    let unchained = BTreeSet::from_iter(unchained.map(|it| &it.template.collection));
+    let unchained = ledger
+        .schedules()
+        .filter(|schedule| schedule.keeps_no_hold());
+    let unchained = BTreeSet::from_iter(unchained.map(|schedule| &schedule.template.collection));
     held.filter(|hold| {
         ledger.job(hold.job).is_some_and(has_failed) || is_replaced(ledger, hold, &unchained)
     })
@@ -158,7 +160,7 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
 /// same objects. Its follower does not count, because a schedule's options decide.
 fn is_replaced(ledger: &Ledger, hold: &HoldRecord, collections: &BTreeSet<&String>) -> bool {
     let chain = hold.chain.as_ref();
-    let Some(chain) = chain.filter(|it| collections.contains(&it.collection)) else {
+    let Some(chain) = chain.filter(|chain| collections.contains(&chain.collection)) else {
         return false;
     };
     let catalogue = ledger.catalogue();
@@ -168,20 +170,29 @@ fn is_replaced(ledger: &Ledger, hold: &HoldRecord, collections: &BTreeSet<&Strin
     let mut schedules = ledger.schedules();
     let is_used = ledger
         .job(hold.job)
-        .is_some_and(|it| !it.state().is_terminal())
-        || schedules.any(|it| it.template.collection == chain.collection && !it.keeps_no_hold());
+        .is_some_and(|job| !job.state().is_terminal())
+        || schedules.any(|schedule| {
+            schedule.template.collection == chain.collection && !schedule.keeps_no_hold()
+        });
     let mut layers = catalogue.of_collection(&chain.collection);
     !is_used
-        && layers.any(|it| {
-            it.source == hold.source && it.target == last.target && it.path.full > last.path.full
+        && layers.any(|layer| {
+            layer.source == hold.source
+                && layer.target == last.target
+                && layer.path.full > last.path.full
         })
 }
 
 /// Returns the sources that have schedules, none of which keeps a hold.
 fn list_unchained_sources(ledger: &Ledger) -> BTreeSet<&SourceName> {
-    let unchained = ledger.schedules().filter(|it| it.keeps_no_hold());
-    let mut sources = BTreeSet::from_iter(unchained.map(|it| &it.template.source));
-    for chained in ledger.schedules().filter(|it| !it.keeps_no_hold()) {
+    let unchained = ledger
+        .schedules()
+        .filter(|schedule| schedule.keeps_no_hold());
+    let mut sources = BTreeSet::from_iter(unchained.map(|schedule| &schedule.template.source));
+    for chained in ledger
+        .schedules()
+        .filter(|schedule| !schedule.keeps_no_hold())
+    {
         sources.remove(&chained.template.source);
     }
     sources
@@ -191,12 +202,12 @@ fn list_unchained_sources(ledger: &Ledger) -> BTreeSet<&SourceName> {
 /// of the backed-up data has no hold.
 fn was_there(ledger: &Ledger, hold: &HoldRecord, member: &MemberName) -> bool {
     let chain = hold.chain.as_ref();
-    let layer = chain.and_then(|it| ledger.catalogue().layer(&it.collection, &it.layer));
+    let layer = chain.and_then(|chain| ledger.catalogue().layer(&chain.collection, &chain.layer));
     let Some(job) = layer.and_then(|layer| ledger.job(layer.job)) else {
         return false;
     };
     let members = (0u32..).zip(job.spec().members());
-    let mut own = members.filter(|(_, it)| it.name == *member);
+    let mut own = members.filter(|(_, candidate)| candidate.name == *member);
     own.any(|(index, _)| job.settled(index).is_some())
 }
 

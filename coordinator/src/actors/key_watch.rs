@@ -50,8 +50,9 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
     // The processes come first: whatever they sealed before they said this is in the ledger then.
     let (processes, tasks) = processes(core, term);
     let key = core.config.cluster_key.clone();
-    let own = processes.first().map(|it| &it.file);
-    let is_alike = |report: &v1::ClusterKeys| report.processes.first().map(|it| &it.file) == own;
+    let own = processes.first().map(|process| &process.file);
+    let is_alike =
+        |report: &v1::ClusterKeys| report.processes.first().map(|process| &process.file) == own;
     let before = term.cluster_keys();
     // Once a cluster with one key is found in order, nothing can come to need another.
     let is_settled = key.file().keys().len() == 1
@@ -71,7 +72,7 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
     let (needs, pairs) = core.env.blocking(move || scan(&ledger, &key, tasks)).await;
     let took = core.env.clock.monotonic().saturating_sub(began);
     let is_lost = |need: &v1::KeyNeed| need.key.is_empty();
-    if needs.iter().any(is_lost) && !before.is_some_and(|it| it.needs.iter().any(is_lost)) {
+    if needs.iter().any(is_lost) && !before.is_some_and(|report| report.needs.iter().any(is_lost)) {
         tracing::error!(
             file = core.config.cluster_key.origin(),
             "the key file lacks a cluster key that is still needed: see `holdfast cluster-key status`"
@@ -91,7 +92,7 @@ fn processes(core: &Core, term: &LeaderTerm) -> (Vec<v1::ProcessKeys>, Vec<v1::T
     let mut processes = coordinator_keys(core);
     let mut tasks = Vec::new();
     let workers: Vec<_> =
-        (core.replica).read(|it| it.workers().map(|worker| worker.id.clone()).collect());
+        (core.replica).read(|ledger| ledger.workers().map(|worker| worker.id.clone()).collect());
     for worker in workers {
         let (file, own_tasks) = term.sessions.keys_of(&worker);
         tasks.extend(own_tasks);

@@ -270,7 +270,7 @@ impl DueRun {
     fn version(&self, number: usize) -> Option<u32> {
         match number.checked_sub(1) {
             None => Some(self.record.keys_version),
-            Some(at) => self.record.former_keys.get(at).map(|it| it.version),
+            Some(at) => self.record.former_keys.get(at).map(|former| former.version),
         }
     }
 

@@ -26,7 +26,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
                 );
                 (!days.is_empty()).then_some(Action::RecordTrends { days })
             });
-            if let Some(action) = action.filter(|it| core.replica.decodes(it.level()))
+            if let Some(action) = action.filter(|action| core.replica.decodes(action.level()))
                 && let Err(fault) = core.replica.make(action).await
             {
                 tracing::debug!(%fault, "the daily figures are not recorded yet");

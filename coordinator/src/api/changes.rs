@@ -20,7 +20,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.list_changes(it).await },
+            |mut client, request| async move { client.list_changes(request).await },
         );
         if let Some(answer) = forwarding.await {
             return answer;
@@ -43,7 +43,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.show_row(it).await },
+            |mut client, request| async move { client.show_row(request).await },
         );
         if let Some(answer) = forwarding.await {
             return answer;
@@ -67,7 +67,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.plan_undo(it).await },
+            |mut client, request| async move { client.plan_undo(request).await },
         );
         if let Some(answer) = forwarding.await {
             return answer;
@@ -92,7 +92,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.submit_undo(it).await },
+            |mut client, request| async move { client.submit_undo(request).await },
         );
         if let Some(answer) = forwarding.await {
             // The leader's command carries the audit entry.

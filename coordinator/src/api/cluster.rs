@@ -260,13 +260,14 @@ pub(super) fn merge(
     own: v1::ClusterStatusResponse,
     leaders: v1::ClusterStatusResponse,
 ) -> v1::ClusterStatusResponse {
-    let reports_health = |it: &v1::Coordinator| !it.version.is_empty();
+    let reports_health = |coordinator: &v1::Coordinator| !coordinator.version.is_empty();
     let coordinators = if leaders.coordinators.iter().any(reports_health) {
         leaders.coordinators
     } else {
         // A leader of an earlier release reports only the coordinators' identities.
         let all = leaders.coordinators.into_iter();
-        all.map(|it| completed(it, &own.coordinators)).collect()
+        all.map(|coordinator| completed(coordinator, &own.coordinators))
+            .collect()
     };
     v1::ClusterStatusResponse {
         coordinators,
@@ -284,7 +285,10 @@ pub(super) fn merge(
 
 /// Completes the leader's entry for a coordinator with this node's view of its health.
 fn completed(leaders: v1::Coordinator, own: &[v1::Coordinator]) -> v1::Coordinator {
-    match own.iter().find(|it| it.node == leaders.node) {
+    match own
+        .iter()
+        .find(|coordinator| coordinator.node == leaders.node)
+    {
         Some(own) => v1::Coordinator {
             version: own.version.clone(),
             silent_since: own.silent_since.clone(),

@@ -184,8 +184,12 @@ async fn backups(
         } else {
             None
         };
-        let manifest =
-            |is_wanted: bool| layer.as_ref().filter(|_| is_wanted).map(|it| &it.manifest);
+        let manifest = |is_wanted: bool| {
+            layer
+                .as_ref()
+                .filter(|_| is_wanted)
+                .map(|layer| &layer.manifest)
+        };
         let since = manifest(with_revisions).and_then(Manifest::history_after);
         Ok::<_, Fault>(v1::Backup {
             id: BackupId::of(&path).to_string(),
@@ -231,7 +235,7 @@ pub(super) async fn show_chain(
         Some(_) => (chain.broken().iter().map(|(_, fault)| fault.to_string())).collect(),
         None => {
             let lost = core.bounded(&what, store.lost_layers(&chain)).await?;
-            lost.iter().map(|it| it.fault.to_string()).collect()
+            lost.iter().map(|layer| layer.fault.to_string()).collect()
         }
     };
     let as_of = match request.as_of.as_str() {
@@ -304,10 +308,13 @@ pub(super) async fn show_chain(
     }
     let places_of = |member: &MemberName| {
         let mut places = chain.restorable_log(member);
-        let newest = chain.last().into_iter().flat_map(|it| &it.manifest.members);
+        let newest = chain
+            .last()
+            .into_iter()
+            .flat_map(|layer| &layer.manifest.members);
         let start = newest
-            .filter(|it| it.name == *member)
-            .find_map(|it| it.log_end());
+            .filter(|recorded| recorded.name == *member)
+            .find_map(|recorded| recorded.log_end());
         let open = start.zip(reached_position(member, &runs));
         let open = open.filter(|(start, end)| start < end);
         places.extend(open.map(|(start, end)| format!("[{}, {}]", Lsn::at(start), Lsn::at(end))));
@@ -356,13 +363,17 @@ impl FileViews {
             let object = &entry.object;
             self.views.push(v1::LayerFile {
                 path: format!("{}/data/{}", manifest.path, object.name),
-                member: member.map(|it| it.name.to_string()).unwrap_or_default(),
-                locality: member.map(|it| it.locality.to_string()).unwrap_or_default(),
+                member: member
+                    .map(|member| member.name.to_string())
+                    .unwrap_or_default(),
+                locality: member
+                    .map(|member| member.locality.to_string())
+                    .unwrap_or_default(),
                 database: name
                     .as_ref()
-                    .map(|it| it.database.clone())
+                    .map(|name| name.database.clone())
                     .unwrap_or_default(),
-                table: name.map(|it| it.table).unwrap_or_default(),
+                table: name.map(|name| name.table).unwrap_or_default(),
                 start_key: entry.range.start.clone(),
                 end_key: entry.range.end.clone(),
                 rows: object.rows.0,

@@ -138,7 +138,7 @@ macro_rules! implement_service {
             ) -> Result<Response<v1::$call_response>, Status> {
                 let kind = call_kind!($call_kind);
                 self.requests
-                    .unary(request, kind, self.limits.$call_limit, |api, it| api.$call(it))
+                    .unary(request, kind, self.limits.$call_limit, |api, message| api.$call(message))
                     .await
             })*
 
@@ -148,7 +148,7 @@ macro_rules! implement_service {
             ) -> Result<Response<v1::$added_response>, Status> {
                 let kind = call_kind!($added_kind);
                 self.requests
-                    .unary(request, kind, self.limits.$added_limit, |api, it| api.$added(it))
+                    .unary(request, kind, self.limits.$added_limit, |api, message| api.$added(message))
                     .await
             })*
 
@@ -158,8 +158,8 @@ macro_rules! implement_service {
             ) -> Result<Response<v1::$query_response>, Status> {
                 let kind = call_kind!($query_kind);
                 self.requests
-                    .unary(request, kind, self.limits.$query_limit, |api, it| {
-                        let v1::$query_request { $($query_field),* } = it;
+                    .unary(request, kind, self.limits.$query_limit, |api, message| {
+                        let v1::$query_request { $($query_field),* } = message;
                         Box::pin(async move { api.$query($($query_field.lend()),*).await })
                     })
                     .await
@@ -171,8 +171,8 @@ macro_rules! implement_service {
             ) -> Result<Response<v1::$order_response>, Status> {
                 let kind = call_kind!($order_kind);
                 self.requests
-                    .unary(request, kind, self.limits.$order_limit, |api, it| {
-                        let v1::$order_request { $($order_field),* } = it;
+                    .unary(request, kind, self.limits.$order_limit, |api, message| {
+                        let v1::$order_request { $($order_field),* } = message;
                         Box::pin(async move {
                             api.$order($($order_field.lend()),*).await?;
                             Ok(v1::$order_response {})

@@ -15,7 +15,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.open_export(it).await },
+            |mut client, request| async move { client.open_export(request).await },
         );
         match forwarding.await {
             Some(answer) => answer,
@@ -30,7 +30,7 @@ impl Coordinator {
         let forwarding = self.forward_to_leader(
             CHECK_TIMEOUT,
             request.clone(),
-            |mut client, it| async move { client.read_export(it).await },
+            |mut client, request| async move { client.read_export(request).await },
         );
         match forwarding.await {
             Some(answer) => answer,

@@ -21,7 +21,7 @@ fn large_change_view(change: &LargeChange) -> v1::LargeChange {
         time: change.time.to_string(),
         transaction: change
             .transaction
-            .map(|it| it.to_string())
+            .map(|id| id.to_string())
             .unwrap_or_default(),
         what: change.what.clone(),
     }
@@ -30,7 +30,10 @@ fn large_change_view(change: &LargeChange) -> v1::LargeChange {
 /// Returns how far each database of a follow job is protected. Empty for other jobs.
 pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
     let members = job.spec().members();
-    let promise = job.spec().job_options().and_then(|it| it.recovery_point);
+    let promise = job
+        .spec()
+        .job_options()
+        .and_then(|options| options.recovery_point);
     let is_logged = matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.kind.is_logged());
     // The lag of a job that has ended no longer grows.
     let now = job.finished_at().unwrap_or(now);
@@ -84,7 +87,7 @@ pub(super) fn following_status(job: &Job) -> String {
             let gap = database
                 .gaps
                 .first()
-                .filter(|it| LogGap::is_unreadable(&it.reason))?;
+                .filter(|gap| LogGap::is_unreadable(&gap.reason))?;
             Some(format!("following, but {}", gap.describe_loss(name)))
         })
     };

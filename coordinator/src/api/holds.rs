@@ -118,7 +118,10 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
 
 /// Forgets the holds on members' former servers, which may never respond again.
 async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldResponse, Fault> {
-    let servers: Vec<&str> = left.iter().map(|it| it.member.address.as_str()).collect();
+    let servers: Vec<&str> = left
+        .iter()
+        .map(|former| former.member.address.as_str())
+        .collect();
     let warning = format!(
         "if the server at {} still exists, it retains WAL until you drop its replication slots \
          whose names begin with holdfast_: SELECT pg_drop_replication_slot('…')",

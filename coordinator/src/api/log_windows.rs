@@ -54,7 +54,9 @@ pub(super) async fn log_windows(
         .collect();
     let listings = stream::iter(listings).buffered(AT_ONCE);
     let mut windows: Vec<(Hlc, v1::LogWindow)> = listings.try_concat().await?;
-    let continued = windows.iter().filter(|(_, it)| it.end != it.start);
+    let continued = windows
+        .iter()
+        .filter(|(_, window)| window.end != window.start);
     let continued: BTreeSet<Hlc> = continued.map(|(layer, _)| *layer).collect();
     windows.retain(|(layer, _)| continued.contains(layer));
     windows.sort_by_key(|(layer, _)| *layer);
@@ -67,8 +69,9 @@ pub(crate) async fn log_end(
     layer: &Manifest,
 ) -> Result<Option<Timestamp>, Fault> {
     let windows = log_windows(store, &[layer]).await?;
-    let end = |it: &v1::LogWindow| {
-        restorable_without_gap(&it.end, &it.gaps, it.gaps_total).max(it.complete_until.parse().ok())
+    let end = |window: &v1::LogWindow| {
+        restorable_without_gap(&window.end, &window.gaps, window.gaps_total)
+            .max(window.complete_until.parse().ok())
     };
     let end = windows.iter().map(end).min().flatten();
     Ok(end.filter(|end| *end > layer.ended_by().wall))
@@ -197,7 +200,7 @@ mod tests {
         };
         let window = view(at(10), at(20), gaps());
         let times = window.gaps.iter().map(|gap| gap.restorable_until.clone());
-        assert!(times.eq([at(10), at(15)].map(|it| it.to_string())));
+        assert!(times.eq([at(10), at(15)].map(|time| time.to_string())));
         assert_eq!(window.gaps_total, 6);
         assert_eq!(view(at(10), at(10), gaps()).gaps_total, 0);
     }

@@ -20,7 +20,8 @@ impl Coordinator {
         source: &str,
         target: Option<&v1::Target>,
     ) -> Result<(), Fault> {
-        let Some(target) = target.filter(|it| !it.databases.is_empty() || !it.tables.is_empty())
+        let Some(target) =
+            target.filter(|target| !target.databases.is_empty() || !target.tables.is_empty())
         else {
             return Ok(());
         };

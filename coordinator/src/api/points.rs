@@ -87,8 +87,8 @@ async fn create_in_source(
         // The follower of the new full may have started since.
         chains = open_source(core, source).await?;
         chains.retain(|chain| {
-            let is_own = |it: &CreatedPoint| {
-                it.point.subdir == chain.full && it.point.collection == chain.collection
+            let is_own = |created: &CreatedPoint| {
+                created.point.subdir == chain.full && created.point.collection == chain.collection
             };
             !points.iter().any(is_own)
         });
@@ -280,7 +280,10 @@ impl WatchedLog<'_> {
     /// Returns the time of a point that was made after the request with this number.
     async fn wait_for_point(&mut self, request: u64) -> Result<Timestamp, Fault> {
         self.wait_for(|segment| {
-            let points = segment.points.as_ref().filter(|it| it.request >= request)?;
+            let points = segment
+                .points
+                .as_ref()
+                .filter(|points| points.request >= request)?;
             Some(points.newest.as_ref()?.time)
         })
         .await

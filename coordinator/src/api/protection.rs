@@ -99,16 +99,19 @@ fn view_comparisons(ledger: &Ledger, newest: &LayerRecord) -> Vec<v1::DatabaseCo
     let layers = catalogue.of_collection(&newest.collection);
     let of_source = layers.filter(|layer| layer.source == newest.source);
     let mut differed = Vec::from_iter(of_source.flat_map(|layer| &layer.comparisons));
-    differed.retain(|it| it.differed_at.is_some() && it.differed_at >= start);
-    let show = |time: Option<Timestamp>| time.map_or_else(String::new, |it| it.to_string());
+    differed
+        .retain(|comparison| comparison.differed_at.is_some() && comparison.differed_at >= start);
+    let show = |time: Option<Timestamp>| time.map_or_else(String::new, |time| time.to_string());
     let view = |compared: &ComparedDatabase| {
         let own = differed.iter();
-        let own = own.filter(|it| it.member == compared.member && it.database == compared.database);
+        let own = own.filter(|comparison| {
+            comparison.member == compared.member && comparison.database == compared.database
+        });
         v1::DatabaseComparison {
             member: compared.member.to_string(),
             database: compared.database.clone(),
             equal_at: show(compared.equal_at),
-            differed_at: show(own.filter_map(|it| it.differed_at).max()),
+            differed_at: show(own.filter_map(|comparison| comparison.differed_at).max()),
         }
     };
     newest.comparisons.iter().map(view).collect()

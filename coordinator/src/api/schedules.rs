@@ -10,15 +10,15 @@ use crate::schedule;
 impl Coordinator {
     pub(super) async fn answer_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
         // Only the leader knows how current the copies are.
-        if self
-            .core()
-            .replica
-            .read(|ledger| ledger.schedules().any(|it| it.template.copy.is_some()))
-        {
+        if self.core().replica.read(|ledger| {
+            ledger
+                .schedules()
+                .any(|schedule| schedule.template.copy.is_some())
+        }) {
             let request = v1::ListSchedulesRequest::default();
             let forwarding =
-                self.forward_to_leader(ANSWER_TIMEOUT, request, |mut client, it| async move {
-                    client.list_schedules(it).await
+                self.forward_to_leader(ANSWER_TIMEOUT, request, |mut client, request| async move {
+                    client.list_schedules(request).await
                 });
             if let Some(answer) = forwarding.await {
                 return answer;

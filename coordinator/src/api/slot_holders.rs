@@ -32,7 +32,11 @@ pub(super) fn name_holders(report: String, holder: impl Fn(HoldId) -> Option<Str
     }
     if let Some(findings) = check.get_mut("findings").and_then(Value::as_array_mut) {
         // A slot that retains much WAL already has a finding.
-        findings.retain(|finding| foreign.iter().all(|it| it["object"] != finding["object"]));
+        findings.retain(|finding| {
+            foreign
+                .iter()
+                .all(|slot| slot["object"] != finding["object"])
+        });
         for finding in findings.iter_mut() {
             let object = finding["object"].as_str();
             let slot = object.and_then(|object| object.strip_prefix(SLOT));
@@ -84,7 +88,7 @@ pub(super) fn holder_of(ledger: &Ledger, hold: HoldId) -> Option<String> {
     let releasing = || "it is being released: wait for a moment".to_owned();
     let Some(hold) = ledger.hold(hold) else {
         let mut former = ledger.former_holds();
-        return former.any(|it| it.hold == hold).then(releasing);
+        return former.any(|record| record.hold == hold).then(releasing);
     };
     if hold.releasing.is_some() {
         return Some(releasing());
@@ -156,8 +160,11 @@ mod tests {
         let [finding] = findings.as_slice() else {
             panic!("{findings:?}");
         };
-        let has =
-            |field: &str, text: &str| finding[field].as_str().is_some_and(|it| it.contains(text));
+        let has = |field: &str, text: &str| {
+            finding[field]
+                .as_str()
+                .is_some_and(|value| value.contains(text))
+        };
         assert!(has("what", "retains 12.0 MiB of WAL"), "{finding}");
         assert!(
             has(

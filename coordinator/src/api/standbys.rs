@@ -24,7 +24,7 @@ impl Coordinator {
             let forwarding = self.forward_to_leader(
                 CHECK_TIMEOUT,
                 request.clone(),
-                |mut client, it| async move { client.promote_standby(it).await },
+                |mut client, request| async move { client.promote_standby(request).await },
             );
             if let Some(answer) = forwarding.await {
                 // The leader's command carries the audit entry.
@@ -42,7 +42,7 @@ pub(super) fn standby_view(
 ) -> Option<v1::Standby> {
     let own = StandbyJob::of(job)?;
     let mut status = context.term.and_then(|term| own.read_status(ledger, term));
-    if let Some(status) = status.as_mut().filter(|it| it.hindrance.is_empty()) {
+    if let Some(status) = status.as_mut().filter(|status| status.hindrance.is_empty()) {
         let next = own.find_successor(ledger);
         let cause = if status.vanished {
             "its server has lost it"
@@ -65,12 +65,12 @@ pub(super) fn standby_view(
     let delay = own.options.delay;
     let as_of = status
         .as_ref()
-        .and_then(|it| it.as_of.parse::<Timestamp>().ok());
+        .and_then(|status| status.as_of.parse::<Timestamp>().ok());
     Some(v1::Standby {
         database: own.database().to_owned(),
         delay_seconds: Duration::from(delay).as_secs_f64(),
-        lag_seconds: as_of.map_or(-1.0, |it| {
-            Duration::from(context.now.since(it.plus(delay))).as_secs_f64()
+        lag_seconds: as_of.map_or(-1.0, |time| {
+            Duration::from(context.now.since(time.plus(delay))).as_secs_f64()
         }),
         status,
         reader: own.options.reader.clone().unwrap_or_default(),

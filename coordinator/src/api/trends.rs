@@ -61,12 +61,12 @@ pub(crate) fn sample_trends(
         let longest = match (job.spec().as_ref(), tested) {
             (_, Some(schedule)) => days
                 .get_mut(&schedule.template.source)
-                .map(|it| &mut it.restore_test),
-            (JobSpec::Backup(spec), _) => days.get_mut(&spec.source).map(|it| {
+                .map(|day| &mut day.restore_test),
+            (JobSpec::Backup(spec), _) => days.get_mut(&spec.source).map(|day| {
                 if spec.path.incremental.is_some() {
-                    &mut it.incremental
+                    &mut day.incremental
                 } else {
-                    &mut it.full
+                    &mut day.full
                 }
             }),
             _ => None,
@@ -88,7 +88,11 @@ pub(super) async fn list(
         let today =
             sample_trends(ledger, &core.config.cluster_key, core.env.clock.now()).remove(&source);
         (
-            BTreeMap::from_iter(ledger.trend(&source).map(|it| (it.day, it.clone()))),
+            BTreeMap::from_iter(
+                ledger
+                    .trend(&source)
+                    .map(|trend| (trend.day, trend.clone())),
+            ),
             today,
         )
     });
@@ -118,7 +122,7 @@ pub(super) async fn acknowledge(
 ) -> Result<v1::Acknowledgement, Fault> {
     let warning = request.warning.clone();
     let now = core.env.clock.now();
-    if warning.len() != 12 || !warning.bytes().all(|it| it.is_ascii_hexdigit()) {
+    if warning.len() != 12 || !warning.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(Fault::invalid("this is not the id of a warning")
             .hint("`holdfast health --ids` shows them"));
     }

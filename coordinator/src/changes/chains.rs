@@ -42,7 +42,7 @@ impl ChainMember {
     /// Adds the options of its specification to a question, because an order does not carry them.
     fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
         let options = &self.spec.job_options;
-        let has_new_filter = matches!(query, ChangeQuery::List(it) if it.needs_level_3());
+        let has_new_filter = matches!(query, ChangeQuery::List(filter) if filter.needs_level_3());
         if !has_new_filter && options.level() < 3 {
             return query.clone();
         }
@@ -71,7 +71,7 @@ impl ChainMember {
             .members
             .into_iter()
             .filter(|_| source.kind == self.spec.kind);
-        let Some(member) = members.find(|it| is_only || it.name == *self.name()) else {
+        let Some(member) = members.find(|member| is_only || member.name == *self.name()) else {
             let message = format!(
                 "source {name} has no {} member named {}",
                 self.spec.kind,
@@ -179,9 +179,11 @@ impl<'a> ChainSearch<'a> {
         let mut found = Vec::new();
         for chain in Vec::from_iter(following.take(count).cloned()) {
             match Box::pin(self.open(&chain)).await {
-                Ok(members) => {
-                    found.extend(members.into_iter().find(|it| it.name() == member.name()))
-                }
+                Ok(members) => found.extend(
+                    members
+                        .into_iter()
+                        .find(|candidate| candidate.name() == member.name()),
+                ),
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 Err(fault) => {
                     tracing::debug!(%fault, chain = %chain.full, "a later chain is not read")
@@ -259,13 +261,19 @@ impl<'a> ChainSearch<'a> {
 
     /// Remembers a member's names, and returns whether the request is about it.
     fn note_member(&mut self, member: &ManifestMember) -> bool {
-        let databases = BTreeSet::from_iter(member.databases().map(|it| it.name.database.clone()));
+        let databases = BTreeSet::from_iter(
+            member
+                .databases()
+                .map(|relation| relation.name.database.clone()),
+        );
         let has_database = self
             .request
             .scope
             .database
             .as_ref()
-            .map_or(!databases.is_empty(), |it| databases.contains(it));
+            .map_or(!databases.is_empty(), |database| {
+                databases.contains(database)
+            });
         self.members.insert(member.name.clone());
         self.databases.extend(databases);
         has_database
@@ -273,7 +281,7 @@ impl<'a> ChainSearch<'a> {
                 .request
                 .member
                 .as_ref()
-                .is_none_or(|it| *it == member.name)
+                .is_none_or(|name| *name == member.name)
     }
 
     /// Returns notes on the chains that could not be read.

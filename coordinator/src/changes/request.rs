@@ -40,8 +40,8 @@ impl Continuation {
     /// Reads the continuation of a scope, or begins one.
     pub(crate) fn of(core: &Core, scope: Option<&v1::ChangeScope>) -> Result<Self, Fault> {
         let Some(text) = scope
-            .map(|it| it.continuation.as_str())
-            .filter(|it| !it.is_empty())
+            .map(|scope| scope.continuation.as_str())
+            .filter(|text| !text.is_empty())
         else {
             return Ok(Self {
                 now: core.env.clock.now(),
@@ -142,10 +142,10 @@ impl ChangeRequest {
         continuation: Continuation,
     ) -> Result<Self, Fault> {
         let wire = wire.unwrap_or_default();
-        let given = |text: &'_ str| Some(text.to_owned()).filter(|it| !it.is_empty());
+        let given = |text: &'_ str| Some(text.to_owned()).filter(|text| !text.is_empty());
         let time = |text: &str| {
             given(text)
-                .map(|it| Ok::<_, Fault>(it.parse::<AsOf>()?.instant(continuation.now)?.wall))
+                .map(|text| Ok::<_, Fault>(text.parse::<AsOf>()?.instant(continuation.now)?.wall))
                 .transpose()
         };
         let since = time(&wire.since)?;
@@ -172,7 +172,7 @@ impl ChangeRequest {
         Ok(Self {
             collection: Collection::to_restore(core, &wire.collection, &wire.more_collections)?,
             keys: ReadKeys::parse(wire.encryption)?,
-            member: given(&wire.member).map(|it| it.parse()).transpose()?,
+            member: given(&wire.member).map(|name| name.parse()).transpose()?,
             scope,
             has_period: since.and(until).is_some(),
             transactions,

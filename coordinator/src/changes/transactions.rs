@@ -37,15 +37,19 @@ pub(crate) async fn find_transactions(
         for (member, list) in search.ask_all::<ChangeList>(members, &query).await? {
             kept_until = kept_until.max(list.kept_until);
             let mut own = list.transactions;
-            own.retain(|it| it.summary.ids().any(|id| wanted.contains(&id)));
-            for id in own.iter().flat_map(|it| it.summary.ids()) {
+            own.retain(|transaction| transaction.summary.ids().any(|id| wanted.contains(&id)));
+            for id in own.iter().flat_map(|transaction| transaction.summary.ids()) {
                 missing.remove(&id);
             }
             found.add(member, own)?;
         }
         if missing.is_empty() {
-            found.listed.sort_by_key(|it| it.summary.commit);
-            found.listed.dedup_by_key(|it| it.summary.commit);
+            found
+                .listed
+                .sort_by_key(|transaction| transaction.summary.commit);
+            found
+                .listed
+                .dedup_by_key(|transaction| transaction.summary.commit);
             return Ok(found);
         }
     }
@@ -54,9 +58,12 @@ pub(crate) async fn find_transactions(
 
 impl FoundTransactions {
     fn add(&mut self, member: ChainMember, listed: Vec<ListedTransaction>) -> Result<(), Fault> {
-        let known = self.chains.first().map(|it| it.name().clone());
+        let known = self.chains.first().map(|chain| chain.name().clone());
         let name = member.name().clone();
-        if known.as_ref().map_or(!listed.is_empty(), |it| *it == name) {
+        if known
+            .as_ref()
+            .map_or(!listed.is_empty(), |known| *known == name)
+        {
             self.chains.push(member);
         }
         for next in listed {

@@ -65,10 +65,10 @@ pub(super) fn buckets(scope: &ChangeScope, buckets: &[ChangeBucket]) -> Vec<v1::
 }
 
 pub(super) fn row_change(row: RowDifference) -> v1::RowChange {
-    let columns = row.columns.into_iter().map(|it| v1::ColumnChange {
-        name: it.name,
-        before: it.before,
-        after: it.after,
+    let columns = row.columns.into_iter().map(|column| v1::ColumnChange {
+        name: column.name,
+        before: column.before,
+        after: column.after,
     });
     v1::RowChange {
         kind: row.kind.as_str().to_owned(),
@@ -84,21 +84,21 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         summary,
         weight: 0,
     });
-    let chosen = chosen.map(|it| transaction(member, &it)).collect();
-    let tables = plan.tables.into_iter().map(|it| v1::TableUndo {
-        table: it.table,
-        put_back: it.rows.inserted,
-        set_back: it.rows.updated,
-        removed: it.rows.deleted,
-        conflicts: it.conflicts,
-        samples: it.samples.into_iter().map(row_change).collect(),
+    let chosen = chosen.map(|listed| transaction(member, &listed)).collect();
+    let tables = plan.tables.into_iter().map(|table| v1::TableUndo {
+        table: table.table,
+        put_back: table.rows.inserted,
+        set_back: table.rows.updated,
+        removed: table.rows.deleted,
+        conflicts: table.conflicts,
+        samples: table.samples.into_iter().map(row_change).collect(),
     });
-    let conflicts = plan.conflicts.into_iter().map(|it| v1::UndoConflict {
-        table: it.table,
-        key: it.key,
-        reason: it.reason,
-        overwritten: it.is_overwritten,
-        merged: it.is_merged,
+    let conflicts = plan.conflicts.into_iter().map(|conflict| v1::UndoConflict {
+        table: conflict.table,
+        key: conflict.key,
+        reason: conflict.reason,
+        overwritten: conflict.is_overwritten,
+        merged: conflict.is_merged,
     });
     v1::UndoPlan {
         database: plan.database,

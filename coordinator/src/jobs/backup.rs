@@ -324,11 +324,11 @@ pub(crate) fn writer<'a>(
     let mut jobs = ledger.open_jobs();
     jobs.find_map(|job| match job.spec().as_ref() {
         JobSpec::Backup(spec) => {
-            let is_it = !job.state().is_terminal()
+            let is_match = !job.state().is_terminal()
                 && !spec.is_compaction()
                 && spec.collection == collection
                 && spec.path.full == chain;
-            is_it.then_some((job, spec))
+            is_match.then_some((job, spec))
         }
         _ => None,
     })

@@ -55,7 +55,7 @@ impl CopiedSchedule {
             core.replica.read(|ledger| {
                 ledger
                     .schedule(id)
-                    .is_some_and(|it| it.template == self.record.template)
+                    .is_some_and(|schedule| schedule.template == self.record.template)
             })
         };
         let changed = async {
@@ -147,7 +147,7 @@ impl CopiedSchedule {
             .await
             {
                 Err(fault) if fault.is_retryable() => return Err(fault),
-                opened => opened.ok().and_then(|it| it.key),
+                opened => opened.ok().and_then(|chain| chain.key),
             };
         }
         Ok(CopySpec {
@@ -185,7 +185,7 @@ impl CopiedSchedule {
         let statuses = core
             .current_term
             .handle()
-            .and_then(|it| it.term.copies.0.lock().get(&self.record.id).cloned());
+            .and_then(|handle| handle.term.copies.0.lock().get(&self.record.id).cloned());
         let Some([Some(layers), Some(logs)]) = statuses else {
             return view;
         };

@@ -63,7 +63,7 @@ pub(crate) async fn expire(
     let key = own_key(&request.request_key)?;
     catch_up(core).await?;
     let now = core.env.clock.now();
-    let named = Some(request.chain.trim_matches('/').to_owned()).filter(|it| !it.is_empty());
+    let named = Some(request.chain.trim_matches('/').to_owned()).filter(|name| !name.is_empty());
     let calendar = v1::Calendar::read_whole(request.keep_calendar);
     let rule = match named {
         None => ExpiryRule::read(&request.older_than, request.keep_fulls, calendar, now)?,
@@ -154,7 +154,10 @@ async fn carry_out(
         let mut decisions = bounded_by(MANY_CALLS_TIMEOUT, &what, deciding).await?;
         limit(&mut decisions, ExpireSpec::MOST_CHAINS);
         let those = |is_wanted: fn(&Decision) -> bool| {
-            let chosen = found.iter().zip(&decisions).filter(|(_, it)| is_wanted(it));
+            let chosen = found
+                .iter()
+                .zip(&decisions)
+                .filter(|(_, decision)| is_wanted(decision));
             Vec::from_iter(chosen.map(|(chain, _)| chain.facts.full.clone()))
         };
         let chains = those(Decision::needs_job);

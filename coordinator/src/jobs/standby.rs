@@ -67,7 +67,11 @@ impl<'a> StandbyJob<'a> {
     /// Whether another job writes the same standby.
     fn has_standby_of(&self, other: &RestoreSpec) -> bool {
         let members = |spec: &RestoreSpec| {
-            Vec::from_iter(spec.members.iter().map(|it| it.member.name.clone()))
+            Vec::from_iter(
+                spec.members
+                    .iter()
+                    .map(|restored| restored.member.name.clone()),
+            )
         };
         self.spec.source == other.source
             && self.database() == find_name(other)
@@ -83,7 +87,7 @@ impl<'a> StandbyJob<'a> {
         Some(
             later
                 .filter_map(Self::of)
-                .find(|it| self.has_standby_of(it.spec))?
+                .find(|standby| self.has_standby_of(standby.spec))?
                 .job,
         )
     }
@@ -96,9 +100,13 @@ impl<'a> StandbyJob<'a> {
     ) -> Option<v1::StandbyStatus> {
         let progress = ledger.progress(self.job.id())?;
         let mut tasks = progress.members.iter().flat_map(|member| &member.running);
-        tasks.find_map(|it| {
+        tasks.find_map(|running| {
             term.sessions
-                .activity(&it.worker, it.task, ledger.task(it.task)?.epoch)?
+                .activity(
+                    &running.worker,
+                    running.task,
+                    ledger.task(running.task)?.epoch,
+                )?
                 .standby
         })
     }
@@ -108,7 +116,7 @@ fn find_name(spec: &RestoreSpec) -> &str {
     match &spec.target {
         Target::Databases(names) => names
             .first()
-            .map_or("", |it| spec.renamed.get(it).unwrap_or(it)),
+            .map_or("", |name| spec.renamed.get(name).unwrap_or(name)),
         Target::Source | Target::Tables(_) => "",
     }
 }
@@ -139,7 +147,7 @@ pub(crate) async fn create(
     };
     let options = Standby {
         delay: read_delay(&request.delay)?,
-        reader: Some(request.reader).filter(|it| !it.is_empty()),
+        reader: Some(request.reader).filter(|role| !role.is_empty()),
         keys: restore.encryption.as_ref().map(seal),
     };
     let spec = resolve_due_state(core, restore, options).await?;
@@ -202,7 +210,7 @@ fn read_delay(text: &str) -> Result<Millis, Fault> {
     let delay = parse_interval(text).and_then(|micros| u64::try_from(micros / 1000).ok());
     delay
         .map(Millis)
-        .filter(|it| *it <= MAX_DELAY)
+        .filter(|delay| *delay <= MAX_DELAY)
         .ok_or_else(|| {
             let message = format!(
                 "\"{}\" is not a delay of at most {}",
@@ -221,13 +229,13 @@ async fn resolve(
     let is_one_database = request
         .target
         .as_ref()
-        .is_some_and(|it| it.databases.len() == 1 && it.tables.is_empty());
+        .is_some_and(|target| target.databases.len() == 1 && target.tables.is_empty());
     if !is_one_database
         || request.schema_only
         || request
             .options
             .as_ref()
-            .is_some_and(|it| !it.given.is_empty())
+            .is_some_and(|options| !options.given.is_empty())
     {
         return Err(Fault::invalid("a standby is one whole database")
             .hint("name one database, and no options of a restore"));
@@ -267,7 +275,8 @@ async fn resolve_near(
     request: &v1::SubmitRestoreRequest,
     time: Timestamp,
 ) -> Result<RestoreSpec, Fault> {
-    let is_absent = |it: &Fault| matches!(it.code, ErrorCode::NotCovered | ErrorCode::NotFound);
+    let is_absent =
+        |fault: &Fault| matches!(fault.code, ErrorCode::NotCovered | ErrorCode::NotFound);
     let mut resolved = resolve_as_of(core, request, time.to_string()).await;
     if !resolved.as_ref().is_err_and(is_absent) {
         return resolved;
@@ -280,8 +289,13 @@ async fn resolve_near(
             store.summaries(),
         )
         .await?;
-    let ends = BTreeSet::from_iter(chains.iter().flat_map(|it| &it.layers).map(|(_, end)| *end));
-    let passed = ends.iter().filter(|it| it.wall <= time).count();
+    let ends = BTreeSet::from_iter(
+        chains
+            .iter()
+            .flat_map(|chain| &chain.layers)
+            .map(|(_, end)| *end),
+    );
+    let passed = ends.iter().filter(|end| end.wall <= time).count();
     for end in ends.into_iter().skip(passed.saturating_sub(1)) {
         resolved = resolve_as_of(core, request, AsOf::Exact(end).to_string()).await;
         if !resolved.as_ref().is_err_and(is_absent) {
@@ -315,7 +329,7 @@ async fn resolve_due_state(
 /// Refuses a standby that would take the workers' last slot for good.
 fn check_slots(ledger: &Ledger, spec: &RestoreSpec) -> Result<(), Fault> {
     let others = StandbyJob::list_unfinished(ledger)
-        .filter(|it| !it.has_standby_of(spec))
+        .filter(|standby| !standby.has_standby_of(spec))
         .count();
     let slots: usize = ledger.workers().map(|worker| worker.slots as usize).sum();
     if others + 1 < slots {

@@ -39,12 +39,12 @@ impl ResolvedUndo {
             commit: None,
             exclude_tables: request.exclude_tables.clone(),
             on_conflict: Some(&request.on_conflict)
-                .filter(|it| !it.is_empty())
-                .map(|it| it.parse())
+                .filter(|text| !text.is_empty())
+                .map(|text| text.parse())
                 .transpose()?
                 .unwrap_or_default(),
             fires_triggers: request.fire_triggers,
-            into_db: Some(request.into_db.clone()).filter(|it| !it.is_empty()),
+            into_db: Some(request.into_db.clone()).filter(|name| !name.is_empty()),
             allows_other_database: request
                 .other_database
                 .unwrap_or(!request.into_db.is_empty()),
@@ -90,7 +90,7 @@ impl ResolvedUndo {
             .scope
             .database
             .clone()
-            .map_or(Target::Source, |it| Target::Databases(vec![it]));
+            .map_or(Target::Source, |database| Target::Databases(vec![database]));
         spec.as_of = Hlc::at(self.undo.scope.since).into();
         spec.job_options.undo = Some(Box::new(self.undo.clone()));
         JobSpec::Restore(spec)
@@ -140,13 +140,18 @@ fn check_period(request: &ChangeRequest, part: &UndoPart) -> Result<(), Fault> {
 
 /// Makes an undo one of exactly these transactions.
 fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
-    let summaries = || listed.iter().map(|it| &it.summary);
-    let starts = summaries().map(|it| it.since.unwrap_or(it.time).minus(Millis(1)));
+    let summaries = || listed.iter().map(|transaction| &transaction.summary);
+    let starts = summaries().map(|summary| summary.since.unwrap_or(summary.time).minus(Millis(1)));
     let scope = &mut undo.scope;
     scope.since = starts.min().unwrap_or(scope.since);
-    scope.until = summaries().map(|it| it.time).max().unwrap_or(scope.until);
-    scope.database = listed.first().map(|it| it.database.clone());
-    match Vec::from_iter(summaries().filter_map(|it| it.commit)) {
+    scope.until = summaries()
+        .map(|summary| summary.time)
+        .max()
+        .unwrap_or(scope.until);
+    scope.database = listed
+        .first()
+        .map(|transaction| transaction.database.clone());
+    match Vec::from_iter(summaries().filter_map(|summary| summary.commit)) {
         commits if commits.len() == 1 => undo.commit = Some(commits[0]),
         commits => {
             undo.part = UndoPart::Transactions(TransactionChoice {
@@ -165,14 +170,15 @@ async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, F
     let mut chains = Vec::new();
     while let Some(mut members) = search.next_chain().await? {
         if members.len() > 1 {
-            let names = Vec::from_iter(members.iter().map(|it| it.name().as_str())).join(", ");
+            let names =
+                Vec::from_iter(members.iter().map(|member| member.name().as_str())).join(", ");
             return Err(
                 Fault::invalid(format!("the backup has several members: {names}"))
                     .hint("name one of them"),
             );
         }
         chains.append(&mut members);
-        search.needs_earlier &= chains.last().is_none_or(|it| since < it.start);
+        search.needs_earlier &= chains.last().is_none_or(|chain| since < chain.start);
     }
     search.finish()?;
     if chains.is_empty() {
@@ -193,10 +199,10 @@ fn join_chains(mut chains: Vec<ChainMember>) -> Result<ChainMember, Fault> {
     let mut oldest = chains
         .pop()
         .ok_or_else(|| Fault::internal("an undo has no chain"))?;
-    chains.retain(|it| it.name() == oldest.name());
-    let later = chains.into_iter().rev().map(|it| LaterChain {
-        layers: it.spec.layers,
-        key: it.spec.encryption,
+    chains.retain(|chain| chain.name() == oldest.name());
+    let later = chains.into_iter().rev().map(|chain| LaterChain {
+        layers: chain.spec.layers,
+        key: chain.spec.encryption,
     });
     oldest.spec.job_options.later_chains = later.collect();
     Ok(oldest)
@@ -223,7 +229,7 @@ pub(crate) async fn plan_undo(
         transaction: resolved
             .transaction
             .as_ref()
-            .map(|it| views::transaction(resolved.member.name(), it)),
+            .map(|listed| views::transaction(resolved.member.name(), listed)),
         source: resolved.member.spec.source.to_string(),
         ..views::plan(resolved.member.name(), plan)
     })

@@ -31,7 +31,8 @@ pub(crate) async fn put(
     let change = NotifyChange::PutChannel { channel, replace };
     core.replica.make(Action::Notify(change)).await?;
     Ok(core.replica.read(|ledger| {
-        let stored = (ledger.channel(&name)).filter(|it| it.definition == expected.definition);
+        let stored =
+            (ledger.channel(&name)).filter(|channel| channel.definition == expected.definition);
         channel_view(stored.unwrap_or(&expected))
     }))
 }
@@ -116,8 +117,8 @@ pub(crate) fn channel_state(channel: &ChannelRecord) -> v1::NotificationChannel 
         changed: channel.changed_at.to_string(),
         pending: u32::try_from(channel.queue.len()).unwrap_or(u32::MAX),
         last_delivery: text(channel.last_delivery),
-        failing_since: text(failure.map(|it| it.since)),
-        last_error: text(failure.map(|it| &it.error)),
+        failing_since: text(failure.map(|failure| failure.since)),
+        last_error: text(failure.map(|failure| &failure.error)),
         discarded: channel.discarded,
     }
 }

@@ -187,19 +187,23 @@ impl Pacing {
             return (now >= self.repeat_at).then(|| delivery(None, Vec::new()));
         }
         if channel.definition.kind == ChannelKind::Alertmanager && now >= self.repeat_at {
-            let unsent = BTreeSet::from_iter(channel.queue.iter().map(|it| it.notification));
-            let firing = (ledger.open_notifications())
-                .filter(|it| channel.definition.covers(it) && !unsent.contains(&it.id));
-            let mut messages = Vec::from_iter(firing.map(|it| message(Status::Firing, it)));
+            let unsent =
+                BTreeSet::from_iter(channel.queue.iter().map(|queued| queued.notification));
+            let firing = (ledger.open_notifications()).filter(|notification| {
+                channel.definition.covers(notification) && !unsent.contains(&notification.id)
+            });
+            let mut messages =
+                Vec::from_iter(firing.map(|notification| message(Status::Firing, notification)));
             // An alert that fires again has the same labels, and must not be resolved by a repeat.
             let open = BTreeSet::from_iter(
                 ledger
                     .open_notifications()
                     .map(|notification| &notification.key),
             );
-            (self.resolved)
-                .retain(|(until, it)| now < *until && !open.contains(&it.notification.key));
-            messages.extend(self.resolved.iter().map(|(_, it)| it.clone()));
+            (self.resolved).retain(|(until, message)| {
+                now < *until && !open.contains(&message.notification.key)
+            });
+            messages.extend(self.resolved.iter().map(|(_, message)| message.clone()));
             if !messages.is_empty() {
                 return Some(delivery(None, messages));
             }
@@ -232,7 +236,7 @@ impl Pacing {
         }
         let queued = delivery.queued;
         let is_alertmanager = delivery.channel.definition.kind == ChannelKind::Alertmanager;
-        if is_alertmanager && result.is_ok() && queued.is_some_and(|it| it.resolved) {
+        if is_alertmanager && result.is_ok() && queued.is_some_and(|message| message.resolved) {
             let repeats = |message: &Message| (now + RESOLVED_REPEATS, message.clone());
             self.resolved.extend(delivery.messages.iter().map(repeats));
         }
@@ -362,7 +366,7 @@ mod tests {
         assert_eq!(Vec::from_iter(attempts), [0, 60, 120]);
         fixture.resolve(1);
         let resolved =
-            (150..1000).filter(|&it| fixture.attempt(it, None) == [(1, Status::Resolved)]);
+            (150..1000).filter(|&second| fixture.attempt(second, None) == [(1, Status::Resolved)]);
         assert_eq!(Vec::from_iter(resolved), [150, 180, 240, 300, 360, 420]);
     }
 }

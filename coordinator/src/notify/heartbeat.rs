@@ -34,6 +34,9 @@ fn is_protected(mut health: Health, source: Option<&SourceName>, now: Timestamp)
         database.large_changes.clear();
     }
     let mut sources = health.by_source(now).sources;
-    sources.retain(|it| source.is_none_or(|name| name.as_str() == it.name));
-    !sources.is_empty() && sources.iter().all(|it| it.state == SourceState::Protected)
+    sources.retain(|summary| source.is_none_or(|name| name.as_str() == summary.name));
+    !sources.is_empty()
+        && sources
+            .iter()
+            .all(|summary| summary.state == SourceState::Protected)
 }

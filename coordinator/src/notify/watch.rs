@@ -34,7 +34,9 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         let api = Coordinator::new(Arc::clone(&core)).local();
         loop {
             let began = core.env.clock.monotonic();
-            let has_channels = core.replica.read(|it| it.channels().next().is_some());
+            let has_channels = core
+                .replica
+                .read(|ledger| ledger.channels().next().is_some());
             if has_channels
                 && core.replica.is_upgraded()
                 && let Err(fault) = round(&core, &api, began.saturating_sub(term.began)).await
@@ -77,8 +79,11 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         (core.replica).read(|ledger| ledger.open_notifications().cloned().collect());
 
     // An alert that has become critical since it was sent as a warning is sent again.
-    let is_warning =
-        |key: &str| (open.iter()).any(|it| it.key == key && it.level == Level::Warning.to_string());
+    let is_warning = |key: &str| {
+        (open.iter()).any(|notification| {
+            notification.key == key && notification.level == Level::Warning.to_string()
+        })
+    };
     let worse = alerts
         .iter()
         .filter(|alert| alert.problem.level == Level::Critical && is_warning(&alert.key));
@@ -92,14 +97,18 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         let failing = ledger
             .schedules()
             .filter(|schedule| schedule.failures_in_a_row > 0);
-        (failing.map(|it| Event::Failed.schedule_key(it.id.0))).collect()
+        (failing.map(|schedule| Event::Failed.schedule_key(schedule.id.0))).collect()
     });
     let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key).chain(&failing));
-    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter()).partition(|it| {
-        current.contains(&it.key) || health.may_persist(it.key.trim_end_matches(CRITICAL), it.since)
+    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter()).partition(|notification| {
+        current.contains(&notification.key)
+            || health.may_persist(
+                notification.key.trim_end_matches(CRITICAL),
+                notification.since,
+            )
     });
     let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());
-    let mut keys = BTreeSet::from_iter(lasting.iter().map(|it| &it.key));
+    let mut keys = BTreeSet::from_iter(lasting.iter().map(|notification| &notification.key));
     let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));
     let new = new.filter(|alert| {
         let lag = now.since(alert.problem.since.unwrap_or(now));
@@ -112,15 +121,19 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
     }
 
     let change = NotifyChange::Update {
-        resolved: ended.iter().map(|it| it.id).collect(),
+        resolved: ended.iter().map(|notification| notification.id).collect(),
         opened: opened.clone(),
     };
     core.replica.make(Action::Notify(change)).await?;
-    for it in ended {
-        tracing::info!("notification {} resolved", it.key);
+    for notification in ended {
+        tracing::info!("notification {} resolved", notification.key);
     }
-    for it in opened {
-        tracing::info!("notification {} opened: {}", it.key, it.summary);
+    for notification in opened {
+        tracing::info!(
+            "notification {} opened: {}",
+            notification.key,
+            notification.summary
+        );
     }
     Ok(())
 }

@@ -374,7 +374,7 @@ mod tests {
             let mut new_id = || ScheduleId(9);
             let outcome = cadences.change(recurring, set_full, now, &mut new_id, &mut change);
             if let Some(Pairing::Pair(..)) = change.pairing {
-                let next = change.full.as_ref().map(|it| it.next);
+                let next = change.full.as_ref().map(|full| full.next);
                 assert_eq!(next, "2026-12-01T09:00:00Z".parse().ok());
             }
             let found = outcome.map(|()| {

@@ -170,7 +170,9 @@ impl<'a> ChainEnds<'a> {
         let last = full.last.as_ref().and_then(|last| last.job);
         let last = last.and_then(|job| self.ledger.job(job));
         let began_chain = last.is_some_and(|job| job.state() == JobState::Succeeded)
-            && self.newest_full(record).is_some_and(|it| it.keeps_history);
+            && self
+                .newest_full(record)
+                .is_some_and(|layer| layer.keeps_history);
         match full.last_due {
             // The first full and regular ones are not repeats, so this cannot become a loop.
             Some(due) if began_chain && (due <= full.created_at || is_time_of(&full.cron, due)) => {

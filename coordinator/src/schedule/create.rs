@@ -68,9 +68,9 @@ pub(crate) async fn create(
         &request.full_backup,
         &request.restore_test,
     ]
-    .map(|it| Some(it.as_str()));
+    .map(|cadence| Some(cadence.as_str()));
     let zone = read_zone(
-        Some(request.time_zone.as_str()).filter(|it| !it.is_empty()),
+        Some(request.time_zone.as_str()).filter(|zone| !zone.is_empty()),
         cadences,
     )?
     .unwrap_or_default();

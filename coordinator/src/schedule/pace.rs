@@ -43,9 +43,9 @@ pub(crate) fn read_zone<const N: usize>(
     let cadences = cadences
         .into_iter()
         .flatten()
-        .filter(|it| it.contains("TZ="));
-    let named = cadences.map(|it| Ok(Cron::read(it)?.zone_name().to_owned()));
-    let given = zone.map(|it| Ok(Cron::read("@daily")?.in_zone(it)?.zone_name().to_owned()));
+        .filter(|cadence| cadence.contains("TZ="));
+    let named = cadences.map(|cadence| Ok(Cron::read(cadence)?.zone_name().to_owned()));
+    let given = zone.map(|zone| Ok(Cron::read("@daily")?.in_zone(zone)?.zone_name().to_owned()));
     let mut zones = named.chain(given).collect::<Result<BTreeSet<_>, Fault>>()?;
     if zones.len() > 1 {
         return Err(Fault::invalid("the schedule is given several time zones")
@@ -68,7 +68,10 @@ pub(crate) struct Pace {
 impl Pace {
     /// Moves both cadences into a time zone.
     pub(crate) fn in_zone(self, zone: &str) -> Result<Self, Fault> {
-        let incremental = self.incremental.map(|it| it.in_zone(zone)).transpose()?;
+        let incremental = self
+            .incremental
+            .map(|cron| cron.in_zone(zone))
+            .transpose()?;
         Ok(Self {
             full: self.full.in_zone(zone)?,
             incremental,

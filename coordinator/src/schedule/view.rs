@@ -80,7 +80,9 @@ impl<'a> Viewer<'a> {
             .map(|job| job.id().0)
             .collect();
         let keep = ledger.keep(record.id);
-        let last_expiry = keep.and_then(|it| it.last.as_ref()).map(|(_, last)| last);
+        let last_expiry = keep
+            .and_then(|retention| retention.last.as_ref())
+            .map(|(_, last)| last);
         let (state, event, waiting) = self.state(record, &running, last_expiry);
         let losses = self.find_losses(record);
         v1::Schedule {
@@ -125,10 +127,12 @@ impl<'a> Viewer<'a> {
                 former: !record.former_keys.is_empty(),
             }),
             keep: keep
-                .and_then(|it| it.keep.age)
+                .and_then(|retention| retention.keep.age)
                 .map(|age| Age(age).to_string())
                 .unwrap_or_default(),
-            keep_fulls: keep.and_then(|it| it.keep.fulls).unwrap_or_default(),
+            keep_fulls: keep
+                .and_then(|retention| retention.keep.fulls)
+                .unwrap_or_default(),
             last_expiry: match last_expiry {
                 Some(LastExpiry::Job(job)) => job.0,
                 _ => 0,
@@ -137,11 +141,11 @@ impl<'a> Viewer<'a> {
             newest_backup: wire_time(newest(ledger, record)),
             options: v1::JobOptions::of(template.job_options.values()),
             restore_test: restore_test::view(ledger, record, now),
-            keep_calendar: keep.and_then(|it| v1::Calendar::of(it.keep.calendar)),
+            keep_calendar: keep.and_then(|retention| v1::Calendar::of(retention.keep.calendar)),
             time_zone: Cron::read(&record.cron)
-                .map(|it| it.zone_name().to_owned())
+                .map(|cron| cron.zone_name().to_owned())
                 .unwrap_or_default(),
-            copy: CopiedSchedule::of(record).map(|it| it.view(self.core)),
+            copy: CopiedSchedule::of(record).map(|copied| copied.view(self.core)),
         }
     }
 

@@ -516,8 +516,9 @@ mod tests {
         let view = source_view(&first);
         let shown = (view.members[0].streams, view.members[0].wal_budget);
         assert_eq!(shown, (Some(2), Some(1 << 30)));
-        let next =
-            |member| read("postgres", vec![member], Some(&first)).map(|it| it.members[0].limits);
+        let next = |member| {
+            read("postgres", vec![member], Some(&first)).map(|source| source.members[0].limits)
+        };
         assert_eq!(next(member("a", address)), Ok(limits));
         let some = MemberLimits {
             streams: None,

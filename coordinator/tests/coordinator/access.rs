@@ -484,7 +484,10 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
             (backup.job, &*backup.detail),
             (job, "uri=memory://vault layer=full")
         );
-        let results = audit(api, "PutUser").await.into_iter().map(|it| it.result);
+        let results = audit(api, "PutUser")
+            .await
+            .into_iter()
+            .map(|entry| entry.result);
         assert_eq!(Vec::from_iter(results), ["failed", "ok"]);
 
         let mut request = v1::ListAuditRequest::default();

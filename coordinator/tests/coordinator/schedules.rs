@@ -49,7 +49,9 @@ async fn newest_has(scene: &Scene, layers: u32) {
 /// Returns the schedule of the given backup type from the pair.
 async fn half(scene: &Scene, backup_type: &str) -> v1::Schedule {
     let all = scene.api.list_schedules().await.expect("listed").schedules;
-    let found = all.into_iter().find(|it| it.backup_type == backup_type);
+    let found = all
+        .into_iter()
+        .find(|schedule| schedule.backup_type == backup_type);
     found.expect("a schedule")
 }
 

@@ -37,7 +37,10 @@ impl Page {
         for (mut labels, value) in values {
             for (_, text) in &mut labels {
                 // The format has no escape for these, and people read it in terminals.
-                *text = text.replace(|it: char| it.is_control() && it != '\n', "\u{fffd}");
+                *text = text.replace(
+                    |character: char| character.is_control() && character != '\n',
+                    "\u{fffd}",
+                );
             }
             family.get_or_create(&labels).set(value);
         }
@@ -153,9 +156,12 @@ impl ScrapeData {
     fn channels(&self, page: &mut Page) {
         let figures = |value: fn(&v1::NotificationChannel) -> f64| {
             let all = self.health.status.notification_channels.iter();
-            all.map(move |it| {
-                let labels = vec![("channel", it.name.clone()), ("kind", it.kind.clone())];
-                (labels, value(it))
+            all.map(move |channel| {
+                let labels = vec![
+                    ("channel", channel.name.clone()),
+                    ("kind", channel.kind.clone()),
+                ];
+                (labels, value(channel))
             })
         };
         page.figures(
@@ -267,7 +273,7 @@ impl ScrapeData {
                 let copy = schedule
                     .copy
                     .as_ref()
-                    .filter(|it| !it.current_as_of.is_empty())?;
+                    .filter(|copy| !copy.current_as_of.is_empty())?;
                 Some((of(schedule), copy.lag_seconds))
             }),
         );
@@ -411,7 +417,10 @@ fn standbys(jobs: &[v1::Job], page: &mut Page) {
         let values = list_standbys(jobs)
             .into_iter()
             .filter_map(|(job, standby)| {
-                let status = standby.status.as_ref().filter(|it| !it.as_of.is_empty())?;
+                let status = standby
+                    .status
+                    .as_ref()
+                    .filter(|status| !status.as_of.is_empty())?;
                 let labels = vec![
                     ("source", job.source.clone()),
                     ("member", name_member(job).to_owned()),

@@ -232,7 +232,9 @@ mod tests {
             (foreign, far, &tls, true, "Ok(Header("),
         ] {
             let value = value.map(header::HeaderValue::from_static);
-            let headers = value.into_iter().map(|it| (header::AUTHORIZATION, it));
+            let headers = value
+                .into_iter()
+                .map(|value| (header::AUTHORIZATION, value));
             let proof = proof(&headers.collect(), peer, identity, is_required);
             let shown = format!("{proof:?}");
             assert!(shown.starts_with(expected), "{peer} {identity:?}: {shown}");

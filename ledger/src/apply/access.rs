@@ -110,7 +110,7 @@ impl Apply<'_> {
             return Ok(());
         }
         let kept = self.ledger.tokens().filter(|token| is_kept(token, self.at));
-        if kept.filter(|it| it.user.is_none()).count() >= MAX_TOKENS {
+        if kept.filter(|token| token.user.is_none()).count() >= MAX_TOKENS {
             let message = format!("there are {MAX_TOKENS} tokens already");
             return Err(Fault::precondition(message).hint("revoke one that is no longer used"));
         }

@@ -102,7 +102,7 @@ impl Apply<'_> {
             job.note(None, note);
         }
         let collection = job.spec.collection().to_owned();
-        let is_shed = matches!(job.spec.as_ref(), JobSpec::Expire(spec) if spec.shed.iter().any(|it| it == chain));
+        let is_shed = matches!(job.spec.as_ref(), JobSpec::Expire(spec) if spec.shed.iter().any(|shed| shed == chain));
         for writer in self
             .ledger
             .catalogue

@@ -132,7 +132,11 @@ impl Apply<'_> {
     pub(super) fn note_log(&self, spec: &mut JobSpec) {
         if let JobSpec::Backup(spec) = spec
             && let HoldUse::Chain(hold) = spec.hold
-            && self.ledger.holds.get(&hold).is_some_and(|it| it.has_log)
+            && self
+                .ledger
+                .holds
+                .get(&hold)
+                .is_some_and(|record| record.has_log)
             && !fail_point::is_active("ignores-collected-log")
         {
             spec.job_options.uses_log = true;
@@ -155,7 +159,7 @@ impl Apply<'_> {
         };
         let databases = body.members.get_mut(member.unwrap_or_default() as usize);
         // The newest layer may lack the database, and the follower has yet to notice.
-        if let Some(known) = databases.and_then(|it| it.get_mut(&report.database)) {
+        if let Some(known) = databases.and_then(|databases| databases.get_mut(&report.database)) {
             // A follower that cannot connect knows of no point.
             let kept = known.complete_until.filter(|_| report.error.is_some());
             let mut large_changes = std::mem::take(&mut known.large_changes);

@@ -35,7 +35,7 @@ impl Apply<'_> {
         let member = job.tasks.member(task.index).unwrap_or_default();
         if let Some(member_state) = job.member_states.get_mut(member as usize) {
             let held = Arc::make_mut(&mut member_state.settled_relations);
-            let mut known: BTreeSet<RelationId> = held.iter().map(|it| it.id).collect();
+            let mut known: BTreeSet<RelationId> = held.iter().map(|relation| relation.id).collect();
             let new = relations
                 .iter()
                 .filter(|relation| known.insert(relation.id));

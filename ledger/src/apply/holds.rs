@@ -178,7 +178,11 @@ impl Apply<'_> {
             .max_by_key(|hold| {
                 // A source with its own history may get a hold for an old chain at any time.
                 let chain = hold.chain.as_ref().filter(|_| !kind.is_logged());
-                (chain.map(|it| &it.layer.full), hold.created_at, hold.id)
+                (
+                    chain.map(|chain| &chain.layer.full),
+                    hold.created_at,
+                    hold.id,
+                )
             })
             .map(|hold| hold.id);
         let superseded: Vec<HoldId> = (self.ledger.holds.values())

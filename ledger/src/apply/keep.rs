@@ -23,7 +23,10 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         let (full, _) = self.pair_of(id)?;
         let before = self.ledger.keeps.get(&full).cloned();
-        let keep = before.as_ref().map(|it| it.keep).unwrap_or_default();
+        let keep = before
+            .as_ref()
+            .map(|record| record.keep)
+            .unwrap_or_default();
         let changed = keep.changed(change);
         if changed == keep {
             return Ok(Outcome::NoOp);
@@ -36,7 +39,7 @@ impl Apply<'_> {
             schedule: full,
             keep: changed,
             due: None,
-            last: before.and_then(|it| it.last),
+            last: before.and_then(|record| record.last),
         };
         self.ledger.keeps.insert(full, record);
         Ok(Outcome::Done)

@@ -166,19 +166,22 @@ fn list_comparisons(job: &Job) -> Vec<ComparedDatabase> {
         for relation in job
             .held_relations(index)
             .iter()
-            .filter(|it| it.name.is_database())
+            .filter(|relation| relation.name.is_database())
         {
             let Some(DatabaseSummary { comparison, .. }) =
                 DatabaseSummary::of_definition(&relation.definition)
             else {
                 continue;
             };
-            let mismatches = comparison.mismatches.iter().filter(|it| !it.is_of_carried);
+            let mismatches = comparison
+                .mismatches
+                .iter()
+                .filter(|mismatch| !mismatch.is_of_carried);
             all.push(ComparedDatabase {
                 member: member.member.name.clone(),
                 database: relation.name.database.clone(),
                 equal_at: comparison.equal_at,
-                differed_at: mismatches.map(|it| it.mended.time).max(),
+                differed_at: mismatches.map(|mismatch| mismatch.mended.time).max(),
             });
         }
     }

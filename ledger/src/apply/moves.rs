@@ -13,7 +13,9 @@ impl Apply<'_> {
     pub(super) fn check_stays_for_jobs(&self, source: &SourceRecord) -> Result<(), Fault> {
         let stays = |member: &&MemberRecord| {
             let mut members = source.members.iter();
-            members.any(|it| it.name == member.name && it.locality == member.locality)
+            members.any(|registered| {
+                registered.name == member.name && registered.locality == member.locality
+            })
         };
         for job in self.ledger.open_jobs() {
             let is_over = job.state.is_terminal() && job.lingering.is_empty();
@@ -37,7 +39,7 @@ impl Apply<'_> {
     pub(super) fn leave_servers(&mut self, before: &SourceRecord, after: &[MemberRecord]) {
         let is_reached = |name: &MemberName, address: &str| {
             let mut after = after.iter();
-            after.any(|it| it.name == *name && it.address == address)
+            after.any(|member| member.name == *name && member.address == address)
         };
         // A member that returns to an address takes back its holds there.
         self.ledger.former_holds.retain(|_, former| {

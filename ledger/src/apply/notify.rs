@@ -62,13 +62,13 @@ impl Apply<'_> {
         let mut queue = old.map(|old| old.queue.clone()).unwrap_or_default();
         queue.retain(|message| {
             let notification = state.notifications.get(&message.notification);
-            notification.is_some_and(|it| new.covers(it))
+            notification.is_some_and(|notification| new.covers(notification))
         });
         let unseen = state.notifications.values().filter(|notification| {
             let was_covered = old.is_some_and(|old| old.definition.covers(notification));
             notification.resolved.is_none() && new.covers(notification) && !was_covered
         });
-        queue.extend(unseen.map(|it| message_of(it)));
+        queue.extend(unseen.map(|notification| message_of(notification)));
         let record = ChannelRecord {
             definition: new.clone(),
             changed_at: self.at,
@@ -109,8 +109,9 @@ impl Apply<'_> {
             }
         }
         let open = state.notifications.values();
-        let open = open.filter(|it| it.resolved.is_none());
-        let mut keys: BTreeSet<String> = open.map(|it| it.key.clone()).collect();
+        let open = open.filter(|notification| notification.resolved.is_none());
+        let mut keys: BTreeSet<String> =
+            open.map(|notification| notification.key.clone()).collect();
         for new in opened {
             if new.resolved.is_none()
                 && keys.len() < MAX_OPEN_NOTIFICATIONS
@@ -133,10 +134,13 @@ impl Apply<'_> {
     ) -> Result<Outcome, Fault> {
         check_text(error.unwrap_or_default())?;
         let channel = self.ledger.notify.channels.get_mut(name);
-        let Some(channel) = channel.filter(|it| it.changed_at == changed_at) else {
+        let Some(channel) = channel.filter(|channel| channel.changed_at == changed_at) else {
             return Ok(Outcome::NoOp);
         };
-        let since = channel.failure.as_ref().map_or(self.at, |it| it.since);
+        let since = channel
+            .failure
+            .as_ref()
+            .map_or(self.at, |failure| failure.since);
         channel.failure = error.map(|error| DeliveryFailure {
             since,
             error: error.to_owned(),
@@ -168,19 +172,21 @@ impl NotifyState {
             self.notifications.clear();
         }
         let queued = self.channels.values().flat_map(|channel| &channel.queue);
-        let queued: BTreeSet<u64> = queued.map(|it| it.notification).collect();
+        let queued: BTreeSet<u64> = queued.map(|message| message.notification).collect();
         self.notifications
-            .retain(|id, it| it.resolved.is_none() || queued.contains(id));
+            .retain(|id, notification| notification.resolved.is_none() || queued.contains(id));
 
         // Go by the end of a problem: working channels still need the one that has just ended.
         let all = self.notifications.values();
-        let resolved = BTreeSet::from_iter(all.filter_map(|it| Some((it.resolved?, it.id))));
+        let resolved = BTreeSet::from_iter(
+            all.filter_map(|notification| Some((notification.resolved?, notification.id))),
+        );
         let excess = resolved.iter().rev().skip(MAX_RESOLVED_NOTIFICATIONS);
         let excess: BTreeSet<u64> = excess.map(|(_, id)| *id).collect();
         self.notifications.retain(|id, _| !excess.contains(id));
         for channel in self.channels.values_mut() {
             let before = channel.queue.len();
-            (channel.queue).retain(|it| !excess.contains(&it.notification));
+            (channel.queue).retain(|message| !excess.contains(&message.notification));
             channel.discarded += (before - channel.queue.len()) as u64;
         }
     }

@@ -25,7 +25,7 @@ impl Apply<'_> {
         new: &NewSchedule,
         if_not_exists: bool,
     ) -> Result<Outcome, Fault> {
-        let is_labelled = |it: &ScheduleRecord| it.label == new.label;
+        let is_labelled = |schedule: &ScheduleRecord| schedule.label == new.label;
         if if_not_exists && self.ledger.schedules.values().any(is_labelled) {
             return Ok(Outcome::NoOp);
         }

@@ -68,7 +68,9 @@ impl Apply<'_> {
             self.ledger.requests.insert(key.clone(), id);
         }
         let schedule = request.and_then(|key| self.ledger.schedule(key.schedule()?));
-        let owner = schedule.map_or(&self.caller, |it| &it.owner).clone();
+        let owner = schedule
+            .map_or(&self.caller, |schedule| &schedule.owner)
+            .clone();
         let mut spec = spec.clone();
         self.note_log(&mut spec);
         let shortfalls = spec.job_options().map(|options| options.shortfalls.clone());

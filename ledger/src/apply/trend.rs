@@ -10,7 +10,7 @@ impl Apply<'_> {
     pub(super) fn record_trends(&mut self, days: &[TrendDay]) -> Outcome {
         for day in days
             .iter()
-            .filter(|it| self.ledger.sources.contains_key(&it.source))
+            .filter(|day| self.ledger.sources.contains_key(&day.source))
         {
             let known = self.ledger.trends.entry(day.source.clone()).or_default();
             let merged = known.get(&day.day).unwrap_or(day).merged(day);

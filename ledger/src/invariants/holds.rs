@@ -12,7 +12,9 @@ fn check_followers(ledger: &Ledger, findings: &mut Violations) {
         if let Some((_, id)) = job.follows().filter(|_| !job.cannot_succeed()) {
             let hold = ledger.hold(id);
             let is_held = hold.is_some_and(|hold| hold.has_log && hold.releasing.is_none());
-            let is_alone = ledger.follower(id).is_some_and(|it| it.id == job.id);
+            let is_alone = ledger
+                .follower(id)
+                .is_some_and(|follower| follower.id == job.id);
             findings.expect(InvariantId::H4, is_held && is_alone, || {
                 format!("job {} must not follow hold {id}", job.id)
             });

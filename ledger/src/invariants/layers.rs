@@ -70,8 +70,8 @@ pub(super) fn check_chains(ledger: &Ledger, findings: &mut Violations) {
                 .filter_map(|pair| Some((*pair.first()?, *pair.last()?)));
             let parents = merged.into_iter().map(|at| {
                 let parent = all.get(at).and_then(|layer| layer.parent.as_ref());
-                let place =
-                    parent.and_then(|parent| all.iter().position(|it| it.path == parent.path));
+                let place = parent
+                    .and_then(|parent| all.iter().position(|other| other.path == parent.path));
                 (place.unwrap_or(at), at)
             });
             for (before, layer) in pairs.chain(parents) {

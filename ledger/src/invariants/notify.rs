@@ -23,8 +23,9 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
         let mut earlier = BTreeSet::new();
         for message in &channel.queue {
             let id = message.notification;
-            let is_valid = ledger.notification(id).is_some_and(|it| {
-                channel.definition.covers(it) && (it.resolved.is_some() || !message.resolved)
+            let is_valid = ledger.notification(id).is_some_and(|notification| {
+                channel.definition.covers(notification)
+                    && (notification.resolved.is_some() || !message.resolved)
             });
             // No message follows the one that resolves its notification.
             let is_in_order =

@@ -37,7 +37,9 @@ pub(super) fn check(ledger: &Ledger, findings: &mut Violations) {
             || format!("schedule {id} is not active, but has a next run"),
         );
         let versions: Vec<u32> = (record.former_keys.iter().map(|key| key.version)).collect();
-        let are_former = versions.first().is_none_or(|it| *it < record.keys_version)
+        let are_former = versions
+            .first()
+            .is_none_or(|version| *version < record.keys_version)
             && versions.is_sorted_by(|newer, older| newer > older)
             && versions.len() <= MAX_FORMER_KEYS
             && (versions.is_empty() || record.layer == ScheduledLayer::Incremental);
@@ -65,7 +67,7 @@ fn check_keeps(ledger: &Ledger, findings: &mut Violations) {
     for record in ledger.keeps.values() {
         let id = record.schedule;
         let schedule = ledger.schedules.get(&id);
-        let is_of_fulls = schedule.is_some_and(|it| it.layer == ScheduledLayer::Full);
+        let is_of_fulls = schedule.is_some_and(|schedule| schedule.layer == ScheduledLayer::Full);
         let is_new = match (record.due, &record.last) {
             (Some(due), Some((last, _))) => *last < due,
             _ => true,
@@ -92,8 +94,9 @@ fn check_keeps(ledger: &Ledger, findings: &mut Violations) {
 fn check_restore_tests(ledger: &Ledger, findings: &mut Violations) {
     for record in ledger.restore_tests() {
         let id = record.schedule;
-        let is_of_fulls = (ledger.schedule(id)).is_some_and(|it| it.layer == ScheduledLayer::Full);
-        let has_source = (record.into.as_ref()).is_none_or(|it| ledger.source(it).is_some());
+        let is_of_fulls =
+            (ledger.schedule(id)).is_some_and(|schedule| schedule.layer == ScheduledLayer::Full);
+        let has_source = (record.into.as_ref()).is_none_or(|name| ledger.source(name).is_some());
         findings.expect(InvariantId::S4, is_of_fulls && has_source, || {
             format!("the restore test of schedule {id} has lost its schedule or its source")
         });

@@ -108,7 +108,7 @@ pub(crate) fn commands() -> Vec<Command> {
     // The fixture has the roles of release 0.2.0.
     for name in Role::ALL
         .into_iter()
-        .filter(|it| !matches!(it, Role::Undoer | Role::Promoter))
+        .filter(|role| !matches!(role, Role::Undoer | Role::Promoter))
     {
         world.done(Action::Access(AccessChange::Grant(
             ann(),
@@ -161,7 +161,7 @@ fn rights_end_with_their_user_and_their_source() {
         world
             .ledger
             .grants_of(&ann())
-            .is_some_and(|it| it.is_empty())
+            .is_some_and(|grants| grants.is_empty())
     );
     assert!(world.ledger.tokens().all(|token| token.grants.is_empty()));
     assert_eq!(world.ledger.allowed_stores().count(), 0);

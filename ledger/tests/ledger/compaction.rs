@@ -62,7 +62,9 @@ fn a_chain_goes_on_while_and_after_its_layers_are_merged() {
     );
 
     let again = compaction(
-        &now.iter().filter(|it| it.job != job).collect::<Vec<_>>(),
+        &now.iter()
+            .filter(|layer| layer.job != job)
+            .collect::<Vec<_>>(),
         &MEMBERS,
     );
     world.submit(JobSpec::Backup(again));

@@ -95,7 +95,10 @@ fn only_the_newest_layer_has_comparisons_and_it_remembers_a_difference() {
     assert_eq!(first.equal_at, Some(Timestamp::from_millis(30_000)));
     assert_eq!(first.differed_at, Some(Timestamp::from_millis(20_000)));
     let layers = world.ledger.catalogue().of_collection(COLLECTION);
-    assert_eq!(layers.filter(|it| !it.comparisons.is_empty()).count(), 1);
+    assert_eq!(
+        layers.filter(|layer| !layer.comparisons.is_empty()).count(),
+        1
+    );
 }
 
 #[test]

@@ -261,7 +261,7 @@ fn incrementals_read_the_log_even_after_the_follower_was_cancelled() {
     let spec = on(&chain.layer, chain.hold, 35);
     let job = chain.world.submit(JobSpec::Backup(spec));
     let spec = chain.world.ledger.job(job).expect("the job").spec();
-    assert!(spec.job_options().is_some_and(|it| it.uses_log));
+    assert!(spec.job_options().is_some_and(|options| options.uses_log));
     finish(&mut chain.world, job, [(40, 40); 4]);
     assert_eq!(chain.follower(), None);
 }

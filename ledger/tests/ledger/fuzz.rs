@@ -395,7 +395,8 @@ impl Fuzz {
         let due = all
             .iter()
             .find_map(|schedule| Some((schedule.id, schedule.next_run?)));
-        let schedule = pick(all.iter().map(|it| it.id).collect(), b).unwrap_or_default();
+        let schedule =
+            pick(all.iter().map(|schedule| schedule.id).collect(), b).unwrap_or_default();
         let next = self.world.now.plus(Millis(u64::from(b)));
         match a % 12 {
             0 => Action::CreateSchedule {

@@ -127,7 +127,7 @@ fn dispatch(world: &World, job: JobId) -> Option<Action> {
 
 /// Returns a worker's next report for a task. `choice` selects among the valid ones.
 pub(crate) fn work(world: &World, view: &TaskView, choice: u64) -> ReportBody {
-    if let Some(JobSpec::Follow(spec)) = (world.ledger.job(view.id.job)).map(|it| &**it.spec()) {
+    if let Some(JobSpec::Follow(spec)) = (world.ledger.job(view.id.job)).map(|job| &**job.spec()) {
         let newest = world
             .ledger
             .catalogue()

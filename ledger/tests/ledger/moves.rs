@@ -42,7 +42,7 @@ pub(crate) fn move_one(world: &mut World, name: &str, address: &str) -> MemberRe
 
 fn left(ledger: &Ledger) -> Vec<(HoldId, &str)> {
     (ledger.former_holds())
-        .map(|it| (it.hold, it.member.address.as_str()))
+        .map(|former| (former.hold, former.member.address.as_str()))
         .collect()
 }
 

@@ -63,8 +63,10 @@ fn attempt(ledger: &Ledger, name: &str, error: Option<&str>) -> Action {
     let channel = channel(ledger, name);
     Action::Notify(NotifyChange::Attempt {
         channel: name.parse().expect("a name"),
-        changed_at: channel.map(|it| it.changed_at).unwrap_or_default(),
-        message: channel.and_then(|it| it.queue.first().copied()),
+        changed_at: channel
+            .map(|channel| channel.changed_at)
+            .unwrap_or_default(),
+        message: channel.and_then(|channel| channel.queue.first().copied()),
         error: error.map(str::to_owned),
     })
 }
@@ -76,7 +78,9 @@ fn deliver(world: &mut World, name: &str, error: Option<&str>) {
 /// Returns the ids in a queue, each with whether the message resolves it.
 fn queue(world: &World, name: &str) -> Vec<(u64, bool)> {
     let queue = channel(&world.ledger, name).expect(name).queue.iter();
-    queue.map(|it| (it.notification, it.resolved)).collect()
+    queue
+        .map(|message| (message.notification, message.resolved))
+        .collect()
 }
 
 /// Builds a random change for the fuzzer.
@@ -88,7 +92,12 @@ pub(crate) fn drawn(a: u16, b: u16, ledger: &Ledger) -> Action {
         0..=2 => put(name, source, b % 5 != 1),
         3 => remove(name),
         4..=6 => open(id, name, source),
-        7 | 8 => resolve(ledger.open_notifications().next().map_or(id, |it| it.id)),
+        7 | 8 => resolve(
+            ledger
+                .open_notifications()
+                .next()
+                .map_or(id, |notification| notification.id),
+        ),
         9 => attempt(ledger, name, Some("refused")),
         _ => attempt(ledger, name, None),
     }
@@ -234,7 +243,7 @@ fn the_settings_of_a_channel_are_sealed_again() {
     let mut world = World::new();
     world.done(put("ops", "", false));
     let secrets = world.ledger.secrets();
-    assert!(secrets.iter().any(|(_, it)| *it == key("settings")));
+    assert!(secrets.iter().any(|(_, sealed)| *sealed == key("settings")));
     let pairs = vec![(key("settings"), key("new"))];
     world.done(Action::Reseal { pairs });
     let channel = channel(&world.ledger, "ops").expect("ops");

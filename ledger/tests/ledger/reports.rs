@@ -270,7 +270,10 @@ fn problems_are_kept_once_and_bounded() {
     let job = world.ledger.job(view.id.job).expect("there");
     assert_eq!((job.notes().len(), job.problems().named.len()), (1, 1));
     assert!(!job.problems().are_more);
-    world.accepted(&view, say((0..1000).map(|it| it.to_string()).collect()));
+    world.accepted(
+        &view,
+        say((0..1000).map(|number| number.to_string()).collect()),
+    );
     let job = world.ledger.job(view.id.job).expect("there");
     assert_eq!(job.problems().named.len(), 1000);
     assert!(job.problems().are_more);

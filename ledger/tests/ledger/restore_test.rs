@@ -43,7 +43,7 @@ pub(crate) fn make_test(action: &mut Action, schedule: ScheduleId, due: Timestam
 pub(crate) fn drawn(ledger: &Ledger, now: Timestamp, a: u16, b: u16) -> Action {
     let count = ledger.schedules().count().max(1);
     let schedule = ledger.schedules().nth(usize::from(a) % count);
-    let schedule = schedule.map(|it| it.id).unwrap_or_default();
+    let schedule = schedule.map(|schedule| schedule.id).unwrap_or_default();
     let next = now.plus(Millis(u64::from(b)));
     let drawn = match b % 8 {
         0 => RestoreTestChange::Drop,
@@ -51,7 +51,9 @@ pub(crate) fn drawn(ledger: &Ledger, now: Timestamp, a: u16, b: u16) -> Action {
         2 => set("@daily", next, Some("other")),
         3 | 4 => set("@weekly", next, None),
         _ => RestoreTestChange::Fire {
-            due: ledger.restore_test(schedule).map_or(now, |it| it.next_run),
+            due: ledger
+                .restore_test(schedule)
+                .map_or(now, |test| test.next_run),
             next,
             error: (b % 8 == 5).then(|| Fault::not_found("no chain")),
         },
@@ -159,7 +161,7 @@ fn a_test_passes_only_after_its_scratch_databases_are_dropped() {
     world.done(Action::ForgetJobs { jobs: vec![job] });
     let record = record(&world);
     assert_eq!(record.last, record.last_pass);
-    let restore = record.last.and_then(|it| it.restore).expect("a job");
+    let restore = record.last.and_then(|run| run.restore).expect("a job");
     assert_eq!((restore.job, restore.rows), (job, RowCount(30)));
     assert_eq!(restore.chain, "full-000010");
     assert!(restore.duration > Millis(0));
@@ -196,8 +198,8 @@ fn a_problem_a_missing_row_and_a_cancellation_are_no_pass() {
 
     fire(&mut world, Some(Fault::not_found("gone")));
     assert_eq!(code(&world), Some(ErrorCode::NotFound));
-    let last_pass = record(&world).last_pass.and_then(|it| it.restore);
-    assert_eq!(last_pass.map(|it| it.job), Some(passed));
+    let last_pass = record(&world).last_pass.and_then(|run| run.restore);
+    assert_eq!(last_pass.map(|restore| restore.job), Some(passed));
 }
 
 #[test]

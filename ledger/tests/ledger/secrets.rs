@@ -105,7 +105,7 @@ fn every_secret_is_sealed_again() {
     let (before, world) = resealed();
     let count = |ledger: &Ledger, mark: &str| {
         let secrets = ledger.secrets().into_iter();
-        let marked = secrets.filter(|(_, it)| it.as_bytes().starts_with(mark.as_bytes()));
+        let marked = secrets.filter(|(_, sealed)| sealed.as_bytes().starts_with(mark.as_bytes()));
         marked.count()
     };
     assert_eq!((count(&before, OLD), count(&before, NEW)), (10, 0));

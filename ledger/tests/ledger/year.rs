@@ -189,7 +189,12 @@ impl Year {
 
     /// Simulates the expiry clock.
     fn expire(&mut self) {
-        let Some(due) = self.world.ledger.keep(FULL).and_then(|it| it.due) else {
+        let Some(due) = self
+            .world
+            .ledger
+            .keep(FULL)
+            .and_then(|retention| retention.due)
+        else {
             return;
         };
         let now = self.world.now;
@@ -197,7 +202,7 @@ impl Year {
         let used = ledger.chains_in_use(COLLECTION);
         let fulls = ledger.catalogue().of_collection(COLLECTION);
         let old = fulls.filter(|full| full.path.incremental.is_none());
-        let old = old.map(|it| it.path.full.clone()).filter(|full| {
+        let old = old.map(|full| full.path.full.clone()).filter(|full| {
             let end = ledger.catalogue().newest(COLLECTION, full);
             !used.contains_key(full.as_str())
                 && end.is_some_and(|end| now.since(end.end.wall).0 > KEPT)

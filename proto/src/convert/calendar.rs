@@ -8,7 +8,8 @@ impl v1::Calendar {
     /// Returns the rules that are set, or `None` if there are none.
     #[must_use]
     pub fn of(calendar: Calendar) -> Option<Self> {
-        let [daily, weekly, monthly, yearly] = calendar.periods.map(|it| (it > 0).then_some(it));
+        let [daily, weekly, monthly, yearly] =
+            calendar.periods.map(|count| (count > 0).then_some(count));
         (!calendar.is_empty()).then_some(Self {
             daily,
             weekly,

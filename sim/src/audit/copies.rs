@@ -36,7 +36,7 @@ impl Audit<'_> {
                 let is_copied = |job: &v1::Job| {
                     job.collection == first
                         && chain_of(&job.path) == listed.subdir
-                        && layers.iter().any(|it| it.path == job.path)
+                        && layers.iter().any(|layer| layer.path == job.path)
                 };
                 if let Some(backup) = backups.find(is_copied) {
                     if first == LOG_COLLECTION {

@@ -45,7 +45,8 @@ impl Audit<'_> {
             let times =
                 times.flat_map(|time| [Timestamp::from_micros(time.as_micros() - 1), *time]);
             let members = &self.script.config.members;
-            let times = times.filter(|it| *it <= until && has_recent_points(&points, members, *it));
+            let times =
+                times.filter(|time| *time <= until && has_recent_points(&points, members, *time));
             instants.extend(times.map(|time| (full.clone(), Hlc::at(time))));
         }
         let count = match self.script.config.scenario {

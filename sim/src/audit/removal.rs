@@ -32,7 +32,7 @@ impl Audit<'_> {
         for job in self.script.oracle.jobs() {
             if let Some(error) = job
                 .error
-                .filter(|it| job.kind == "FOLLOW" && it.code == code)
+                .filter(|error| job.kind == "FOLLOW" && error.code == code)
             {
                 let seen = format!("job {}: {}", job.id, error.message);
                 return Err(Failure::safety("D9", FOLLOWED, seen));
@@ -70,7 +70,7 @@ impl Audit<'_> {
     /// Takes an object from each chain that an expiry would keep. Another chain must then stay.
     async fn check_damage(&self, collection: &str) -> Result<(), Failure> {
         let before = self.plan_expiry(collection).await?;
-        let (going, kept): (Vec<_>, Vec<_>) = before.into_iter().partition(|it| it.expires);
+        let (going, kept): (Vec<_>, Vec<_>) = before.into_iter().partition(|chain| chain.expires);
         let place = collection.trim_start_matches("memory://");
         let keys = self.script.sim_store.keys(place).await;
         let find_part = |chain: &v1::ExpiringChain| {
@@ -86,7 +86,8 @@ impl Audit<'_> {
         let after = self.plan_expiry(collection).await?;
         self.script.sim_store.hide(place, &parts, false).await;
         self.script.progress.mark("expiries beside damage");
-        let went = |chain: &v1::ExpiringChain| going.iter().any(|it| it.subdir == chain.subdir);
+        let went =
+            |chain: &v1::ExpiringChain| going.iter().any(|expired| expired.subdir == chain.subdir);
         if after.iter().any(|chain| !chain.expires && went(chain)) {
             return Ok(());
         }

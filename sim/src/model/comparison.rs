@@ -28,14 +28,14 @@ impl ChainRows {
     pub(super) async fn read(client: &ModelClient, backup: &LoggedBackup) -> Option<Self> {
         if client
             .mutant
-            .is_some_and(|it| it != Mutant::SkipsComparison)
+            .is_some_and(|mutant| mutant != Mutant::SkipsComparison)
         {
             return None;
         }
         let layer_reader = backup.parent_layer.as_ref()?.whole_chain().await.ok()?;
         let layers = RestoreLayers::read_all(layer_reader.as_ref()).await.ok()?;
         let mut rows = ModelRows::new();
-        for layout in layers.tables().filter(|it| it.is_tracked()) {
+        for layout in layers.tables().filter(|layout| layout.is_tracked()) {
             let loaded = load(client, &layers, layout, layer_reader.as_ref()).await;
             rows.insert(layout.oid, loaded.ok()?);
         }
@@ -44,7 +44,9 @@ impl ChainRows {
 
     /// Sometimes removes the last change from a window that ends at `end`, as a bug would.
     pub(super) fn lose_change(&mut self, events: &mut Vec<Event>, end: WalPosition) {
-        let last = events.iter().rposition(|it| matches!(it, Event::Row(_)));
+        let last = events
+            .iter()
+            .rposition(|event| matches!(event, Event::Row(_)));
         if let Some(last) = last.filter(|_| end.0.is_multiple_of(LOSS_INTERVAL))
             && let Event::Row(change) = events.remove(last)
         {

@@ -59,7 +59,8 @@ impl ModelFollower {
     /// Returns the commits from the previous round's end, with their writes to published tables.
     fn read_published(&self, end: WalPosition) -> Vec<LogRecord> {
         let layouts = || self.tables.iter().map(|entry| &entry.layout);
-        let is_published = |table| layouts().any(|it| it.oid == table && it.is_tracked());
+        let is_published =
+            |table| layouts().any(|layout| layout.oid == table && layout.is_tracked());
         let mut records = self.client.server.records(self.position..end);
         records.retain_mut(|record| {
             record.writes.retain(|write| is_published(write.table()));

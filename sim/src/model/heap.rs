@@ -44,7 +44,7 @@ impl Heap {
     ) -> Result<Option<Vec<Tuple>>, Fault> {
         let added = self.layout.columns.get(COLUMNS..).unwrap_or_default();
         let planned_columns = planned.columns.get(COLUMNS..).unwrap_or_default();
-        let place = |column: &Column| added.iter().position(|it| it.attnum == column.attnum);
+        let place = |column: &Column| added.iter().position(|other| other.attnum == column.attnum);
         let Some(places) = planned_columns
             .iter()
             .map(place)

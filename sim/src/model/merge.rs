@@ -153,7 +153,9 @@ impl RestoreLayers {
         let requested = restore.as_of.and_then(|as_of| as_of.time());
         let is_recent = |time: &Timestamp| {
             let fallback = restore.job_options.fallback.as_ref().zip(requested);
-            fallback.is_some_and(|(it, requested)| requested.since(*time) <= it.recovery_point)
+            fallback.is_some_and(|(fallback, requested)| {
+                requested.since(*time) <= fallback.recovery_point
+            })
         };
         let Some(time) = time.filter(is_recent) else {
             return refuse_tables(UNKNOWN_IN_LOG, &gaps);

@@ -190,12 +190,12 @@ impl PointMaker for ModelPointMaker {
         sink: &mut dyn PointSink,
     ) -> PointAttempt {
         let began = self.client.env.clock.monotonic();
-        let previous = self.previous.as_ref().map(|it| it.details.clone());
+        let previous = self.previous.as_ref().map(|point| point.details.clone());
         let point = self.make_point(layer_reader, sink).await;
         PointAttempt {
             is_unchanged: point
                 .as_ref()
-                .is_ok_and(|it| Some(&it.details) == previous.as_ref()),
+                .is_ok_and(|point| Some(&point.details) == previous.as_ref()),
             point,
             cost: self.client.env.clock.monotonic().saturating_sub(began),
             schema_cost: Duration::ZERO,

@@ -293,7 +293,10 @@ impl ModelServer {
     /// Returns the commits in a window. The caller must check that a slot retains them.
     pub(super) fn records(&self, window: Range<WalPosition>) -> Vec<LogRecord> {
         let state = self.lock();
-        let inside = state.log.iter().filter(|it| window.contains(&it.commit));
+        let inside = state
+            .log
+            .iter()
+            .filter(|record| window.contains(&record.commit));
         inside.cloned().collect()
     }
 

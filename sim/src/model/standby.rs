@@ -57,7 +57,7 @@ impl ModelClient {
         self.server.gate().await?;
         let result = self
             .server
-            .with_database(STANDBY, |it| change(&mut it.standby));
+            .with_database(STANDBY, |database| change(&mut database.standby));
         // The answer may be lost.
         self.server.gate().await.map(|()| result)
     }
@@ -107,7 +107,7 @@ impl ModelClient {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let old = self.change_standby(|it| it.position).await?;
+        let old = self.change_standby(|standby| standby.position).await?;
         let is_promoted = restore.job_options.promotion.is_some();
         if old.is_promoted || !is_promoted && old.job >= restore.job {
             return Ok(());
@@ -134,7 +134,7 @@ impl ModelClient {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<StandbyStep, Fault> {
-        let mut position = self.change_standby(|it| it.position).await?;
+        let mut position = self.change_standby(|standby| standby.position).await?;
         if position.is_promoted {
             return Ok(StandbyStep::Promoted);
         }
@@ -160,7 +160,7 @@ impl ModelClient {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Option<Timestamp>, Fault> {
-        let time = self.change_standby(|it| it.position.time).await?;
+        let time = self.change_standby(|standby| standby.position.time).await?;
         Ok((time > find_time(restore, layer_reader)).then_some(time))
     }
 }

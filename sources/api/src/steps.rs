@@ -166,7 +166,7 @@ mod tests {
             now: vec!["b".to_owned()],
         };
         assert_eq!(progress, Some(expected));
-        let bytes = || shown.read_progress().0.map(|it| it.bytes_done);
+        let bytes = || shown.read_progress().0.map(|progress| progress.bytes_done);
         steps.reached("b", 10);
         steps.reached("b", 20);
         assert_eq!(bytes(), Some(85));
@@ -178,11 +178,14 @@ mod tests {
         assert_eq!(bytes(), Some(74));
         let (progress, later) = shown.read_progress();
         assert!(later > changes);
-        assert_eq!(progress.map(|it| (it.done, it.now.len())), Some((2, 0)));
+        assert_eq!(
+            progress.map(|progress| (progress.done, progress.now.len())),
+            Some((2, 0))
+        );
         steps.begin("rights", 1, 0);
         let (progress, _) = shown.read_progress();
         assert_eq!(
-            progress.map(|it| (it.phase, it.done, it.bytes_done)),
+            progress.map(|progress| (progress.phase, progress.done, progress.bytes_done)),
             Some(("rights".to_owned(), 0, 0))
         );
         steps.clear();

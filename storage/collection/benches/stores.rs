@@ -208,17 +208,17 @@ async fn main() {
         "", "write", "read", "write", "read", "write", "read"
     );
     let base = (
-        subjects[0].median(|it| it.write_computed),
-        subjects[0].median(|it| it.read_computed),
+        subjects[0].median(|timings| timings.write_computed),
+        subjects[0].median(|timings| timings.read_computed),
     );
     for subject in &subjects {
-        let write = subject.median(|it| it.write_computed);
-        let read = subject.median(|it| it.read_computed);
+        let write = subject.median(|timings| timings.write_computed);
+        let read = subject.median(|timings| timings.read_computed);
         println!(
             "{:<26} {write:>10.3} {read:>10.3} {:>14.0} {:>10.0} {:>14.2} {:>8.2}",
             subject.name,
-            1000.0 / subject.median(|it| it.write_passed),
-            1000.0 / subject.median(|it| it.read_passed),
+            1000.0 / subject.median(|timings| timings.write_passed),
+            1000.0 / subject.median(|timings| timings.read_passed),
             write / base.0,
             read / base.1,
         );

@@ -89,8 +89,8 @@ impl ConfinedStore {
 fn is_link_refused(error: &Error) -> bool {
     /// `EPERM`. A lack of permission is `EACCES`.
     const NOT_PERMITTED: i32 = 1;
-    io_error(error).is_some_and(|it| {
-        it.raw_os_error() == Some(NOT_PERMITTED) || it.kind() == io::ErrorKind::Unsupported
+    io_error(error).is_some_and(|cause| {
+        cause.raw_os_error() == Some(NOT_PERMITTED) || cause.kind() == io::ErrorKind::Unsupported
     })
 }
 

@@ -124,12 +124,15 @@ impl ChainCopier {
         for number in 1..from.stores() {
             let store = from.numbered(number)?;
             let tier = store.find_tier(full).await?;
-            match tiers.iter().position(|it| Some(it) == tier.as_ref()) {
+            match tiers
+                .iter()
+                .position(|candidate| Some(candidate) == tier.as_ref())
+            {
                 Some(place) => places.push(place + 1),
                 None if merges_localities => places.push(0),
                 None => {
-                    let whose = tier.map_or("an unknown locality".to_owned(), |it| {
-                        format!("locality {it}")
+                    let whose = tier.map_or("an unknown locality".to_owned(), |locality| {
+                        format!("locality {locality}")
                     });
                     let message = format!(
                         "{} has the data of {whose}, for which {} has no store",

@@ -35,7 +35,7 @@ pub(crate) fn list_directory(root: &str, prefix: &Path) -> io::Result<ListResult
         let metadata = match fs::metadata(entry.path()) {
             // It was just removed, or is a link that leads nowhere.
             Err(error)
-                if is_absent(&error) || entry.file_type().is_ok_and(|it| it.is_symlink()) =>
+                if is_absent(&error) || entry.file_type().is_ok_and(|kind| kind.is_symlink()) =>
             {
                 continue;
             }

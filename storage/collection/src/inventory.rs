@@ -102,7 +102,7 @@ impl CollectionStore {
         let logs = manifest
             .members
             .iter()
-            .filter_map(|it| manifest.logs_of(it));
+            .filter_map(|member| manifest.logs_of(member));
         inventory.log_starts.extend(logs.map(|(start, _)| start));
         for part in &manifest.parts {
             let at = layout::parts(&manifest.path).join(part.name.as_str());

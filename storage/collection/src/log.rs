@@ -156,7 +156,7 @@ impl CollectionStore {
                 };
                 if members.insert(log.member) {
                     let quiet = log.quiet_log().read_newest().await?;
-                    until = until.max(quiet.iter().map(|it| it.id.until).max());
+                    until = until.max(quiet.iter().map(|segment| segment.id.until).max());
                 }
                 // The newest directory may have only unfinished uploads.
                 for hour in log.hours().await?.iter().rev() {
@@ -337,7 +337,8 @@ impl DatabaseLog {
             return Ok(None);
         }
         let mut all = Box::pin(self.quiet_log().read_newest()).await?.into_iter();
-        Ok(all.find(|it| it.database == self.database && self.is_on_timeline(&it.id)))
+        Ok(all
+            .find(|segment| segment.database == self.database && self.is_on_timeline(&segment.id)))
     }
 
     /// Reads a description or a part, and checks its length and digest.
@@ -456,7 +457,7 @@ impl DatabaseLog {
     }
 
     fn is_on_timeline(&self, id: &SegmentId) -> bool {
-        self.timeline.is_none_or(|it| it == id.timeline)
+        self.timeline.is_none_or(|timeline| timeline == id.timeline)
     }
 }
 

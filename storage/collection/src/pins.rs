@@ -59,7 +59,7 @@ impl CollectionStore {
     pub async fn pins(&self) -> Result<BTreeMap<String, String>, Fault> {
         let mut pins = BTreeMap::new();
         for (full, records) in self.list_pin_records().await? {
-            let Some(record) = records.last().filter(|it| it.is_pin) else {
+            let Some(record) = records.last().filter(|record| record.is_pin) else {
                 continue;
             };
             // A damaged pin still counts.
@@ -106,7 +106,9 @@ impl CollectionStore {
         is_pin: bool,
         body: Bytes,
     ) -> Result<(), Fault> {
-        let number = earlier.last().map_or(1, |it| it.number.saturating_add(1));
+        let number = earlier
+            .last()
+            .map_or(1, |record| record.number.saturating_add(1));
         let kind = if is_pin { "pin" } else { "unpin" };
         let at = layout::record(layout::PINS, full, &format!("{number}.{kind}"));
         self.default_store().put_once(&at, vec![body]).await?;
@@ -136,8 +138,10 @@ impl CollectionStore {
             let Some((last, body)) = records.last().zip(bodies.last()) else {
                 continue;
             };
-            let is_due = if copied.last().is_some_and(|it| it.is_pin) {
-                copied_bodies.last().is_some_and(|it| bodies.contains(it))
+            let is_due = if copied.last().is_some_and(|record| record.is_pin) {
+                copied_bodies
+                    .last()
+                    .is_some_and(|body| bodies.contains(body))
             } else {
                 last.is_pin
             };

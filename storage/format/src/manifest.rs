@@ -174,10 +174,10 @@ impl Manifest {
         let members = self.members.iter();
         let mut missing = members.flat_map(|member| self.missing_on(member));
         // The tables of a missing database are missing too.
-        let is_it = |missing: &TableName| {
+        let is_match = |missing: &TableName| {
             missing == name || missing.is_database() && missing.database == name.database
         };
-        missing.find_map(|(missing, why)| is_it(&missing).then_some(why))
+        missing.find_map(|(missing, why)| is_match(&missing).then_some(why))
     }
 
     /// Returns the part of the target that some member has. The rest cannot be requested by name.
@@ -244,7 +244,7 @@ impl Manifest {
     #[must_use]
     pub fn was_unfinished(&self, member: &MemberName, database: RelationId, at: Timestamp) -> bool {
         self.find_snapshot_time(member, database)
-            .is_some_and(|it| at < it)
+            .is_some_and(|snapshot| at < snapshot)
     }
 
     /// Returns whether another layer is of the same source. A server that is backed up without a cluster
@@ -264,7 +264,7 @@ impl Manifest {
             return None;
         };
         let mut databases = member.databases();
-        databases.find_map(|it| DatabaseSummary::of_definition(&it.definition)?.server)
+        databases.find_map(|relation| DatabaseSummary::of_definition(&relation.definition)?.server)
     }
 
     /// Returns when a database's final snapshot was ready. Older releases did not record that.
@@ -275,7 +275,8 @@ impl Manifest {
     ) -> Option<Timestamp> {
         let own = self.members.iter().find(|held| held.name == *member);
         let held = own.and_then(|own| own.relation(database));
-        let summary = held.and_then(|it| DatabaseSummary::of_definition(&it.relation.definition));
+        let summary =
+            held.and_then(|held| DatabaseSummary::of_definition(&held.relation.definition));
         summary?.taken_at
     }
 

@@ -27,7 +27,9 @@ impl KeyRing {
     /// error quotes a secret.
     pub fn read(passphrase: Option<Secret>, kms: &[Secret], kdf: &str) -> Result<Self, Fault> {
         let passphrase = passphrase.filter(|passphrase| !passphrase.expose().is_empty());
-        let length = passphrase.as_ref().map_or(0, |it| it.expose().len());
+        let length = passphrase
+            .as_ref()
+            .map_or(0, |secret| secret.expose().len());
         if length > MAX_PASSPHRASE || kms.len() > MAX_KMS {
             return Err(Fault::invalid(format!(
                 "a passphrase can have at most {MAX_PASSPHRASE} bytes, and a backup at most {MAX_KMS} KMS keys"

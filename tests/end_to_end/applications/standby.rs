@@ -49,7 +49,7 @@ impl StepCounter {
             self.files.insert(oid, [at_source, own]);
         }
         self.reloads
-            .extend(Some(reloaded).filter(|it| !it.is_empty()));
+            .extend(Some(reloaded).filter(|tables| !tables.is_empty()));
     }
 }
 

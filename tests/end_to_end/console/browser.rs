@@ -74,7 +74,8 @@ async fn backed_up(node: &Node, count: usize) {
             "{ended:#?}"
         );
         let schedules = client(node).list_schedules().await.ok()?.schedules;
-        let is_ready = |it: &v1::Schedule| it.status == "ACTIVE" && it.running.is_empty();
+        let is_ready =
+            |schedule: &v1::Schedule| schedule.status == "ACTIVE" && schedule.running.is_empty();
         (ended.len() == count && schedules.iter().all(is_ready)).then_some(())
     })
     .await;
@@ -159,7 +160,7 @@ async fn the_overview_shows_the_true_state_and_every_page_is_accessible() {
     play(&node, "morning", &json!({}));
     let visited = play(&node, "everyPage", &json!({}));
     assert!(
-        visited.as_array().is_some_and(|it| it.len() >= 14),
+        visited.as_array().is_some_and(|pages| pages.len() >= 14),
         "{visited}"
     );
 }

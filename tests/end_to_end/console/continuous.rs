@@ -124,7 +124,12 @@ async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
     commit(&node, &server, lines).await;
     eventually("an incremental has the new table", || async {
         let backups = jobs(&node, "BACKUP").await;
-        (backups.iter().filter(|it| it.state == "succeeded").count() == 2).then_some(())
+        (backups
+            .iter()
+            .filter(|job| job.state == "succeeded")
+            .count()
+            == 2)
+            .then_some(())
     })
     .await;
     let good = "UPDATE orders SET status = 'sent' WHERE id > 490";

@@ -77,7 +77,10 @@ async fn the_log_counts_as_stored_and_its_end_is_the_default_time() {
     // An idle follower adds a few bytes between the two readings.
     eventually("both pages show the backups with the log", || async {
         let sources = client(&node).list_sources().await.ok()?.sources;
-        let backups = sources.iter().find(|it| it.name == "shop")?.stored_bytes;
+        let backups = sources
+            .iter()
+            .find(|source| source.name == "shop")?
+            .stored_bytes;
         let log = jobs(&node, "FOLLOW").await[0].bytes_written;
         let total = format!(">{}<", ByteCount(backups + log));
         let overview = visitor.clone().read("/").await;

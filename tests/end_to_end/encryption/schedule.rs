@@ -37,7 +37,9 @@ async fn restores(cluster: &Cluster, accounts: &Accounts, job: &v1::Job, name: &
         encryption: keys(passphrase, &[]),
         ..cluster.restore_request(&job.as_of, name)
     };
-    let other = [PASSPHRASE, NEXT].into_iter().find(|it| *it != key);
+    let other = [PASSPHRASE, NEXT]
+        .into_iter()
+        .find(|passphrase| *passphrase != key);
     let wrong = request(other.expect("another"));
     let fault = cluster.client().submit_restore(wrong).await;
     let fault = fault.expect_err("another key");

@@ -145,7 +145,10 @@ impl FaultyCluster {
             ..self.cluster.restore_request(as_of, name)
         };
         let job = self.restored(request, random).await;
-        let error = job.error.as_ref().filter(|it| it.code == "not-covered");
+        let error = job
+            .error
+            .as_ref()
+            .filter(|error| error.code == "not-covered");
         let Some(error) = error else {
             assert_eq!(job.state, "succeeded", "{job:#?}");
             return Vec::new();

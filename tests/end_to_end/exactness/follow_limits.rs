@@ -128,9 +128,13 @@ impl FollowedServer {
     /// Returns the content of the worker's spool files, which have no name on its disk.
     fn spool_files(&self) -> Vec<Vec<u8>> {
         let open = fs::read_dir(format!("/proc/{}/fd", self.cluster.workers[0].pid()));
-        let paths = open.expect("open files").flatten().map(|it| it.path());
+        let paths = open
+            .expect("open files")
+            .flatten()
+            .map(|entry| entry.path());
         let is_spool = |target: &Path| target.to_string_lossy().contains("/work-w0-0/spool-");
-        let spooled = paths.filter(|path| fs::read_link(path).is_ok_and(|it| is_spool(&it)));
+        let spooled =
+            paths.filter(|path| fs::read_link(path).is_ok_and(|target| is_spool(&target)));
         spooled.filter_map(|path| fs::read(path).ok()).collect()
     }
 }
@@ -167,7 +171,8 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     // Requests now hang, which is the hardest outage to notice.
     network.lead_nowhere();
     let are_all_spooled = |time: Timestamp| {
-        let has_spooled = move |it: &v1::FollowedDatabase| spooled_until(&it.error) >= Some(time);
+        let has_spooled =
+            move |database: &v1::FollowedDatabase| spooled_until(&database.error) >= Some(time);
         move |job: &v1::Job| job.followed.iter().all(has_spooled)
     };
     let mut jobs = Vec::new();
@@ -245,7 +250,7 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     let logs = segments.iter().map(|(_, file)| log_of(file));
     let huge_log = logs.max_by_key(|log| parts_of(log)).expect("a log");
     let numbers = |is_huge: bool| {
-        let is_wanted = |it: &&(SegmentId, PathBuf)| (log_of(&it.1) == huge_log) == is_huge;
+        let is_wanted = |(_, path): &&(SegmentId, PathBuf)| (log_of(path) == huge_log) == is_huge;
         let mut numbers = Vec::from_iter(
             segments
                 .iter()

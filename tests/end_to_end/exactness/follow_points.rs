@@ -44,7 +44,7 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
     let (copy, job) = shop.run_restore(later, &["notes"], false).await;
     assert_eq!(server.psql(&copy, LINES), "aac");
     let note = format!("the complete point of {point}, which is 0.001 s earlier");
-    assert!(job.notes.iter().any(|it| it.contains(&note)), "{job:?}");
+    assert!(job.notes.iter().any(|text| text.contains(&note)), "{job:?}");
     assert_eq!(job.problems, Vec::<String>::new());
     assert_eq!(job.data_as_of(), holdfast_types::Hlc::at(point).to_string());
 }
@@ -59,8 +59,9 @@ async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
         .await
         .expect("a lock");
     shop.run("INSERT INTO victims VALUES (1)").await;
-    let is_named =
-        |it: &v1::FollowedDatabase| it.hindrance.contains("notes") && it.hindrance.contains("lock");
+    let is_named = |database: &v1::FollowedDatabase| {
+        database.hindrance.contains("notes") && database.hindrance.contains("lock")
+    };
     let database = shop.followed.until("a hindrance", is_named).await;
     let point: Timestamp = database.complete_until.parse().expect("a time");
     let time = point.plus(Millis(1500));
@@ -78,7 +79,7 @@ async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
 
     locker.batch_execute("COMMIT").await.expect("a commit");
     shop.followed
-        .until("no hindrance", |it| it.hindrance.is_empty())
+        .until("no hindrance", |database| database.hindrance.is_empty())
         .await;
 }
 

@@ -201,7 +201,7 @@ impl Story {
             output.assert_ok();
             let own = output.stderr.split_once(&format!("{database} as of "));
             let own =
-                own.and_then(|(_, rest)| rest.split_whitespace().find(|it| it.ends_with('Z')));
+                own.and_then(|(_, rest)| rest.split_whitespace().find(|word| word.ends_with('Z')));
             let time = own.unwrap_or(named);
             // The last row before that time may have been committed after it.
             let count = format!("SELECT count(*) FROM plain WHERE at <= '{time}'");

@@ -97,7 +97,7 @@ fn schema(server: &Server, database: &str) -> Vec<String> {
     let unwanted = ["--", "\\restrict ", "\\unrestrict "];
     let lines = text.lines().filter(|line| {
         let is_ours = line.contains("PUBLICATION holdfast_");
-        !line.is_empty() && !is_ours && !unwanted.iter().any(|it| line.starts_with(it))
+        !line.is_empty() && !is_ours && !unwanted.iter().any(|prefix| line.starts_with(prefix))
     });
     lines.map(ToOwned::to_owned).collect()
 }

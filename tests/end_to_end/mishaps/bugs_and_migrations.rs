@@ -77,7 +77,10 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
         .expect("a list")
         .iter()
         .rev();
-    assert_eq!(Vec::from_iter(listed.map(|it| it["id"].clone())), numbers);
+    assert_eq!(
+        Vec::from_iter(listed.map(|transaction| transaction["id"].clone())),
+        numbers
+    );
 
     let undo = format!(
         "undo ./c --to $SERVER/shop --transaction {} --yes",
@@ -248,7 +251,7 @@ async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_
     };
     let filter = format!("--until {} --where 'price = 0 AND NOT is_gift'", shop.now());
     let untested = eventually("the collection's history has the new column", || async {
-        Some(undo(&filter).stderr).filter(|it| !it.contains("\"is_gift\" does not exist"))
+        Some(undo(&filter).stderr).filter(|stderr| !stderr.contains("\"is_gift\" does not exist"))
     })
     .await;
     assert!(

@@ -143,7 +143,7 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
     let mut words = empty
         .stderr
         .split_whitespace()
-        .skip_while(|it| *it != "--subdir");
+        .skip_while(|word| *word != "--subdir");
     restore(&["--subdir", words.nth(1).expect("a chain")]).assert_ok();
     assert_eq!(new.psql("shop", "SELECT count(*) FROM orders"), "10");
 }
@@ -157,7 +157,7 @@ async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
     let lsn: u64 = lsn
         .lines()
         .next()
-        .and_then(|it| it.parse().ok())
+        .and_then(|line| line.parse().ok())
         .expect("a number");
     shop.wait_for_log().await;
     shop.sql("INSERT INTO orders VALUES (2)");

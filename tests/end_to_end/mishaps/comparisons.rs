@@ -182,8 +182,8 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
         eventually("the last incremental ends", || async {
             let listed = cluster.client().list_jobs(v1::ListJobsRequest::default());
             let jobs = listed.await.expect("jobs").jobs.into_iter();
-            let last = jobs.filter(|it| it.description.contains("a new full ends the chain"));
-            last.max_by_key(|it| it.id).filter(v1::Job::has_ended)
+            let last = jobs.filter(|job| job.description.contains("a new full ends the chain"));
+            last.max_by_key(|job| job.id).filter(v1::Job::has_ended)
         })
         .await
     };

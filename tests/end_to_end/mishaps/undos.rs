@@ -92,7 +92,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     }
     let plan = accident.undo("--on-conflict skip --json").json();
     let conflicts = plan["conflicts"].as_array().expect("a list").iter();
-    let keys = Vec::from_iter(conflicts.map(|it| it["key"].clone()));
+    let keys = Vec::from_iter(conflicts.map(|conflict| conflict["key"].clone()));
     assert_eq!(keys, ["id=1"; CONSTRAINTS.len()], "{plan}");
     assert_ends(&accident.undo("--on-conflict skip --yes"), 8, "not undone");
     for table in &tables {
@@ -314,7 +314,7 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
     );
     assert!(!rest.stderr.contains("quiet"), "{}", rest.stderr);
     let rows =
-        ["orders", "lines", "events", r#"a."b.c""#, r#""a.b".c"#].map(|it| accident.rows(it));
+        ["orders", "lines", "events", r#"a."b.c""#, r#""a.b".c"#].map(|table| accident.rows(table));
     assert_eq!(rows, ["(1) (2)", "(1)", "(1)", "(1)", "(2)"]);
 }
 
@@ -329,7 +329,7 @@ fn tables_whose_names_print_alike_are_told_apart() {
         r#"DELETE FROM a."b.c"; DELETE FROM "a.b".c;
         INSERT INTO a."b.d" VALUES (1); INSERT INTO "a.b".e VALUES (1)"#,
     );
-    let read_twins = || [r#"a."b.c""#, r#""a.b".c"#].map(|it| accident.rows(it));
+    let read_twins = || [r#"a."b.c""#, r#""a.b".c"#].map(|table| accident.rows(table));
     accident.undo(r#"--table '"a.b".c' --yes"#).assert_ok();
     assert_eq!(read_twins(), ["", "(2)"]);
 

@@ -30,7 +30,7 @@ fn migrate(shop: &ShopServer, step: u64) -> Result<String, String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_step_of_a_migration_is_the_victim_of_a_deadlock() {
     let tables =
-        (0..TABLES).map(|it| format!("CREATE TABLE t{it} (id serial PRIMARY KEY, v int);"));
+        (0..TABLES).map(|number| format!("CREATE TABLE t{number} (id serial PRIMARY KEY, v int);"));
     let shop = ShopServer::new(&tables.collect::<String>());
     let _follower = shop.follow().await;
     let is_over = AtomicBool::new(false);

@@ -58,7 +58,7 @@ fn schema(server: &Server, database: &str) -> BTreeMap<String, Vec<String>> {
         .filter(|line| {
             !["\\restrict", "\\unrestrict", "-- Dumped"]
                 .iter()
-                .any(|it| line.starts_with(it))
+                .any(|prefix| line.starts_with(prefix))
         })
         .fold(String::new(), |text, line| text + line + "\n");
     let mut definitions: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -48,13 +48,13 @@ fn compare_exports(databases: &[Database], formats: &[&str], jobs: &str) -> Vec<
                 dump_and_restore(&source, &peer, database, like);
                 let theirs = differences(&source, &peer, name);
                 // A script cannot have rows that no scratch database takes, and says so.
-                let is_named = |it: &str| {
+                let is_named = |difference: &str| {
                     *format == "plain"
-                        && it.split(' ').nth(2).is_some_and(|table| {
+                        && difference.split(' ').nth(2).is_some_and(|table| {
                             exported.stderr.contains(&format!("{table} are missing"))
                         })
                 };
-                worse.retain(|it| !theirs.contains(it) && !is_named(it));
+                worse.retain(|difference| !theirs.contains(difference) && !is_named(difference));
             }
             if !worse.is_empty() || ![0, 8].contains(&exported.code) {
                 wrong.push(format!(

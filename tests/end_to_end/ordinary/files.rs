@@ -36,7 +36,7 @@ pub(crate) fn databases() -> Vec<Database> {
             let entries = std::fs::read_dir(directory).expect("the directory of the files");
             let entries = entries.map(|entry| entry.expect("an entry").path());
             entries
-                .filter(|path| path.extension().is_some_and(|it| it == "sql"))
+                .filter(|path| path.extension().is_some_and(|extension| extension == "sql"))
                 .collect()
         }
     };
@@ -78,7 +78,9 @@ impl Database {
 
     /// Returns whether a difference concerns an object that cannot be recreated.
     pub(crate) fn leaves_out(&self, difference: &str) -> bool {
-        self.left_out.iter().any(|it| difference.contains(it))
+        self.left_out
+            .iter()
+            .any(|object| difference.contains(object))
     }
 
     /// Creates the database empty.

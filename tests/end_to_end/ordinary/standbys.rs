@@ -22,7 +22,10 @@ END $$";
 async fn a_promoted_standby_equals_a_restore() {
     let [source, spare, restored] = [(); 3].map(|()| server());
     let mut wrong = Vec::new();
-    for database in databases().iter().filter(|it| it.name != OF_PG_CRON) {
+    for database in databases()
+        .iter()
+        .filter(|database| database.name != OF_PG_CRON)
+    {
         database.create(&source);
         let name = database.name.as_str();
         let directory = TestDirectory::create();
@@ -30,7 +33,7 @@ async fn a_promoted_standby_equals_a_restore() {
         let backup = format!("holdfast backup '{}' INTO ./c", source.dsn(name));
         run(format!("{backup} --start-chain")).assert_ok();
         let to = spare.dsn(name);
-        let [from, state] = ["c", "keeper"].map(|it| directory.path(it));
+        let [from, state] = ["c", "keeper"].map(|name| directory.path(name));
         let words = [
             "standby",
             "create",
@@ -50,7 +53,7 @@ async fn a_promoted_standby_equals_a_restore() {
         eventually(name, || async {
             ["running, as of", "error"]
                 .into_iter()
-                .find(|it| keeper.log().contains(it))
+                .find(|text| keeper.log().contains(text))
         })
         .await;
         keeper.kill();
@@ -83,7 +86,7 @@ async fn a_promoted_standby_equals_a_restore() {
         wrong.extend(
             differences(&restored, &spare, name)
                 .iter()
-                .map(|it| format!("{name}: {it}")),
+                .map(|difference| format!("{name}: {difference}")),
         );
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -29,7 +29,7 @@ impl Behaviour for RequestCounter {
         let is_listing = request
             .uri
             .query()
-            .is_some_and(|it| it.contains("list-type"));
+            .is_some_and(|query| query.contains("list-type"));
         let mut counted = self.0.lock();
         match request.method {
             Method::DELETE => {}
@@ -88,7 +88,7 @@ async fn check_bill(changing: u32, quiet: u32) {
     run("schedule update shop --recurring @monthly --full-backup @yearly");
     let schedules = run("schedule list --json").json();
     let mut schedules = schedules["schedules"].as_array().into_iter().flatten();
-    let incremental = schedules.find(|it| it["recurrence"] == "@monthly");
+    let incremental = schedules.find(|schedule| schedule["recurrence"] == "@monthly");
     let incremental = &incremental.expect("a schedule")["id"];
     let client = connect(&server, "postgres").await;
     let writer = tokio::spawn(async move {

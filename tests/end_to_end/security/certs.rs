@@ -188,7 +188,8 @@ async fn refusals(net: Arc<dyn Net>, coordinator: &str, member: &str) -> [Fault;
     };
     let mut member = MvccMemberClient::new(open(member));
     let status = member.status(v1::MvccStatusRequest {}).await;
-    let [vote, status] = [vote.map(drop), status.map(drop)].map(|it| it.expect_err("refused"));
+    let [vote, status] =
+        [vote.map(drop), status.map(drop)].map(|result| result.expect_err("refused"));
     [fault(vote), session, fault(status)]
 }
 

@@ -137,7 +137,7 @@ async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
     let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     let count = report
         .lines()
-        .find_map(|it| it.strip_prefix("number of transactions actually processed: "));
+        .find_map(|line| line.strip_prefix("number of transactions actually processed: "));
     let acknowledged: u64 = count.expect(&report).parse().expect("a number");
     assert!(acknowledged > 0 && !report.contains("deadlock"), "{report}");
     assert_eq!(

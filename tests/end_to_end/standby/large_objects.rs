@@ -100,8 +100,10 @@ async fn steps_between_points_write_only_the_pages_that_have_changed() {
         shop.change_objects(&mut random);
         shop.back_up("--append --state-dir follower");
         let shown = shop.source.types("holdfast backups show ./c --json").json();
-        let last = shown["layers"].as_array().and_then(|it| it.last());
-        let end = last.and_then(|it| it["end"].as_str()).expect("a layer");
+        let last = shown["layers"].as_array().and_then(|layers| layers.last());
+        let end = last
+            .and_then(|layer| layer["end"].as_str())
+            .expect("a layer");
         shop.promote_without_comparing(&format!("--as-of {end}"));
     }
 }

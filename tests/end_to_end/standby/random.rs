@@ -110,9 +110,9 @@ fn write_randomly(server: &Server, writer: u64, seed: u64, is_over: &AtomicBool)
 
 /// Returns the number of transactions that a database has, if it can be read. Its rows must fit them.
 fn count_steps(server: &Server, occasion: &str) -> Option<u64> {
-    let proofs = (0..WRITERS).map(|it| {
+    let proofs = (0..WRITERS).map(|writer| {
         format!(
-            "SELECT max(step) AS step, bool_and(proof IS NOT NULL AND digest = (TABLE w{it}.digest)) IS TRUE AS fits FROM w{it}.proof"
+            "SELECT max(step) AS step, bool_and(proof IS NOT NULL AND digest = (TABLE w{writer}.digest)) IS TRUE AS fits FROM w{writer}.proof"
         )
     });
     // A step may commit between the snapshot and the query.
@@ -243,7 +243,7 @@ impl StandbyCluster {
             .unwrap_or_default()
             .jobs
             .iter()
-            .filter(|it| !it.has_ended())
+            .filter(|job| !job.has_ended())
         {
             println!(
                 "{occasion}: {} {}: {}",
@@ -254,8 +254,9 @@ impl StandbyCluster {
 
     /// Checks the standby until it has the source's present state. Returns what changes if it is loaded again.
     async fn watch(&self, occasion: &str) -> String {
-        let steps =
-            Vec::from_iter((0..WRITERS).map(|it| format!("(SELECT step FROM w{it}.proof)")));
+        let steps = Vec::from_iter(
+            (0..WRITERS).map(|writer| format!("(SELECT step FROM w{writer}.proof)")),
+        );
         let present: u64 = self
             .source
             .psql("shop", &format!("SELECT {}", steps.join("+")))
@@ -264,7 +265,7 @@ impl StandbyCluster {
         eventually(occasion, || async {
             tokio::time::sleep(LOOK_INTERVAL).await;
             self.print_status(occasion).await;
-            count_steps(&self.spare, occasion).filter(|it| *it >= present)?;
+            count_steps(&self.spare, occasion).filter(|steps| *steps >= present)?;
             self.spare
                 .try_psql("shop", "SELECT xmin FROM still WHERE id = 1")
                 .ok()
@@ -337,7 +338,7 @@ async fn follow_events(seed: u64) {
         .jobs;
     let notes = Vec::from_iter(jobs.iter().flat_map(|job| &job.notes));
     assert!(
-        !notes.iter().any(|it| it.contains("differed")),
+        !notes.iter().any(|note| note.contains("differed")),
         "seed {seed}: {notes:?}"
     );
 }

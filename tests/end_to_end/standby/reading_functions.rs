@@ -172,12 +172,12 @@ async fn a_promotion_that_builds_an_index_gives_way_to_a_later_one() {
     let read = |sql: &str| shop.spare.psql("postgres", sql);
     let builders = "SELECT pid FROM pg_stat_activity WHERE state = 'active' AND query ~ 'CREATE INDEX' AND datname = 'shop'";
     let earlier = eventually("the index is being built", || async {
-        Some(read(builders)).filter(|it| !it.is_empty())
+        Some(read(builders)).filter(|pids| !pids.is_empty())
     })
     .await;
     let mut second = shop.start_as("second", "promote", &[]);
     let later = eventually("the second promotion builds it", || async {
-        Some(read(builders)).filter(|it| !it.is_empty() && !it.contains(&earlier))
+        Some(read(builders)).filter(|pids| !pids.is_empty() && !pids.contains(&earlier))
     })
     .await;
     let sessions = "FROM pg_stat_database WHERE datname = 'shop'";

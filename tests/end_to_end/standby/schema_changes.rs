@@ -24,8 +24,8 @@ impl StandbyPair {
         };
         let oids = self.source.sql(&select("oid"));
         let files = self.spare.psql("shop", &select("relfilenode"));
-        let files = BTreeMap::from_iter(files.lines().filter_map(|it| it.split_once('|')));
-        let tables = oids.lines().filter_map(|it| it.split_once('|'));
+        let files = BTreeMap::from_iter(files.lines().filter_map(|line| line.split_once('|')));
+        let tables = oids.lines().filter_map(|line| line.split_once('|'));
         tables
             .map(|(name, oid)| (oid.to_owned(), (name.to_owned(), files[name].to_owned())))
             .collect()
@@ -179,7 +179,8 @@ async fn a_promotion_goes_on_if_a_rehearsal_drops_its_own_databases_meanwhile() 
     drop(keeper);
     let run = |sql: &str| shop.spare.psql("postgres", sql);
     let oid = run("SELECT oid FROM pg_database WHERE datname = 'shop'");
-    let [model, twin] = ["a", "b"].map(|it| format!("holdfast_restore_1_0000000{it}_for{oid}"));
+    let [model, twin] =
+        ["a", "b"].map(|digit| format!("holdfast_restore_1_0000000{digit}_for{oid}"));
     for name in [&model, &twin] {
         run(&format!("CREATE DATABASE {name} OWNER keeper"));
     }

@@ -30,7 +30,7 @@ impl FollowedDatabase {
         submitted.assert_ok();
         submitted.json()["job"]
             .as_str()
-            .and_then(|it| it.parse().ok())
+            .and_then(|id| id.parse().ok())
             .expect("a job")
     }
 }

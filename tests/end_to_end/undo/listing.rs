@@ -9,7 +9,7 @@ use crate::exactness::followed_database::FollowedDatabase;
 fn numbers(transactions: &[Value]) -> Vec<&str> {
     transactions
         .iter()
-        .filter_map(|it| it["id"].as_str())
+        .filter_map(|transaction| transaction["id"].as_str())
         .collect()
 }
 
@@ -29,9 +29,12 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     let largest = shop.list(&["--largest", "--limit", "1"]);
     assert_eq!(numbers(&largest), [&accident]);
     let tables = largest[0]["tables"].as_array().expect("tables").iter();
-    let deleted = Value::from_iter(
-        tables.map(|it| (it["table"].as_str().expect("a name"), it["deleted"].clone())),
-    );
+    let deleted = Value::from_iter(tables.map(|table| {
+        (
+            table["table"].as_str().expect("a name"),
+            table["deleted"].clone(),
+        )
+    }));
     assert_eq!(
         deleted,
         json!({"public.customers": 10, "public.sales": 100})
@@ -61,8 +64,9 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
 
     let cluster = &shop.followed.system.cluster;
     let remedy = format!("holdfast changes exact --transaction {accident}");
-    let health =
-        || async { Some(cluster.command(&["health"]).stdout).filter(|it| it.contains(&remedy)) };
+    let health = || async {
+        Some(cluster.command(&["health"]).stdout).filter(|stdout| stdout.contains(&remedy))
+    };
     let health = eventually("the alert", health).await;
     assert!(
         health.contains("deleted 100 rows of public.sales"),

@@ -164,14 +164,14 @@ fn list_moves(statements: &str) -> impl Iterator<Item = [String; 2]> {
 fn find_group(accident: &str, (table, key): &RowName) -> BTreeSet<String> {
     let mut groups: Vec<BTreeSet<String>> = Vec::new();
     for [old, new] in list_moves(accident).filter(|_| table.contains("children")) {
-        match groups.iter_mut().find(|it| it.contains(&old)) {
+        match groups.iter_mut().find(|group| group.contains(&old)) {
             Some(group) => group.extend([new]),
             None => groups.push([old, new].into()),
         }
     }
     groups
         .into_iter()
-        .find(|it| it.contains(key))
+        .find(|group| group.contains(key))
         .unwrap_or_default()
 }
 
@@ -185,7 +185,7 @@ fn predict(
     let changed = Vec::from_iter(
         names
             .into_iter()
-            .filter(|it| before.get(it) != after.get(it)),
+            .filter(|name| before.get(name) != after.get(name)),
     );
     let is_back = |name: &RowName| live.get(name) == before.get(name);
     // A row without a key may be half of an update.
@@ -200,10 +200,10 @@ fn predict(
     };
     let open = changed
         .iter()
-        .filter(|it| !needs_nothing(it))
-        .map(|it| (*it).clone());
+        .filter(|name| !needs_nothing(name))
+        .map(|name| (*name).clone());
     let (mut undone, mut conflicts): (BTreeSet<_>, BTreeSet<_>) =
-        open.partition(|it| live.get(it) == after.get(it));
+        open.partition(|name| live.get(name) == after.get(name));
     let is_grouped = |one: &RowName, other: &RowName| {
         other.0.contains("children") && find_group(accident, one).contains(&other.1)
     };
@@ -216,7 +216,7 @@ fn predict(
         changed
             .iter()
             .filter(has_moved_since)
-            .map(|it| (*it).clone()),
+            .map(|name| (*name).clone()),
     );
     let is_altered = |name: &&RowName| live.get(name) != after.get(name);
     loop {
@@ -226,14 +226,15 @@ fn predict(
                 .chain(after.keys().filter(is_altered))
                 .cloned(),
         );
-        conflicts
-            .extend(undone.extract_if(.., |own| troubled.iter().any(|it| is_grouped(own, it))));
+        conflicts.extend(undone.extract_if(.., |own| {
+            troubled.iter().any(|other| is_grouped(own, other))
+        }));
         let mut state = live.clone();
         state.retain(|name, _| !undone.contains(name));
         state.extend(
             undone
                 .iter()
-                .filter_map(|it| Some((it.clone(), before.get(it)?.clone()))),
+                .filter_map(|name| Some((name.clone(), before.get(name)?.clone()))),
         );
         let orphans = state
             .iter()
@@ -251,7 +252,7 @@ fn predict(
         if blocked.is_empty() {
             return (conflicts, state);
         }
-        undone.retain(|it| !blocked.contains(it));
+        undone.retain(|name| !blocked.contains(name));
         conflicts.extend(blocked);
     }
 }
@@ -291,7 +292,9 @@ async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     let plan = plan.json();
     let found = plan["conflicts"].as_array().expect("conflicts").iter();
     assert_eq!(
-        BTreeSet::from_iter(found.map(|it| (text(&it["table"]), text(&it["key"])))),
+        BTreeSet::from_iter(
+            found.map(|conflict| (text(&conflict["table"]), text(&conflict["key"])))
+        ),
         conflicts
     );
     assert_eq!(
@@ -322,7 +325,7 @@ async fn repeat_undo(shop: &FollowedDatabase, client: &Client, accident: &str, n
     let is_repeatable = |sql: &&str| {
         ["UPDATE parents", "logged", "scanned"]
             .iter()
-            .any(|it| sql.contains(it))
+            .any(|text| sql.contains(text))
     };
     let repeated = Vec::from_iter(statements.filter(is_repeatable));
     if repeated.is_empty() {

@@ -28,7 +28,9 @@ INSERT INTO {s}.parted TABLE {s}.plain;
 INSERT INTO {s}.keyless SELECT generate_series(1, 9);";
 
 fn in_both(sql: &str) -> String {
-    ["live", "twin"].map(|it| sql.replace("{s}", it)).concat()
+    ["live", "twin"]
+        .map(|schema| sql.replace("{s}", schema))
+        .concat()
 }
 
 /// Makes transactions. No value is written twice.
@@ -70,7 +72,7 @@ impl Workload {
                     .query_opt(&copy, &[])
                     .await
                     .expect("a row")
-                    .and_then(|it| it.get(0));
+                    .and_then(|row| row.get(0));
                 let a = a.unwrap_or_default();
                 return format!(
                     "DELETE FROM {{s}}.{table} WHERE id = {id}; INSERT INTO {{s}}.{table} VALUES ({id}, {a}, {new});"
@@ -158,8 +160,8 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
                 let mut conflicts = undone
                     .stdout
                     .lines()
-                    .filter(|it| it.ends_with("left as it is"));
-                conflicts.all(|it| it.contains("a row with its key was inserted"))
+                    .filter(|line| line.ends_with("left as it is"));
+                conflicts.all(|line| line.contains("a row with its key was inserted"))
             };
             assert!(
                 [0, 8].contains(&undone.code) && is_only_replaced,
@@ -169,7 +171,7 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
             );
             for table in ["plain", "parted", "keyless", "runs"] {
                 let [live, twin] =
-                    ["live", "twin"].map(|it| shop.rows(&[&format!("{it}.{table}")]));
+                    ["live", "twin"].map(|schema| shop.rows(&[&format!("{schema}.{table}")]));
                 assert!(
                     live == twin,
                     "seed {seed}, table {table}: {}",

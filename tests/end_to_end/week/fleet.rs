@@ -264,7 +264,8 @@ impl Fleet {
         let is_behind = |source: &&Source| {
             let mut schedules = schedules.iter();
             let schedule = schedules.find(|schedule| schedule.id == source.incrementals);
-            let newest = schedule.and_then(|it| it.newest_backup.parse::<Timestamp>().ok());
+            let newest =
+                schedule.and_then(|schedule| schedule.newest_backup.parse::<Timestamp>().ok());
             newest.is_none_or(|newest| newest <= time)
         };
         let behind = self.sources.iter().filter(is_behind);

@@ -182,7 +182,7 @@ impl<'a> Checker<'a> {
             let mut left_tables = BTreeSet::new();
             if reading.state.is_none() {
                 let complaints = reading.complaints.iter();
-                excluded.extend(complaints.flat_map(|it| Group::all_named_in(it)));
+                excluded.extend(complaints.flat_map(|complaint| Group::all_named_in(complaint)));
             } else if reader == Reader::Undo {
                 // An undo goes on without the tables that it names.
                 let session = Session::open(self.source, DATABASE)?;
@@ -195,10 +195,14 @@ impl<'a> Checker<'a> {
                         && !left_tables.contains(&object.name)
                 };
                 (truth, differences) = compare(expected, reader, state, counts);
-                self.count_comparison(reader, asked, state.0.keys().filter(|it| counts(it)));
+                self.count_comparison(
+                    reader,
+                    asked,
+                    state.0.keys().filter(|object| counts(object)),
+                );
             } else if reader == Reader::Restore {
                 self.broken_groups
-                    .extend(complaints.iter().filter_map(|it| it.group));
+                    .extend(complaints.iter().filter_map(|complaint| complaint.group));
             }
             failures += usize::from(!complaints.is_empty());
             findings.extend(complaints);
@@ -212,12 +216,16 @@ impl<'a> Checker<'a> {
             }
         }
         let is_new =
-            |group: Option<Group>| group.is_none_or(|it| !self.reported_groups.contains(&it));
-        findings.retain(|it| is_new(it.group));
-        differences.retain(|it| is_new(it.object.group()));
+            |group: Option<Group>| group.is_none_or(|group| !self.reported_groups.contains(&group));
+        findings.retain(|finding| is_new(finding.group));
+        differences.retain(|difference| is_new(difference.object.group()));
         let (mut findings, mut differences) = self.excuse_by_peer(truth, findings, differences)?;
         // A complaint that stands has announced its group's differences.
-        differences.retain(|it| findings.iter().all(|own| own.group != it.object.group()));
+        differences.retain(|difference| {
+            findings
+                .iter()
+                .all(|own| own.group != difference.object.group())
+        });
         let occasion = if reader == Reader::Undo {
             " after an undo"
         } else {
@@ -231,7 +239,7 @@ impl<'a> Checker<'a> {
             );
         }
         self.reported_groups
-            .extend(findings.iter().filter_map(|it| it.group));
+            .extend(findings.iter().filter_map(|finding| finding.group));
         Ok(findings)
     }
 
@@ -241,11 +249,11 @@ impl<'a> Checker<'a> {
         mark: &Mark,
         objects: impl Iterator<Item = &'o ObjectName>,
     ) {
-        let tables = objects.filter(|it| [Part::Rows, Part::Answer].contains(&it.part));
+        let tables = objects.filter(|object| [Part::Rows, Part::Answer].contains(&object.part));
         let tables = tables.count();
         let moment = mark
             .address
-            .map_or("backup".to_owned(), |it| it.to_string());
+            .map_or("backup".to_owned(), |address| address.to_string());
         self.coverage
             .count(Tally::Comparisons, &format!("{reader} at {moment}"), tables);
         if matches!(reader, Reader::Restore | Reader::Promotion) {
@@ -260,23 +268,38 @@ impl<'a> Checker<'a> {
         mut findings: Vec<Finding>,
         mut differences: Vec<Difference>,
     ) -> Result<(Vec<Finding>, Vec<Difference>)> {
-        let groups = findings.iter().map(|it| it.group);
-        let groups = groups.chain(differences.iter().map(|it| it.object.group()));
+        let groups = findings.iter().map(|finding| finding.group);
+        let groups = groups.chain(
+            differences
+                .iter()
+                .map(|difference| difference.object.group()),
+        );
         let groups: BTreeSet<_> = groups.flatten().collect();
         if !groups.is_empty() {
             let name = self.make_name();
             let peer = Peer::restore(self.target(), &self.script.setup, &name, truth, &groups)?;
             let before = findings.len() + differences.len();
             if self.program.is_traced {
-                let shared = differences.iter().filter(|it| peer.shares(it));
-                shared
-                    .for_each(|it| println!("          as with pg_dump: {}: {it}", it.summarise()));
+                let shared = differences
+                    .iter()
+                    .filter(|difference| peer.shares(difference));
+                shared.for_each(|difference| {
+                    println!(
+                        "          as with pg_dump: {}: {difference}",
+                        difference.summarise()
+                    )
+                });
             }
-            let explained = Vec::from_iter(findings.extract_if(.., |it| peer.explains(it)));
-            let announced = BTreeSet::from_iter(explained.iter().filter_map(|it| it.group));
-            differences.retain(|it| {
-                let is_announced = it.object.group().is_some_and(|it| announced.contains(&it));
-                !(peer.shares(it) || is_announced && !peer.is_intact(&it.object))
+            let explained =
+                Vec::from_iter(findings.extract_if(.., |finding| peer.explains(finding)));
+            let announced =
+                BTreeSet::from_iter(explained.iter().filter_map(|finding| finding.group));
+            differences.retain(|difference| {
+                let is_announced = difference
+                    .object
+                    .group()
+                    .is_some_and(|group| announced.contains(&group));
+                !(peer.shares(difference) || is_announced && !peer.is_intact(&difference.object))
             });
             let excused = before - findings.len() - differences.len();
             self.coverage
@@ -287,7 +310,11 @@ impl<'a> Checker<'a> {
 
     fn verify(&self, mark: &Mark) -> Result<Reading> {
         let mut command = self.holdfast("verify", &self.collection);
-        command.args(mark.options.iter().filter(|it| it.starts_with("--subdir")));
+        command.args(
+            mark.options
+                .iter()
+                .filter(|option| option.starts_with("--subdir")),
+        );
         let output = program::run(&mut command)?;
         Ok(Reading {
             state: Some(State::default()),
@@ -303,7 +330,10 @@ fn is_compared(
     excluded: &BTreeSet<Group>,
     object: &ObjectName,
 ) -> bool {
-    if object.group().is_some_and(|it| excluded.contains(&it)) {
+    if object
+        .group()
+        .is_some_and(|group| excluded.contains(&group))
+    {
         return false;
     }
     match (reader, object.part) {
@@ -329,7 +359,7 @@ fn compare<'m>(
         let expected = truth
             .queries
             .get(&reader)
-            .map_or(&truth.state, |it| &it.answers);
+            .map_or(&truth.state, |queries| &queries.answers);
         (truth, expected.compare(result, &counts))
     });
     let closest = comparisons.min_by_key(|(_, differences)| differences.len());

@@ -64,7 +64,9 @@ impl Coverage {
             1,
         );
         for command in commands {
-            let is_used = script.statements().any(|it| is_command(&it.sql, command));
+            let is_used = script
+                .statements()
+                .any(|statement| is_command(&statement.sql, command));
             self.note(Topic::Commands, command, is_used);
         }
     }

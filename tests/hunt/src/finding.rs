@@ -62,7 +62,7 @@ impl Finding {
     pub(crate) fn from_complaints(messages: &[String]) -> Vec<Self> {
         messages
             .iter()
-            .flat_map(|it| Self::from_complaint(it))
+            .flat_map(|message| Self::from_complaint(message))
             .collect()
     }
 
@@ -106,8 +106,12 @@ fn find_symptom(message: &str) -> String {
     let unquoted = unquoted.join("_");
     let words = unquoted.split_whitespace();
     let words = words.map(|word| word.trim_matches([',', ':', ';', '(', ')']));
-    let is_plain =
-        |word: &&str| word.len() > 1 && word.chars().all(|it| it.is_alphabetic() || it == '\'');
+    let is_plain = |word: &&str| {
+        word.len() > 1
+            && word
+                .chars()
+                .all(|character| character.is_alphabetic() || character == '\'')
+    };
     let words = words.filter(|word| !["main", "database", "shop"].contains(word));
     words
         .filter(is_plain)
@@ -135,7 +139,10 @@ mod tests {
     fn a_list_of_objects_gives_a_finding_for_each_group() {
         let findings =
             Finding::from_complaint("unknown: g1_a.a (new), g1_a.b (old), g2_a.a (gone)");
-        let messages: Vec<_> = findings.iter().map(|it| it.message.as_str()).collect();
+        let messages: Vec<_> = findings
+            .iter()
+            .map(|finding| finding.message.as_str())
+            .collect();
         assert_eq!(
             messages,
             [

@@ -29,7 +29,7 @@ impl Group {
                 return None;
             }
             let rest = &text[offset + 1..];
-            let after = rest.trim_start_matches(|it: char| it.is_ascii_digit());
+            let after = rest.trim_start_matches(|character: char| character.is_ascii_digit());
             let number = rest[..rest.len() - after.len()].parse().ok()?;
             after.starts_with('_').then_some((offset, Self(number)))
         })

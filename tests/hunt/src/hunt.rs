@@ -96,14 +96,16 @@ impl Hunt {
 
     /// Shrinking gets up to half of the time. Symptoms take turns.
     fn choose_task(&self, progress: &mut Progress, elapsed: Duration) -> Option<Task> {
-        if self.duration.is_some_and(|it| elapsed > it) {
+        if self.duration.is_some_and(|limit| elapsed > limit) {
             return None;
         }
         let may_shrink =
             progress.shrinking_time <= progress.playing_time || progress.seeds.is_empty();
         let turns = |new: &NewFinding| {
             let symptoms = progress.shrunk_symptoms.iter();
-            let count = symptoms.filter(|it| **it == new.finding.symptom).count();
+            let count = symptoms
+                .filter(|symptom| **symptom == new.finding.symptom)
+                .count();
             (count, !new.finding.is_silent())
         };
         let next = progress
@@ -152,7 +154,7 @@ impl Hunt {
         progress.coverage.merge(coverage);
         for (finding, number) in findings.into_iter().zip(1..) {
             let mut records = self.open.iter().chain(&progress.recorded);
-            if let Some(record) = records.find(|it| it.explains(&finding, &script)) {
+            if let Some(record) = records.find(|record| record.explains(&finding, &script)) {
                 let path = record.path.clone();
                 *progress.repeats.entry(path).or_default() += 1;
                 continue;
@@ -195,7 +197,8 @@ impl Hunt {
         };
         let mut progress = progress.lock();
         progress.shrinking_time += started.elapsed();
-        let is_explained = |it: &mut NewFinding| record.explains(&it.finding, &it.script);
+        let is_explained =
+            |waiting: &mut NewFinding| record.explains(&waiting.finding, &waiting.script);
         let explained = progress.unshrunk.extract_if(.., is_explained).count();
         *progress.repeats.entry(record.path.clone()).or_default() += explained;
         progress.recorded.push(record);

@@ -165,7 +165,7 @@ fn find_program(arguments: &Arguments) -> Result<Program> {
         binary: found.map_err(|error| format!("{}: {error}", binary.display()))?,
         mutants: mutants::MUTANTS
             .into_iter()
-            .filter(|it| Some(*it) == arguments.mutant.as_deref())
+            .filter(|mutant| Some(*mutant) == arguments.mutant.as_deref())
             .collect(),
         max_wait: Duration::from_secs(arguments.max_wait.get()),
         is_traced: arguments.trace,
@@ -190,7 +190,7 @@ fn plan_hunt(arguments: &Arguments, program: Program, limits: Limits, jobs: usiz
         program,
         limits,
         seeds: first..=first.saturating_add(count - 1),
-        duration: minutes.map(|it| Duration::from_secs(u64::from(it) * 60)),
+        duration: minutes.map(|minutes| Duration::from_secs(u64::from(minutes) * 60)),
         jobs,
         shrinks: !given.no_shrink,
         open: if given.no_open { Vec::new() } else { open },
@@ -202,10 +202,10 @@ fn plan_hunt(arguments: &Arguments, program: Program, limits: Limits, jobs: usiz
 fn run_in_threads(count: usize, work: impl Fn() -> Result<()> + Sync) -> Result<()> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..count).map(|_| scope.spawn(&work)).collect();
-        let results: Vec<_> = threads.into_iter().map(|it| it.join()).collect();
+        let results: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
         results
             .into_iter()
-            .try_for_each(|it| it.map_err(|_| "a thread panicked")?)
+            .try_for_each(|result| result.map_err(|_| "a thread panicked")?)
     })
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn catch_all(
             let (script, _) = generate(seed, limits)?;
             for catch in catch_with(&script, program, &mutants)? {
                 println!("mutant {}: caught by seed {seed}", catch.mutant);
-                free.lock().retain(|it| *it != catch.mutant);
+                free.lock().retain(|mutant| *mutant != catch.mutant);
                 Record::create(directory, catch.mutant, catch.script, &catch.finding)?;
             }
         }
@@ -98,7 +98,7 @@ fn find_culprits(
     mutants: &[&'static str],
 ) -> Result<Vec<Catch>> {
     let findings = play(script, &program.mutate(mutants))?.findings;
-    let Some(finding) = findings.iter().find(|it| it.group.is_some()) else {
+    let Some(finding) = findings.iter().find(|finding| finding.group.is_some()) else {
         return Ok(Vec::new());
     };
     if let [mutant] = mutants {
@@ -116,13 +116,16 @@ fn find_culprits(
 }
 
 fn list_groups(findings: &[Finding]) -> BTreeSet<Group> {
-    findings.iter().filter_map(|it| it.group).collect()
+    findings
+        .iter()
+        .filter_map(|finding| finding.group)
+        .collect()
 }
 
 /// Returns a script with only the groups and the checks that had findings.
 fn keep_suspects(script: &Script, findings: &[Finding]) -> Result<Script> {
     let script = keep_checks(script, |place, _| {
-        findings.iter().any(|it| it.step == place)
+        findings.iter().any(|finding| finding.step == place)
     });
     rehearse(&script.keep_groups(&list_groups(findings)))
 }

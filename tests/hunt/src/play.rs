@@ -155,9 +155,9 @@ impl Play<'_> {
 
     fn report(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
-            let is_alike = |it: &Finding| match finding.group {
-                Some(group) => it.group == Some(group),
-                None => it.symptom == finding.symptom,
+            let is_alike = |known: &Finding| match finding.group {
+                Some(group) => known.group == Some(group),
+                None => known.symptom == finding.symptom,
             };
             if !self.outcome.findings.iter().any(is_alike) {
                 let step = self.step;
@@ -175,12 +175,12 @@ impl Play<'_> {
     fn take_event(&mut self, event: Event) -> Result<()> {
         match event {
             Event::AwaitWaiting => {
-                self.await_edge("a backup waits", |it| it.application.is_awaited())?
+                self.await_edge("a backup waits", |player| player.application.is_awaited())?
             }
             Event::PauseDump => self.cluster.pause_dump()?,
-            Event::AwaitDump => {
-                self.await_edge("a snapshot is taken", |it| Ok(it.cluster.is_dump_waiting()))?
-            }
+            Event::AwaitDump => self.await_edge("a snapshot is taken", |player| {
+                Ok(player.cluster.is_dump_waiting())
+            })?,
             Event::AwaitJobs => self.await_jobs()?,
             Event::Replica(event) => {
                 let replica = match self.replica.take() {
@@ -416,18 +416,18 @@ impl Play<'_> {
         self.await_jobs()?;
         let commits = self.application.commits;
         let mark = self.marks.get(name);
-        let mark = mark.filter(|it| {
-            it.commits == commits
-                || it.address != Some(Address::Latest) && reader != Reader::Standby
+        let mark = mark.filter(|mark| {
+            mark.commits == commits
+                || mark.address != Some(Address::Latest) && reader != Reader::Standby
         });
-        let mark = mark.filter(|it| !self.is_broken || !it.needs_log());
+        let mark = mark.filter(|mark| !self.is_broken || !mark.needs_log());
         let earlier = self
             .marks
             .values()
-            .filter(|it| mark.is_some_and(|own| it.step < own.step));
-        let before = earlier.max_by_key(|it| it.step);
+            .filter(|other| mark.is_some_and(|own| other.step < own.step));
+        let before = earlier.max_by_key(|other| other.step);
         let mut bug = self.application.bug.clone();
-        bug.retain(|it| before.is_some_and(|before| before.commits < it.commits));
+        bug.retain(|transaction| before.is_some_and(|before| before.commits < transaction.commits));
         let findings = match (reader, mark, before) {
             (Reader::Changes | Reader::Undo, Some(after), Some(before))
                 if before.commits + 1 == after.commits

@@ -71,7 +71,7 @@ impl Program {
             let name = name.to_string_lossy();
             name.starts_with("HOLDFAST_") || name.starts_with("PG")
         };
-        for name in inherited.filter(|it| is_setting(it)) {
+        for name in inherited.filter(|name| is_setting(name)) {
             command.env_remove(name);
         }
         command
@@ -151,7 +151,7 @@ impl Invocation {
         }
         let status = self.child.try_wait()?;
         Ok(Output {
-            ending: match status.map(|it| it.code()) {
+            ending: match status.map(|status| status.code()) {
                 Some(Some(code)) => Ending::Exit(code),
                 Some(None) => Ending::Signal,
                 None => Ending::Hang,
@@ -226,14 +226,14 @@ impl Output {
         }
         let lines = self.stderr.lines();
         let mut documents: Vec<Value> = lines
-            .filter_map(|it| serde_json::from_str(it).ok())
+            .filter_map(|line| serde_json::from_str(line).ok())
             .collect();
         documents.push(self.document());
         let mut complaints = Vec::new();
         for document in &documents {
             complaints.extend(document["error"]["message"].as_str());
             let warning = document["warning"].as_str();
-            complaints.extend(warning.and_then(|it| it.strip_prefix("problem: ")));
+            complaints.extend(warning.and_then(|text| text.strip_prefix("problem: ")));
             let problems = document["problems"].as_array().into_iter().flatten();
             complaints.extend(problems.filter_map(Value::as_str));
         }

@@ -37,7 +37,7 @@ impl Record {
         let symptom = text.lines().find_map(|line| line.strip_prefix(SYMPTOM));
         Ok(Self {
             path: path.to_owned(),
-            symptom: symptom.map(|it| it.trim().to_owned()),
+            symptom: symptom.map(|text| text.trim().to_owned()),
             script: text.parse().map_err(in_file)?,
         })
     }
@@ -53,9 +53,10 @@ impl Record {
         }
         let paths = std::fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
         let paths: BTreeSet<PathBuf> = paths.collect::<Result<_>>()?;
-        let scripts = paths
-            .iter()
-            .filter(|it| it.extension().is_some_and(|it| it == EXTENSION));
+        let scripts = paths.iter().filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == EXTENSION)
+        });
         scripts.map(|path| Self::read(path)).collect()
     }
 
@@ -107,11 +108,14 @@ impl Record {
         if self.symptom.as_ref() != Some(&finding.symptom) {
             return false;
         }
-        let own = finding.group.map(|it| script.keep_groups(&[it].into()));
+        let own = finding
+            .group
+            .map(|group| script.keep_groups(&[group].into()));
         let own = own.as_ref().unwrap_or(script);
         // Without unusual DDL, the cause of a wrong result is probably in a value.
-        let is_usual =
-            |it: &Statement| !it.is_ddl() || USUAL.iter().any(|usual| it.sql.starts_with(usual));
+        let is_usual = |statement: &Statement| {
+            !statement.is_ddl() || USUAL.iter().any(|usual| statement.sql.starts_with(usual))
+        };
         let is_of_values = finding.is_silent() && self.script.statements().all(is_usual);
         list_keywords(&self.script).is_subset(&list_keywords(own))
             && (!is_of_values || list_casts(&self.script).is_subset(&list_casts(own)))
@@ -122,10 +126,12 @@ impl Record {
 fn list_keywords(script: &Script) -> BTreeSet<&str> {
     let words = script
         .statements()
-        .filter(|it| it.is_ddl())
-        .flat_map(|it| it.sql.split(' '));
+        .filter(|statement| statement.is_ddl())
+        .flat_map(|statement| statement.sql.split(' '));
     words
-        .filter(|it| it.len() > 1 && it.chars().all(|it| it.is_ascii_uppercase()))
+        .filter(|word| {
+            word.len() > 1 && word.chars().all(|character| character.is_ascii_uppercase())
+        })
         .collect()
 }
 
@@ -133,9 +139,12 @@ fn list_keywords(script: &Script) -> BTreeSet<&str> {
 fn list_casts(script: &Script) -> BTreeSet<&str> {
     let casts = script
         .statements()
-        .flat_map(|it| it.sql.split("::").skip(1));
-    let words = casts.filter_map(|it| it.split(|it: char| !it.is_ascii_lowercase()).next());
-    words.filter(|it| it.len() > 1).collect()
+        .flat_map(|statement| statement.sql.split("::").skip(1));
+    let words = casts.filter_map(|cast| {
+        cast.split(|character: char| !character.is_ascii_lowercase())
+            .next()
+    });
+    words.filter(|word| word.len() > 1).collect()
 }
 
 #[cfg(test)]
@@ -166,7 +175,7 @@ mod tests {
         let finding = Finding::new(FindingKind::Harm, "harm");
         let create = || Record::create(directory.path(), "a", Script::default(), &finding);
         assert_eq!(
-            [create(), create()].map(|it| it.expect("a file").name()),
+            [create(), create()].map(|record| record.expect("a file").name()),
             ["a", "a.2"]
         );
     }

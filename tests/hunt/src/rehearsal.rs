@@ -62,7 +62,10 @@ impl Rehearsal {
         let leaves_trace = statement.sql.contains("CONCURRENTLY") && !self.is_open[number];
         let error = done.err();
         let is_late = |error: &SqlError| error.is_lock_timeout() || error.is_about_rows();
-        if error.as_ref().is_none_or(|it| leaves_trace && is_late(it)) {
+        if error
+            .as_ref()
+            .is_none_or(|error| leaves_trace && is_late(error))
+        {
             self.script.steps.push(Step::Sql(Statement {
                 fails: error.is_some(),
                 ..statement

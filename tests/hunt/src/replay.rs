@@ -17,7 +17,8 @@ fn play_record(record: &Record, program: &Program) -> Result<(Script, Outcome)> 
     let script = rehearse(&record.script)?;
     // A seed's script may lose a few statements, whose rows go to partitions by the hash of an OID.
     let dropped = find_dropped(&record.script, &script);
-    let mistake = dropped.map(|it| format!("this fails without Holdfast too: {}", it.sql));
+    let mistake =
+        dropped.map(|statement| format!("this fails without Holdfast too: {}", statement.sql));
     if let Some(mistake) = mistake.as_ref().filter(|_| record.symptom.is_none()) {
         return Err(mistake.clone().into());
     }
@@ -32,9 +33,11 @@ fn play_record(record: &Record, program: &Program) -> Result<(Script, Outcome)> 
 fn find_dropped<'a>(script: &'a Script, rehearsed: &Script) -> Option<&'a Statement> {
     let mut kept = rehearsed
         .statements()
-        .filter(|it| !it.controls_transaction());
-    let mut statements = script.statements().filter(|it| !it.controls_transaction());
-    statements.find(|statement| kept.next().is_none_or(|it| it.sql != statement.sql))
+        .filter(|statement| !statement.controls_transaction());
+    let mut statements = script
+        .statements()
+        .filter(|statement| !statement.controls_transaction());
+    statements.find(|statement| kept.next().is_none_or(|next| next.sql != statement.sql))
 }
 
 /// Plays a record, and returns what it shows.
@@ -42,7 +45,12 @@ fn check_record(record: &Record, program: &Program) -> Result<Vec<String>> {
     let (script, outcome) = play_record(record, program)?;
     let findings = outcome.findings.iter();
     let mut faults: Vec<_> = findings
-        .map(|it| format!("{}: {it}\n  symptom: {}", script.steps[it.step], it.symptom))
+        .map(|finding| {
+            format!(
+                "{}: {finding}\n  symptom: {}",
+                script.steps[finding.step], finding.symptom
+            )
+        })
         .collect();
     if outcome.coverage.total(Tally::SkippedChecks) > 0 {
         faults.push("a check was left out, because its state was not known".to_owned());
@@ -94,8 +102,16 @@ pub(crate) fn replay(records: &[Record], program: &Program, jobs: usize) -> Resu
 pub(crate) fn shrink_file(path: &Path, program: &Program) -> Result<()> {
     let record = Record::read(path)?;
     let (script, outcome) = play_record(&record, program)?;
-    let is_meant = |symptom: &String| record.symptom.as_ref().is_none_or(|it| it == symptom);
-    let finding = outcome.findings.iter().find(|it| is_meant(&it.symptom));
+    let is_meant = |symptom: &String| {
+        record
+            .symptom
+            .as_ref()
+            .is_none_or(|recorded| recorded == symptom)
+    };
+    let finding = outcome
+        .findings
+        .iter()
+        .find(|finding| is_meant(&finding.symptom));
     let finding = finding.ok_or("the script does not show its finding")?;
     let shrunk = shrink(&script, finding, program)?;
     let (script, finding) = shrunk.ok_or("the finding did not show a second time")?;

@@ -153,7 +153,9 @@ impl Setup {
     pub(crate) const PUBLICATION: &str = "--publication";
 
     pub(crate) fn has_publication(&self) -> bool {
-        self.backup_options.iter().any(|it| it == Self::PUBLICATION)
+        self.backup_options
+            .iter()
+            .any(|option| option == Self::PUBLICATION)
     }
 }
 
@@ -176,7 +178,7 @@ impl Script {
 
     /// Returns the script without the statements of other groups.
     pub(crate) fn keep_groups(&self, groups: &BTreeSet<Group>) -> Self {
-        let is_kept = |step: &&Step| step.group().is_none_or(|it| groups.contains(&it));
+        let is_kept = |step: &&Step| step.group().is_none_or(|group| groups.contains(&group));
         self.with_steps(self.steps.iter().filter(is_kept).cloned())
     }
 }

@@ -161,13 +161,13 @@ impl SqlError {
     pub(crate) fn has_class(&self, class: &str) -> bool {
         self.state
             .as_ref()
-            .is_some_and(|it| it.code().starts_with(class))
+            .is_some_and(|state| state.code().starts_with(class))
     }
 }
 
 impl From<tokio_postgres::Error> for SqlError {
     fn from(error: tokio_postgres::Error) -> Self {
-        let message = error.as_db_error().map(|it| it.message().to_owned());
+        let message = error.as_db_error().map(|cause| cause.message().to_owned());
         Self {
             state: error.code().cloned(),
             message: message.unwrap_or_else(|| error.to_string()),

@@ -105,8 +105,8 @@ impl Shrinker<'_> {
         };
         let alike = findings
             .into_iter()
-            .filter(|it| same_symptom(it, &self.finding));
-        let Some(finding) = alike.min_by_key(|it| it.group != self.finding.group) else {
+            .filter(|finding| same_symptom(finding, &self.finding));
+        let Some(finding) = alike.min_by_key(|finding| finding.group != self.finding.group) else {
             return false;
         };
         self.script = script;
@@ -125,7 +125,7 @@ impl Shrinker<'_> {
         }
         self.cut(|script| {
             list_steps(script, |step| {
-                step.group().is_some_and(|it| Some(it) != shrunk)
+                step.group().is_some_and(|group| Some(group) != shrunk)
             })
         });
         Ok(())
@@ -136,12 +136,12 @@ impl Shrinker<'_> {
         let whole = self.script.clone();
         let mut groups = Vec::from_iter(whole.groups());
         // A finding may need any other group too, for example one whose DDL starts a backup.
-        groups.sort_by_key(|it| Some(*it) != self.finding.group);
-        let counts = [1, 4, 16].into_iter().filter(|it| *it < groups.len());
+        groups.sort_by_key(|group| Some(*group) != self.finding.group);
+        let counts = [1, 4, 16].into_iter().filter(|count| *count < groups.len());
         let mut scripts = counts
             .chain([groups.len()])
             .map(|count| whole.keep_groups(&groups[..count].iter().copied().collect()));
-        if !scripts.any(|it| self.accept(&it)) {
+        if !scripts.any(|script| self.accept(&script)) {
             return false;
         }
         let own = self.finding.group;
@@ -149,7 +149,7 @@ impl Shrinker<'_> {
             script
                 .groups()
                 .into_iter()
-                .filter(|it| Some(*it) != own)
+                .filter(|group| Some(*group) != own)
                 .map(Cut::Group)
                 .collect()
         });
@@ -176,18 +176,18 @@ impl Shrinker<'_> {
 /// Whether a script begins with a full backup, and has its marks. Otherwise it is not worth a play.
 fn is_complete(script: &Script) -> bool {
     let mut steps = script.steps.iter();
-    let first = steps.find(|it| !matches!(it, Step::Sql(_) | Step::Event(_)));
+    let first = steps.find(|step| !matches!(step, Step::Sql(_) | Step::Event(_)));
     let mut checked = script.steps.iter().filter_map(Step::checked_mark);
     matches!(
         first,
         Some(Step::Run(Job::Full, _) | Step::Start(Job::Full, _))
-    ) && checked.all(|mark| script.steps.iter().any(|it| it.mark() == Some(mark)))
+    ) && checked.all(|mark| script.steps.iter().any(|step| step.mark() == Some(mark)))
 }
 
 fn list_steps(script: &Script, is_listed: impl Fn(&Step) -> bool) -> Vec<Cut> {
     let steps = script.steps.iter().enumerate().rev();
     steps
-        .filter(|(_, it)| is_listed(it))
+        .filter(|(_, step)| is_listed(step))
         .map(|(place, _)| Cut::Step(place))
         .collect()
 }
@@ -197,12 +197,15 @@ fn list_general_cuts(script: &Script) -> Vec<Cut> {
     let is_general = |step: &Step| {
         let is_statement = step
             .statement()
-            .is_some_and(|it| !it.controls_transaction());
+            .is_some_and(|statement| !statement.controls_transaction());
         is_statement && step.group().is_none() && !takes_number(step)
     };
-    let mut cuts = list_steps(script, |it| is_general(it) || matches!(it, Step::Event(_)));
+    let mut cuts = list_steps(script, |step| {
+        is_general(step) || matches!(step, Step::Event(_))
+    });
     let begins = script.steps.iter().enumerate();
-    let begins = begins.filter(|(_, it)| it.statement().is_some_and(Statement::begins_transaction));
+    let begins =
+        begins.filter(|(_, step)| step.statement().is_some_and(Statement::begins_transaction));
     cuts.extend(begins.map(|(place, _)| Cut::Transaction(place)));
     let setup = [
         Cut::Language,
@@ -216,14 +219,14 @@ fn list_general_cuts(script: &Script) -> Vec<Cut> {
     cuts.extend(
         setup
             .into_iter()
-            .filter(|it| apply(script, std::slice::from_ref(it)) != *script),
+            .filter(|cut| apply(script, std::slice::from_ref(cut)) != *script),
     );
     let starts = script.steps.iter().enumerate();
-    let starts = starts.filter(|(_, it)| matches!(it, Step::Start(..)));
+    let starts = starts.filter(|(_, step)| matches!(step, Step::Start(..)));
     cuts.extend(starts.map(|(place, _)| Cut::Concurrency(place)));
     let checked: BTreeSet<_> = script.steps.iter().filter_map(Step::checked_mark).collect();
     cuts.extend(list_steps(script, |step| {
-        let is_checked = step.mark().is_some_and(|it| checked.contains(it));
+        let is_checked = step.mark().is_some_and(|mark| checked.contains(mark));
         matches!(step, Step::Run(..) | Step::Start(..) | Step::Mark(..)) && !is_checked
     }));
     cuts
@@ -239,14 +242,14 @@ fn check_first_mark(steps: &[Step]) -> Option<Vec<Step>> {
     let Step::Check(reader, _) = steps.last()? else {
         return None;
     };
-    let place = steps.iter().position(|it| it.mark().is_some())?;
+    let place = steps.iter().position(|step| step.mark().is_some())?;
     let check = Step::Check(*reader, steps[place].mark()?.clone());
     Some([&steps[..=place], &[check]].concat())
 }
 
 fn takes_number(step: &Step) -> bool {
     step.statement()
-        .is_some_and(|it| it.sql == Statement::TAKE_NUMBER)
+        .is_some_and(|statement| statement.sql == Statement::TAKE_NUMBER)
 }
 
 fn apply(script: &Script, cuts: &[Cut]) -> Script {
@@ -257,7 +260,7 @@ fn apply(script: &Script, cuts: &[Cut]) -> Script {
         let mut is_cut = cuts.contains(&Cut::Step(place));
         is_cut |= step
             .group()
-            .is_some_and(|it| cuts.contains(&Cut::Group(it)));
+            .is_some_and(|group| cuts.contains(&Cut::Group(group)));
         is_cut |= cuts.contains(&Cut::Follower)
             && matches!(step, Step::Mark(_, Address::Point | Address::Latest));
         if let Step::Start(job, mark) = &step
@@ -288,8 +291,12 @@ fn apply(script: &Script, cuts: &[Cut]) -> Script {
             Cut::DatabaseOptions => setup.database_options = None,
             Cut::Role => setup.role = None,
             Cut::SmallBytes => setup.small_bytes = None,
-            Cut::Publication => setup.backup_options.retain(|it| it != Setup::PUBLICATION),
-            Cut::Follower => setup.backup_options.retain(|it| it == Setup::PUBLICATION),
+            Cut::Publication => setup
+                .backup_options
+                .retain(|option| option != Setup::PUBLICATION),
+            Cut::Follower => setup
+                .backup_options
+                .retain(|option| option == Setup::PUBLICATION),
             Cut::LaterMarks => {
                 smaller.steps = check_first_mark(&smaller.steps).unwrap_or(smaller.steps)
             }

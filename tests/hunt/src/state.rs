@@ -142,7 +142,7 @@ impl State {
                 ["", "--", "-- PostgreSQL database dump complete"].contains(&line)
                     || line.starts_with("\\unrestrict")
             };
-            let mut lines = entry.lines().filter(|it| !is_frame(it));
+            let mut lines = entry.lines().filter(|line| !is_frame(line));
             let heading = lines.next().unwrap_or("");
             let mut definition = Vec::new();
             if heading.contains("; Type: TABLE;") && !entry.contains("\nPARTITION BY ") {
@@ -171,7 +171,7 @@ impl State {
         let names: BTreeSet<_> = self.0.keys().chain(other.0.keys()).collect();
         let differences = names
             .into_iter()
-            .filter(|it| counts(it))
+            .filter(|name| counts(name))
             .filter_map(|name| {
                 let expected = self.0.get(name);
                 let found = other.0.get(name);
@@ -209,7 +209,7 @@ impl Difference {
         };
         let is_between = |row: &String| {
             let [expected, found, other] = [&expected[..], found, other]
-                .map(|rows| rows.iter().filter(|it| *it == row).count());
+                .map(|rows| rows.iter().filter(|candidate| *candidate == row).count());
             (expected.min(other)..=expected.max(other)).contains(&found)
         };
         expected.len() == found.len()
@@ -271,7 +271,7 @@ mod tests {
         state.insert(
             Part::Rows,
             "g1_a.t",
-            rows.iter().map(|it| (*it).to_owned()).collect(),
+            rows.iter().map(|row| (*row).to_owned()).collect(),
         );
         state
     }
@@ -303,7 +303,10 @@ mod tests {
             state
         };
         let differences = read("heap").compare(&read("other"), |_| true);
-        let groups: Vec<_> = differences.iter().map(|it| it.object.group()).collect();
+        let groups: Vec<_> = differences
+            .iter()
+            .map(|difference| difference.object.group())
+            .collect();
         assert_eq!(groups, [Some(Group(2))]);
     }
 }

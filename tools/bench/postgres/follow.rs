@@ -190,13 +190,18 @@ async fn followed(
     let bytes = size_of(directory);
     let mut figures = loading.await?;
     let end = clock.now();
-    wait_until(|| segments(directory).iter().any(|it| it.until >= end)).await?;
+    wait_until(|| {
+        segments(directory)
+            .iter()
+            .any(|segment| segment.until >= end)
+    })
+    .await?;
     let mut stored = segments(directory);
     stored.sort_unstable();
     let lags = lags(&stored, start, end);
     let named = stored
         .iter()
-        .filter_map(|it| Some((it.written, points::read_point(&it.path)?)));
+        .filter_map(|segment| Some((segment.written, points::read_point(&segment.path)?)));
     let ages = points::ages(&Vec::from_iter(named), instants(start, end));
     let per_hour = |amount: u64| amount.saturating_mul(3_600_000) / end.since(start).0.max(1);
     figures.log = Some(LogFigures {
@@ -295,12 +300,16 @@ fn instants(start: Timestamp, end: Timestamp) -> impl Iterator<Item = Timestamp>
 pub(super) fn percentile(sorted: &[Millis], percent: usize) -> f64 {
     sorted
         .get(sorted.len() * percent / 100)
-        .map_or(0, |it| it.0) as f64
+        .map_or(0, |lag| lag.0) as f64
         / 1000.0
 }
 
 fn text(all: &[LoadFigures]) -> String {
-    let seconds = |value: Option<f64>| value.map(|it| format!("{it:.1} s")).unwrap_or_default();
+    let seconds = |value: Option<f64>| {
+        value
+            .map(|seconds| format!("{seconds:.1} s"))
+            .unwrap_or_default()
+    };
     let mut table = Table::new(&[
         "protection",
         "transactions/s",

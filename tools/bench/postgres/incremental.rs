@@ -107,7 +107,7 @@ async fn add_columns(bench: &Bench<'_>) -> Result<Series, Fault> {
     let alter = async |action: &str| {
         let tables = bench.tables.iter();
         let statements =
-            Vec::from_iter(tables.map(|it| format!("ALTER TABLE {} {action}", it.name)));
+            Vec::from_iter(tables.map(|table| format!("ALTER TABLE {} {action}", table.name)));
         bench.server.run_sql(Some(&bench.main), &statements).await?;
         backup(bench, &bench.main, LARGE_CHAIN, &["--append"]).await
     };

@@ -132,7 +132,7 @@ impl StandbyBench<'_> {
     }
 
     fn write_load(&self, seconds: u32) -> Program {
-        let [seconds, rate] = [seconds, self.arguments.rate].map(|it| it.to_string());
+        let [seconds, rate] = [seconds, self.arguments.rate].map(|number| number.to_string());
         Program::new("pgbench").args([
             "-n",
             "-M",
@@ -149,7 +149,7 @@ impl StandbyBench<'_> {
 
     fn write_command(&self, verb: &str, standby: &str) -> Result<Program, Fault> {
         let [from, state] =
-            [COLLECTION, standby].map(|it| self.bench.directory.join(it).display().to_string());
+            [COLLECTION, standby].map(|name| self.bench.directory.join(name).display().to_string());
         let words = [
             "standby",
             verb,
@@ -309,7 +309,11 @@ impl StandbyBench<'_> {
 impl StandbyFigures {
     fn describe(&self) -> String {
         let mut table = Table::new(&["what", "seconds", "peer", "its seconds", "ratio"]);
-        let show = |figure: Option<f64>| figure.map(|it| format!("{it:.2}")).unwrap_or_default();
+        let show = |figure: Option<f64>| {
+            figure
+                .map(|figure| format!("{figure:.2}"))
+                .unwrap_or_default()
+        };
         for (what, own, peer, other) in [
             ("lag, p50", Some(self.lag_p50), "", None),
             ("lag, p99", Some(self.lag_p99), "", None),

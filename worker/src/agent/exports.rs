@@ -88,7 +88,7 @@ impl RunningExports {
         }
         let reading = slot
             .as_mut()
-            .filter(|it| it.part == part)
+            .filter(|reading| reading.part == part)
             .ok_or_else(lost)?;
         match &reading.last {
             Some((number, chunk)) if *number == order.chunk => return Ok(chunk.clone()),
@@ -222,7 +222,7 @@ impl Reading {
                 file: piece.file.clone(),
                 data,
             });
-            self.rest = Some(piece).filter(|it| !it.data.is_empty());
+            self.rest = Some(piece).filter(|rest| !rest.data.is_empty());
         }
         Ok(v1::ExportChunk {
             fraction: self.fraction,

@@ -192,7 +192,7 @@ impl Agent {
             self.drop_lease(lease, Some(final_report));
             return;
         }
-        let micros = Some(ack.newest_layer_micros).filter(|it| *it > 0);
+        let micros = Some(ack.newest_layer_micros).filter(|micros| *micros > 0);
         let newest_layer = micros.map(Timestamp::from_micros);
         let _ = pending.ack.send(Ack::Accepted { newest_layer });
         self.shared.stats.update().reports += 1;

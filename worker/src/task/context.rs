@@ -293,7 +293,10 @@ impl TaskContext {
         end: &SealedBytes,
     ) -> Result<KeyRange, Fault> {
         let key = &self.shared.config.cluster_key;
-        let open = |bound| key.open_bound(bound).map_err(|it| it.blame(Party::Worker));
+        let open = |bound| {
+            key.open_bound(bound)
+                .map_err(|fault| fault.blame(Party::Worker))
+        };
         Ok(KeyRange {
             start: open(start)?.into(),
             end: open(end)?.into(),

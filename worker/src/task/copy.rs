@@ -147,8 +147,11 @@ async fn plan(
             .await?;
         let size = span_size
             .0
-            .max(objects.iter().map(|it| it.length().0).sum::<u64>() / MAX_SPANS);
-        for (range, weight) in cut(objects.iter().map(|it| (it.key(), it.length())), size) {
+            .max(objects.iter().map(|object| object.length().0).sum::<u64>() / MAX_SPANS);
+        for (range, weight) in cut(
+            objects.iter().map(|object| (object.key(), object.length())),
+            size,
+        ) {
             batches.span(relation, &range, weight).await?;
         }
     }
@@ -204,7 +207,7 @@ async fn copy_objects(
 ) -> Result<(), Halt> {
     let path = usize::try_from(span.relation.0)
         .ok()
-        .and_then(|it| both.spec.layers.get(it))
+        .and_then(|index| both.spec.layers.get(index))
         .ok_or_else(no_such_span)?;
     let doing = format!("copying layer {path}");
     let range = context.open_range(&span.frontier, &span.end)?;
@@ -218,16 +221,16 @@ async fn copy_objects(
             skip_damage(copier.missing_objects(path)),
         )
         .await?;
-    objects.retain(|it| range.contains(it.key().as_bytes()));
+    objects.retain(|object| range.contains(object.key().as_bytes()));
     let reporter = context.reporter();
     let mut frontier = Frontier::of(span);
     let mut rest = objects.as_slice();
     loop {
         context.activity.committed(0);
         let mut bytes = 0;
-        let fits = |it: &&ObjectToCopy| {
+        let fits = |object: &&ObjectToCopy| {
             let has_room = bytes < GROUP_BYTES;
-            bytes += it.length().0;
+            bytes += object.length().0;
             has_room
         };
         let group;
@@ -241,7 +244,9 @@ async fn copy_objects(
             .await?;
         context.activity.read(copied.0);
         note(context, copied.0, copied);
-        let next = rest.first().map(|it| context.seal(it.key().as_bytes()));
+        let next = rest
+            .first()
+            .map(|object| context.seal(object.key().as_bytes()));
         context
             .report(&reporter, frontier.checkpoint(next, moved(copied)))
             .await?;
@@ -271,7 +276,7 @@ async fn copy_logs(
             .logs()
             .await?
             .iter()
-            .filter(|it| range.contains(it.key().as_bytes()))
+            .filter(|log| range.contains(log.key().as_bytes()))
         {
             skip_damage(copier.copy_log(log, LogScan::Whole, &progress)).await?;
         }
@@ -355,7 +360,7 @@ async fn commit_chain(both: &Collections<'_>, full: &str, notes: &Notes) -> Resu
     // A listing may have raced with the follower, or with another copy.
     if copied
         .as_ref()
-        .is_err_and(|it| it.code == ErrorCode::NotFound)
+        .is_err_and(|fault| fault.code == ErrorCode::NotFound)
     {
         copied = Box::pin(complete_logs(&copier)).await;
     }

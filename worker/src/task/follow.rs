@@ -214,7 +214,7 @@ impl MemberFollower<'_> {
                 // A database that fails reports rarely, and may wait for just that layer.
                 let is_current = announced
                     .borrow_and_update()
-                    .is_some_and(|it| it <= known.wall)
+                    .is_some_and(|end| end <= known.wall)
                     && self.failing.lock().is_empty();
                 if is_current && !is_due {
                     return Ok(None);
@@ -318,7 +318,7 @@ impl MemberFollower<'_> {
             return Err(Halt::Dropped);
         };
         (self.newest_layer)
-            .send_if_modified(|it| std::mem::replace(it, newest_layer) != newest_layer);
+            .send_if_modified(|current| std::mem::replace(current, newest_layer) != newest_layer);
         Ok(())
     }
 

@@ -97,7 +97,7 @@ pub(crate) async fn keep(
                     let step = source.advance_standby(&restore, &first).await;
                     return step
                         .ok()
-                        .filter(|it| !matches!(it, StandbyStep::Kept(_)))
+                        .filter(|step| !matches!(step, StandbyStep::Kept(_)))
                         .ok_or(fault);
                 }
             };
@@ -202,7 +202,7 @@ pub(crate) async fn promote_latest(
             };
             let is_overtaken = promoted
                 .as_ref()
-                .is_err_and(|it| it.code == ErrorCode::NotCovered)
+                .is_err_and(|fault| fault.code == ErrorCode::NotCovered)
                 && source.read_standby_time(&restore, &first).await? != reached;
             if !is_overtaken {
                 return promoted;
@@ -218,7 +218,7 @@ pub(crate) async fn promote_latest(
 /// Describes the restore of the last whole state until a time in the log, or of the end of the layers.
 fn describe_state(first: &LoggedRestore, time: Option<Timestamp>) -> LoggedRestore {
     let mut restore = first.clone();
-    restore.as_of = time.map(|it| Hlc::at(it).into());
+    restore.as_of = time.map(|time| Hlc::at(time).into());
     restore.job_options.log_point = None;
     restore.job_options.fallback = Some(Fallback {
         points: Vec::new(),
@@ -226,7 +226,7 @@ fn describe_state(first: &LoggedRestore, time: Option<Timestamp>) -> LoggedResto
             .job_options
             .fallback
             .as_ref()
-            .map_or(Millis(0), |it| it.recovery_point),
+            .map_or(Millis(0), |fallback| fallback.recovery_point),
         request: TimeRequest::Latest,
     });
     restore
@@ -245,7 +245,7 @@ async fn back_off(
     let cause = fault
         .message
         .strip_prefix(KEEPING)
-        .and_then(|it| it.strip_prefix(": "));
+        .and_then(|rest| rest.strip_prefix(": "));
     status.hindrance = shorten(cause.unwrap_or(&fault.message).to_owned());
     context.activity.show_standby(status.clone());
     pause(context, BACKOFF).await

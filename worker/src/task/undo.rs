@@ -22,7 +22,8 @@ pub(crate) async fn answer_change_order(
     shared: &Core,
     order: &ChangeOrder,
 ) -> Result<Bytes, Fault> {
-    let member = Some(&restore_member(&order.spec, 0)?.member).filter(|it| !it.address.is_empty());
+    let member =
+        Some(&restore_member(&order.spec, 0)?.member).filter(|member| !member.address.is_empty());
     let history = shared.sources.history(order.spec.kind, member)?;
     let layer_reader = open_without_job(shared, &order.spec, 0).await?;
     let (query, later_chains) = match &order.query {

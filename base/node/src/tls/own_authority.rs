@@ -91,9 +91,12 @@ impl OwnAuthority {
         let parsed = all
             .iter()
             .filter_map(|der| parse_x509_certificate(der).ok());
-        let own = parsed.map(|(_, certificate)| certificate).find(|it| {
-            it.is_ca() && it.public_key().subject_public_key.data.as_ref() == pair.der_bytes()
-        });
+        let own = parsed
+            .map(|(_, certificate)| certificate)
+            .find(|certificate| {
+                certificate.is_ca()
+                    && certificate.public_key().subject_public_key.data.as_ref() == pair.der_bytes()
+            });
         let own = own.ok_or_else(|| {
             let reason = format_args!("it is not the key of an authority in {path}");
             unusable(key_file, reason).hint("give the key that `holdfast cert create-ca` made")

@@ -28,7 +28,9 @@ fn every_option_is_set_stored_and_reset_by_itself() {
     for option in JobOption::ALL {
         let (value, reset) = samples(option);
         let mut options = with(option.name, &[value]).expect(option.name);
-        let values = options.values().map(|(it, values)| (it.name, values));
+        let values = options
+            .values()
+            .map(|(option, values)| (option.name, values));
         let expected = [(option.name, vec![value.to_owned()])];
         assert_eq!(values.collect::<Vec<_>>(), expected);
         assert_eq!(

@@ -73,15 +73,15 @@ pub(super) fn fit_to_schedule(
 /// which has the former keys.
 fn find_schedule(ledger: &Ledger, parsed: &BackupRequest) -> Option<ScheduleRecord> {
     let collection = parsed.collection.to_string();
-    let is_own = |it: &&ScheduleRecord| {
-        it.template.source == parsed.source && it.template.collection == collection
+    let is_own = |schedule: &&ScheduleRecord| {
+        schedule.template.source == parsed.source && schedule.template.collection == collection
     };
     let own = ledger.schedules().filter(is_own);
-    let best = own.max_by_key(|it| {
+    let best = own.max_by_key(|schedule| {
         (
-            it.template.target == parsed.target,
-            !it.paused,
-            it.former_keys.len(),
+            schedule.template.target == parsed.target,
+            !schedule.paused,
+            schedule.former_keys.len(),
         )
     });
     best.cloned()

@@ -26,7 +26,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
                 Vec::from_iter(
                     ledger
                         .schedules()
-                        .filter(|it| !known.contains(&it.id))
+                        .filter(|schedule| !known.contains(&schedule.id))
                         .filter_map(CopiedSchedule::of),
                 )
             });

@@ -131,14 +131,21 @@ impl LayerCopies<'_> {
         let outage = self
             .job
             .and_then(|job| ledger.job(job)?.outages().first())
-            .map(|it| &it.fault);
-        let failure = self.failed.values().next().map(|it| it.reason.clone());
+            .map(|outage| &outage.fault);
+        let failure = self
+            .failed
+            .values()
+            .next()
+            .map(|failure| failure.reason.clone());
         CopyStatus {
             behind_since: (self.schedule.layers(ledger))
                 .filter(|layer| !self.settled.contains(&layer.path))
                 .map(|layer| layer.committed_at)
                 .min(),
-            error: error.or(outage).map(|it| it.message.clone()).or(failure),
+            error: error
+                .or(outage)
+                .map(|fault| fault.message.clone())
+                .or(failure),
             job: self.job,
         }
     }
@@ -151,9 +158,13 @@ impl LayerCopies<'_> {
             .and_then(|job| ledger.job(job))
             .filter(|job| job.state().is_terminal())
         {
-            let problem = job.problems().named.first().map(|it| it.text.clone());
+            let problem = job
+                .problems()
+                .named
+                .first()
+                .map(|problem| problem.text.clone());
             let pending = std::mem::take(&mut self.pending);
-            match job.fault().map(|it| it.message.clone()).or(problem) {
+            match job.fault().map(|fault| fault.message.clone()).or(problem) {
                 None if job.state() == JobState::Succeeded => {
                     self.settled.extend(pending);
                     self.has_new_layers = true;
@@ -288,7 +299,9 @@ impl LayerCopies<'_> {
         let is_followed =
             (core.replica).read(|ledger| schedule.list_followed_chains(ledger).contains(full));
         // Otherwise the log is kept current without jobs.
-        let copies_logs = layers.first().is_some_and(|it| it.incremental.is_none())
+        let copies_logs = layers
+            .first()
+            .is_some_and(|path| path.incremental.is_none())
             || layers.len() > CopySpec::MOST_LAYERS
             || compares_log && copier.lacks_log(is_followed).await?;
         if layers.is_empty() && !copies_logs {

@@ -83,7 +83,7 @@ pub(super) async fn keep_current(
             error = Box::pin(copies.copy_all(open))
                 .await
                 .err()
-                .map(|it| it.message);
+                .map(|fault| fault.message);
             if earlier.is_some() && error.is_none() {
                 is_in_doubt.store(true, Ordering::Relaxed);
                 copies.settled.clear();

@@ -23,7 +23,7 @@ pub(crate) fn read_change(
 ) -> Result<CopyChange, Fault> {
     let merges = options
         .merge_localities
-        .or(before.map(|it| it.to.merges_localities))
+        .or(before.map(|copy| copy.to.merges_localities))
         .unwrap_or_default();
     let mut to = match (options.to.as_deref().map(str::trim), before) {
         (Some(""), _) => return Ok(CopyChange::Drop),
@@ -38,16 +38,18 @@ pub(crate) fn read_change(
     };
     to.merges_localities = merges;
     // A retention never moves to another collection by itself.
-    let same = before.filter(|it| it.to.collection == to.collection);
+    let same = before.filter(|copy| copy.to.collection == to.collection);
     let change = read_keep(
         options.keep.as_deref(),
         options.keep_fulls,
         options.keep_calendar,
     )?;
-    let keep = same.map_or(Keep::default(), |it| it.keep).changed(change);
+    let keep = same
+        .map_or(Keep::default(), |copy| copy.keep)
+        .changed(change);
     let is_tested = options
         .tested
-        .or(before.map(|it| it.is_tested))
+        .or(before.map(|copy| copy.is_tested))
         .unwrap_or_default();
     Ok(CopyChange::Set(ScheduleCopy {
         to,

@@ -121,12 +121,19 @@ async fn choose_chains(store: &CollectionStore, names: &[String]) -> Result<Vec<
         chains.push(store.resolve_subdir(name).await?);
     }
     if names.is_empty() {
-        chains.extend(store.list_chains().await?.into_iter().map(|it| it.full));
+        chains.extend(
+            store
+                .list_chains()
+                .await?
+                .into_iter()
+                .map(|chain| chain.full),
+        );
     }
-    let wants_newest = names.is_empty() || names.iter().any(|it| it.eq_ignore_ascii_case("LATEST"));
+    let wants_newest =
+        names.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case("LATEST"));
     if let Some(newest) = chains.iter().max().filter(|_| wants_newest) {
         let lost = store.lost_chains_after(newest).await?;
-        chains.extend(lost.into_iter().map(|it| it.path.full));
+        chains.extend(lost.into_iter().map(|layer| layer.path.full));
     }
     chains.sort_by(|one, other| other.cmp(one));
     chains.dedup();

@@ -16,7 +16,10 @@ impl Periods {
     /// Returns those for which a calendar keeps a full, given the periods of its whole lineage.
     pub(super) fn list_kept(&self, lineage: &[&Self], calendar: Calendar) -> Vec<&String> {
         let is_kept = |(rule, own): &(usize, &String)| {
-            let later = lineage.iter().map(|it| &it.0[*rule]).filter(|it| it > own);
+            let later = lineage
+                .iter()
+                .map(|periods| &periods.0[*rule])
+                .filter(|period| period > own);
             (BTreeSet::from_iter(later).len() as u64) < u64::from(calendar.periods[*rule])
         };
         let kept = self.0.iter().enumerate().filter(is_kept);
@@ -134,7 +137,7 @@ mod tests {
                 .zip(calendar.periods)
                 .flat_map(|(all, count)| all.values().rev().take(count as usize));
             let wanted = BTreeSet::from_iter(last);
-            let left = BTreeSet::from_iter(stored.iter().map(|it| &it.full));
+            let left = BTreeSet::from_iter(stored.iter().map(|chain| &chain.full));
             let has_spare = newest[3].len() < 6;
             assert!(
                 wanted.is_subset(&left) && left.len() <= wanted.len() + usize::from(has_spare),

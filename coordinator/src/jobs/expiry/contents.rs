@@ -40,7 +40,7 @@ pub(crate) fn describe_scope(
         for database in member.databases() {
             let summary = DatabaseSummary::of_definition(&database.definition);
             let place = describe_object(&database.name, &member.name);
-            let kinds = summary.into_iter().flat_map(|it| it.lacks);
+            let kinds = summary.into_iter().flat_map(|summary| summary.lacks);
             scope
                 .unreadable
                 .extend(kinds.map(|kind| item(format!("some {kind} of {place}"))));
@@ -54,7 +54,7 @@ pub(crate) fn describe_scope(
     ] {
         let texts = patterns
             .iter()
-            .map(|it| format!("the {kind} that match {it}"));
+            .map(|pattern| format!("the {kind} that match {pattern}"));
         scope.exclusions.extend(texts.map(item));
     }
     if options.globals == Globals::Without {
@@ -94,8 +94,9 @@ impl ObjectNames {
             names.at_end.clear();
             for member in &layer.manifest.members {
                 let relations = member.relations.iter().map(|held| &held.relation);
-                let present = relations.filter(|it| it.dropped_at.is_none());
-                (names.at_end).extend(present.map(|it| describe_object(&it.name, &member.name)));
+                let present = relations.filter(|relation| relation.dropped_at.is_none());
+                (names.at_end)
+                    .extend(present.map(|relation| describe_object(&relation.name, &member.name)));
             }
             names.in_any_layer.extend(names.at_end.iter().cloned());
         }
@@ -139,9 +140,9 @@ impl ChainContents {
     /// Describes something that `older` backs up and this chain does not.
     pub(super) fn find_gap(&self, older: &Self) -> Option<String> {
         let mut members = older.members.iter();
-        let member = members.find(|it| !it.is_among(&self.members));
+        let member = members.find(|member| !member.is_among(&self.members));
         self.find_excluded(older)
-            .or_else(|| member.map(|it| describe(it, "a member that newer chains lack")))
+            .or_else(|| member.map(|member| describe(member, "a member that newer chains lack")))
             .or_else(|| self.find_unreadable(older))
     }
 
@@ -149,8 +150,8 @@ impl ChainContents {
         let unnamed = "objects that newer chains exclude";
         match (&self.exclusions, &older.exclusions) {
             (Some(own), Some(others)) => {
-                let added = own.iter().find(|it| !it.is_among(others));
-                added.map(|it| describe(it, unnamed))
+                let added = own.iter().find(|exclusion| !exclusion.is_among(others));
+                added.map(|exclusion| describe(exclusion, unnamed))
             }
             (Some(own), None) if own.is_empty() => None,
             // Without the exclusions, an absent table may have been dropped or excluded.
@@ -168,9 +169,9 @@ impl ChainContents {
         let mut gap = None;
         for unreadable in &self.unreadable {
             // One layer without a gap is enough.
-            gap = Some(unreadable.iter().find(|it| older.may_have(it))?);
+            gap = Some(unreadable.iter().find(|object| older.may_have(object))?);
         }
-        gap.map(|it| describe(it, "objects that newer backups could not read"))
+        gap.map(|object| describe(object, "objects that newer backups could not read"))
     }
 
     /// Whether some layer could read an object, if it existed. It may have had another name.
@@ -213,13 +214,13 @@ mod tests {
         ChainContents {
             members: items(&["member a"]),
             exclusions: Some(Vec::new()),
-            unreadable: layers.iter().map(|it| items(it)).collect(),
+            unreadable: layers.iter().map(|names| items(names)).collect(),
             names: None,
         }
     }
 
     fn with_tables(tables: &[&str], chain: ChainContents) -> ChainContents {
-        let tables: BTreeSet<String> = tables.iter().map(|it| (*it).to_owned()).collect();
+        let tables: BTreeSet<String> = tables.iter().map(|table| (*table).to_owned()).collect();
         let names = ObjectNames {
             in_any_layer: tables.clone(),
             at_end: tables,

@@ -169,7 +169,9 @@ pub(crate) fn decide<'a>(
     }
     let choose = |chains: &Vec<&'a ChainFacts>| {
         calendar::choose(
-            chains.iter().map(|it| (it.full.as_str(), &it.periods)),
+            chains
+                .iter()
+                .map(|chain| (chain.full.as_str(), &chain.periods)),
             rule.calendar,
         )
     };
@@ -217,7 +219,11 @@ pub(crate) fn find_named(
     full: &str,
     now: Timestamp,
 ) -> Result<usize, Fault> {
-    let Some((place, chain)) = chains.iter().enumerate().find(|(_, it)| it.full == full) else {
+    let Some((place, chain)) = chains
+        .iter()
+        .enumerate()
+        .find(|(_, chain)| chain.full == full)
+    else {
         let message = format!("there is no chain \"{}\"", full.escape_debug());
         return Err(Fault::not_found(message)
             .hint("name a subdirectory that `holdfast backups list` shows"));
@@ -543,7 +549,7 @@ mod tests {
         #[test]
         fn of_everything_something_can_still_be_restored(chains in any_chains(), rule in any_rule()) {
             let decisions = decide(&chains, rule, day(100));
-            let left = chains.iter().zip(&decisions).filter(|(_, it)| !it.goes());
+            let left = chains.iter().zip(&decisions).filter(|(_, decision)| !decision.goes());
             prop_assert_eq!(
                 restorable(left.map(|(chain, _)| chain)),
                 restorable(chains.iter())

@@ -107,7 +107,7 @@ fn find(core: &Core, job: JobId, chain: &str) -> Option<ChainToRemove> {
             ChainToRemove {
                 collection: spec.collection.clone(),
                 access: spec.access.clone(),
-                is_shed: spec.shed.iter().any(|it| it == chain),
+                is_shed: spec.shed.iter().any(|shed| shed == chain),
                 mark: ExpiryMark {
                     full: chain.to_owned(),
                     cluster,

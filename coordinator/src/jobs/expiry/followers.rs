@@ -15,7 +15,11 @@ pub(crate) async fn find_followers(
     let now = core.env.clock.now();
     core.replica.read(|ledger| {
         // The mark of this cluster's own job is void as soon as that has ended.
-        let has_ended = |job| ledger.job(job).is_some_and(|it| it.state().is_terminal());
+        let has_ended = |job| {
+            ledger
+                .job(job)
+                .is_some_and(|record| record.state().is_terminal())
+        };
         marks.retain(|mark| mark.until > now && !has_ended(mark.job));
     });
     marks.sort_by_key(|mark| mark.until);

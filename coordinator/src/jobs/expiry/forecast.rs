@@ -56,14 +56,14 @@ pub(crate) fn forecast(
         .for_each(|chain| lineages.entry(lineage(chain)).or_default().push(*chain));
     let mut forecasts = BTreeMap::new();
     for (lineage, same) in &lineages {
-        let rule = lineage.and_then(|it| find_rule(ledger, collection, it));
+        let rule = lineage.and_then(|lineage| find_rule(ledger, collection, lineage));
         let (calendar, zone) = match &rule {
             Some((Ok(keep), zone)) => (keep.calendar, zone.clone()),
             _ => (Calendar::default(), Zone::utc()),
         };
         let periods = Vec::from_iter(
             same.iter()
-                .map(|it| (it.full, Periods::of(it.start, &zone))),
+                .map(|chain| (chain.full, Periods::of(chain.start, &zone))),
         );
         let by_calendar = calendar::choose(
             periods.iter().map(|(full, periods)| (*full, periods)),
@@ -94,16 +94,17 @@ fn find_rule(
 ) -> Option<(Result<Keep, ScheduleId>, Zone)> {
     let fulls = ledger
         .schedules()
-        .filter(|it| it.layer == ScheduledLayer::Full);
+        .filter(|schedule| schedule.layer == ScheduledLayer::Full);
     fulls
-        .filter(|it| lineage_of_schedule(ledger, it) == lineage)
+        .filter(|schedule| lineage_of_schedule(ledger, schedule) == lineage)
         .find_map(|record| {
-            let keep =
-                match CopiedSchedule::of(record).filter(|it| it.copy.to.collection == collection) {
-                    Some(copied) => keep_of_copy(ledger, &copied),
-                    None if record.template.collection == collection => ledger.common_keep(record),
-                    None => return None,
-                };
+            let keep = match CopiedSchedule::of(record)
+                .filter(|schedule| schedule.copy.to.collection == collection)
+            {
+                Some(copied) => keep_of_copy(ledger, &copied),
+                None if record.template.collection == collection => ledger.common_keep(record),
+                None => return None,
+            };
             Some((keep, zone_of(record)))
         })
 }

@@ -20,6 +20,6 @@ pub(crate) fn lineage_of_schedule(ledger: &Ledger, schedule: &ScheduleRecord) ->
     // A schedule cannot exist without a cluster.
     ledger
         .cluster()
-        .map(|it| lineage_of(it, &template.source, &template.target))
+        .map(|cluster| lineage_of(cluster, &template.source, &template.target))
         .unwrap_or_default()
 }

@@ -16,8 +16,9 @@ pub(crate) async fn pin(
     request: v1::PinBackupRequest,
 ) -> Result<v1::PinBackupResponse, Fault> {
     let reason = Some(request.reason.trim()).filter(|_| !request.unpin && !request.confirm_loss);
-    if reason.is_some_and(|it| it.is_empty() || it.len() > MAX_REASON_BYTES || printable(it) != it)
-    {
+    if reason.is_some_and(|text| {
+        text.is_empty() || text.len() > MAX_REASON_BYTES || printable(text) != text
+    }) {
         let message =
             format!("a pin needs a reason of one line, and of at most {MAX_REASON_BYTES} bytes");
         return Err(
@@ -97,7 +98,7 @@ fn change_pin(old_pin: Option<&str>, reason: Option<&str>, confirms_loss: bool) 
 fn find_copied_schedules(core: &Core, collection: &Collection) -> Vec<CopiedSchedule> {
     let address = collection.to_string();
     core.replica.read(|ledger| {
-        let own = (ledger.schedules()).filter(|it| it.template.collection == address);
+        let own = (ledger.schedules()).filter(|schedule| schedule.template.collection == address);
         own.filter_map(CopiedSchedule::of).collect()
     })
 }

@@ -109,13 +109,15 @@ impl<'a> Prover<'a> {
         if !chain.facts.is_restorable {
             return Ok(None);
         }
-        kept.retain(|it| {
-            it.facts.lineage == chain.facts.lineage && it.facts.is_restorable && !it.facts.is_marked
+        kept.retain(|other| {
+            other.facts.lineage == chain.facts.lineage
+                && other.facts.is_restorable
+                && !other.facts.is_marked
         });
-        let lineage = Vec::from_iter(kept.iter().map(|it| &it.facts.periods));
+        let lineage = Vec::from_iter(kept.iter().map(|other| &other.facts.periods));
         for period in chain.facts.periods.list_kept(&lineage, calendar) {
             let mut peers = kept.clone();
-            peers.retain(|it| it.facts.periods.has(period));
+            peers.retain(|peer| peer.facts.periods.has(period));
             match self.find_reason_to_keep(chain, &peers).await? {
                 None | Some(KeepReason::Newest) => {}
                 Some(KeepReason::LastOf(objects)) => {

@@ -44,11 +44,11 @@ pub(crate) enum ExpiryOutcome {
 /// Returns all due expiries.
 pub(crate) fn due_expiries(core: &Core) -> Vec<DueExpiry> {
     core.replica.read(|ledger| {
-        let due = ledger.keeps().filter_map(|it| {
-            let record = ledger.schedule(it.schedule)?;
+        let due = ledger.keeps().filter_map(|retention| {
+            let record = ledger.schedule(retention.schedule)?;
             Some(DueExpiry {
-                schedule: it.schedule,
-                due: it.due?,
+                schedule: retention.schedule,
+                due: retention.due?,
                 record: record.clone(),
                 keep: ledger.common_keep(record),
             })
@@ -171,15 +171,14 @@ pub(super) fn keep_of_copy(ledger: &Ledger, schedule: &CopiedSchedule) -> Result
     let address = &schedule.copy.to.collection;
     let lineage = lineage_of_schedule(ledger, &schedule.record);
     let mut all = schedule.copy.keep;
-    for other in ledger
-        .schedules()
-        .filter(|it| it.layer == ScheduledLayer::Full && lineage_of_schedule(ledger, it) == lineage)
-    {
+    for other in ledger.schedules().filter(|record| {
+        record.layer == ScheduledLayer::Full && lineage_of_schedule(ledger, record) == lineage
+    }) {
         let keep = match other
             .template
             .copy
             .as_ref()
-            .filter(|it| it.to.collection == *address)
+            .filter(|copy| copy.to.collection == *address)
         {
             Some(copy) => copy.keep,
             None if other.template.collection == *address => ledger.common_keep(other)?,

@@ -31,7 +31,7 @@ pub(crate) async fn export_spec(
         as_of: request.as_of,
         encryption: request.encryption,
         options: request.options,
-        members: Vec::from_iter(Some(request.member).filter(|it| !it.is_empty())),
+        members: Vec::from_iter(Some(request.member).filter(|name| !name.is_empty())),
         ..v1::SubmitRestoreRequest::default()
     };
     let side = Box::pin(resolve_side(core, &mut request)).await?;
@@ -58,13 +58,16 @@ pub(crate) async fn export_spec(
         "database",
         match &spec.target {
             Target::Databases(names) => names.iter().cloned().collect(),
-            Target::Tables(names) => names.iter().map(|it| it.database.clone()).collect(),
+            Target::Tables(names) => names.iter().map(|table| table.database.clone()).collect(),
             Target::Source => BTreeSet::new(),
         },
     )?;
     choose_only(
         "member",
-        spec.members.iter().map(|it| it.from.to_string()).collect(),
+        spec.members
+            .iter()
+            .map(|member| member.from.to_string())
+            .collect(),
     )?;
     Ok((spec, notes))
 }
@@ -82,11 +85,14 @@ async fn find_only_database(
         .flat_map(|layer| &layer.manifest.members);
     let mut names = BTreeSet::from_iter(
         members
-            .flat_map(|it| it.databases())
-            .map(|it| it.name.database.clone()),
+            .flat_map(|member| member.databases())
+            .map(|relation| relation.name.database.clone()),
     );
-    if names.iter().any(|it| !OWN_DATABASES.contains(&it.as_str())) {
-        names.retain(|it| !OWN_DATABASES.contains(&it.as_str()));
+    if names
+        .iter()
+        .any(|name| !OWN_DATABASES.contains(&name.as_str()))
+    {
+        names.retain(|name| !OWN_DATABASES.contains(&name.as_str()));
     }
     choose_only("database", names)
 }
@@ -113,7 +119,7 @@ pub(super) fn unconnected_source(core: &Core, layer: &Manifest) -> SourceRecord 
         members: layer
             .members
             .iter()
-            .map(|it| unconnected_member(core, &layer.source, &it.name))
+            .map(|member| unconnected_member(core, &layer.source, &member.name))
             .collect(),
     }
 }

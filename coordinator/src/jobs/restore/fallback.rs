@@ -56,7 +56,11 @@ pub(super) async fn find_fallback(
         .try_collect::<Vec<_>>();
     let what = format!("reading the collected log in {}", parsed.collection);
     let databases = bounded_by(MANY_CALLS_TIMEOUT, what, searching).await?;
-    let recovery_point = databases.iter().flatten().map(|it| it.recovery_point).max();
+    let recovery_point = databases
+        .iter()
+        .flatten()
+        .map(|database| database.recovery_point)
+        .max();
     let points =
         (log_point.segments.iter().zip(databases)).filter_map(|((member, database, _), found)| {
             Some((member.clone(), *database, found?.segment?))
@@ -109,7 +113,8 @@ impl PointSearch<'_> {
             let listed = runs().flat_map(|run| &run.segments);
             // The time may precede this database's end in the layer, and so its run.
             let others = runs().flat_map(|run| &run.others);
-            let before_run = others.filter(|it| it.timeline == id.timeline && it.until < self.time);
+            let before_run = others
+                .filter(|segment| segment.timeline == id.timeline && segment.until < self.time);
             let last = listed.take_while(|earlier| **earlier < id).last();
             last.or_else(|| before_run.max()).copied()
         } else if own.gaps.total == 0 || self.time == Timestamp::MAX {

@@ -38,7 +38,9 @@ pub(super) async fn after_layer(
     let Some(base) = layers().find(|layer| layer.end == end && layer.kind.is_logged()) else {
         return Ok(None);
     };
-    let next = layers().find(|layer| layer.end > end).map(|it| it.end.wall);
+    let next = layers()
+        .find(|layer| layer.end > end)
+        .map(|layer| layer.end.wall);
     let runs = list(store, base, parsed, None, next).await?;
     let last = |run: DatabaseRun| {
         let reaches = |id: &&SegmentId| next.is_some_and(|next| id.until >= next);

@@ -124,7 +124,9 @@ impl ChainFinder<'_> {
         let what = format!("reading the chains in {}", self.parsed.collection);
         let summaries = self.core.bounded(what, self.store.summaries()).await?;
         let older = summaries.into_iter().rev();
-        Ok(older.filter(|it| it.full < self.chosen.full).collect())
+        Ok(older
+            .filter(|summary| summary.full < self.chosen.full)
+            .collect())
     }
 
     /// Returns the time until which a chain has a collected log, if it has one.
@@ -139,8 +141,8 @@ impl ChainFinder<'_> {
         let mut chains = vec![self.chosen.clone()];
         if !parsed.names_chain() {
             let older = self.list_older().await?.into_iter();
-            chains.extend(older.map(|it| ChainSelection {
-                full: it.full,
+            chains.extend(older.map(|summary| ChainSelection {
+                full: summary.full,
                 last: None,
             }));
         }
@@ -191,12 +193,14 @@ impl ChainFinder<'_> {
         }
         let older = self.list_older().await?;
         // A chain's name may come from a clock that is ahead, so try one that seems to start later.
-        let later = older.iter().take_while(|it| !begins_before(it, position));
+        let later = older
+            .iter()
+            .take_while(|summary| !begins_before(summary, position));
         let skipped = later.count().saturating_sub(1);
         for summary in older.iter().skip(skipped).take(MOST_CHAINS) {
             let may_have_it = begins_before(summary, position) && ends_after(summary, position);
             let found = match self.try_open(&summary.full).await? {
-                Ok(found) if read.iter().all(|it| it.is_of_same_source(&found)) => found,
+                Ok(found) if read.iter().all(|chain| chain.is_of_same_source(&found)) => found,
                 Ok(_) => continue,
                 Err(fault) => {
                     let context = "cannot read a chain that may cover the requested time";
@@ -214,7 +218,7 @@ impl ChainFinder<'_> {
                 break;
             }
         }
-        if let Some(place) = read.iter().position(|it| it.choose_point().is_ok()) {
+        if let Some(place) = read.iter().position(|chain| chain.choose_point().is_ok()) {
             return Ok(read.swap_remove(place));
         }
         if let Some(fault) = closed {
@@ -252,7 +256,10 @@ impl ChainFinder<'_> {
         };
         let end = match &newest {
             Ok(found) if found.time_in_log().is_some() => return newest,
-            Ok(found) => found.chain.last().map(|it| it.manifest.ended_by().wall),
+            Ok(found) => found
+                .chain
+                .last()
+                .map(|layer| layer.manifest.ended_by().wall),
             Err(_) => {
                 let indexed = self.store.newest_indexed(&self.chosen.full);
                 let indexed = self.core.bounded("reading the index", indexed).await?;
@@ -294,7 +301,7 @@ fn refuse(read: Vec<RestoreChain>, position: Position) -> Result<RestoreChain, F
         return Ok(newest);
     };
     let mut chains = vec![newest.chain];
-    chains.extend(read.map(|it| it.chain));
+    chains.extend(read.map(|older| older.chain));
     let fault = Chain::not_covered_by(&chains, at);
     Err(chains[0].explain_refusal(fault, &newest.request, &newest.runs))
 }
@@ -488,7 +495,7 @@ impl RestoreChain {
         // The restore does not need the log, so an error must not stop it.
         let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
         let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
-        let note = latest.ok().filter(|it| !it.segments.is_empty()).and_then(|latest| {
+        let note = latest.ok().filter(|point| !point.segments.is_empty()).and_then(|latest| {
             let end = chain.last()?.manifest.history_until().wall;
             let until = latest.at.time()?;
             let lost = round_up(until.as_micros().saturating_sub(end.as_micros()).div_ceil(1000));
@@ -502,7 +509,10 @@ impl RestoreChain {
 
     /// Notes that the chain is not the one that began last.
     fn mention_chain(self) -> Self {
-        let full = self.chain.last().map_or("", |it| &it.manifest.path.full);
+        let full = self
+            .chain
+            .last()
+            .map_or("", |layer| &layer.manifest.path.full);
         let own = format!("the newest backup is an incremental of the older chain {full}");
         let note = Some(match &self.note {
             Some(note) => format!("{own}; {note}"),
@@ -558,7 +568,7 @@ fn list_relations(plan: &RestorePlan) -> BTreeSet<(u16, RelationId)> {
             member
                 .relations
                 .iter()
-                .map(|it| (member.index, it.relation.id)),
+                .map(|planned| (member.index, planned.relation.id)),
         );
     }
     all

@@ -44,7 +44,7 @@ pub(crate) async fn submit_scratch_restore(
 ) -> Result<(), Fault> {
     let template = test.template;
     let cluster_key = &core.config.cluster_key;
-    let (from, more_from) = match template.copy.as_ref().filter(|it| it.is_tested) {
+    let (from, more_from) = match template.copy.as_ref().filter(|copy| copy.is_tested) {
         Some(copy) => written(cluster_key, &copy.to.collection, &copy.to.access)?,
         None => written(cluster_key, &template.collection, &template.access)?,
     };

@@ -42,8 +42,8 @@ pub(super) async fn find_shortfalls(
     };
     let what = format!("reading the index of {}", parsed.collection);
     let mut lost = core.bounded(what, Box::pin(listing)).await?;
-    lost.retain(|it| it.end > reached);
-    let mut reasons: Vec<String> = lost.into_iter().map(|it| it.fault.message).collect();
+    lost.retain(|layer| layer.end > reached);
+    let mut reasons: Vec<String> = lost.into_iter().map(|layer| layer.fault.message).collect();
     let is_end = reached == layer.manifest.end;
     let time = if is_end {
         layer.manifest.ended_by()

@@ -120,7 +120,7 @@ impl DueTest {
             return Err(Fault::precondition(message).hint("upgrade that worker, or remove it"));
         }
         let template = self.template.as_ref();
-        let is_of_copy = template.copy.as_ref().is_some_and(|it| it.is_tested);
+        let is_of_copy = template.copy.as_ref().is_some_and(|copy| copy.is_tested);
         // The copy may be about to get that backup, so its absence fails the test only in the end.
         let wait_for_copy = |fault: Fault| match fault.code {
             ErrorCode::NotFound | ErrorCode::NotCovered if is_of_copy => Fault::unavailable(

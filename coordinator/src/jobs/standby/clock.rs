@@ -119,7 +119,7 @@ impl StalledJob {
         let stalled = StandbyJob::list_unfinished(ledger).filter_map(|own| {
             let status = own
                 .read_status(ledger, term)
-                .filter(|it| it.outdated || it.at_chain_end)?;
+                .filter(|status| status.outdated || status.at_chain_end)?;
             let is_due = own.find_successor(ledger).is_none_or(|next| {
                 next.finished_at()
                     .is_some_and(|end| now.since(end) >= AFTER_FAILURE)
@@ -164,7 +164,7 @@ impl StalledJob {
             members: spec
                 .members
                 .iter()
-                .map(|it| format!("{}={}", it.from, it.member.name))
+                .map(|restored| format!("{}={}", restored.from, restored.member.name))
                 .collect(),
             execution_locality: spec.execution_locality.to_string(),
             grants: Some(spec.options.grants),

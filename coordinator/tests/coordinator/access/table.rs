@@ -166,7 +166,7 @@ fn the_table_and_the_manual_have_every_call_of_the_service() {
     let methods = BTreeSet::from_iter(
         methods
             .flat_map(|method| &method.method)
-            .map(|it| it.name()),
+            .map(|method| method.name()),
     );
     assert_eq!(methods, calls().iter().map(|call| call.0).collect());
     let manual = include_str!("../../../../docs/reference/SECURITY.md");

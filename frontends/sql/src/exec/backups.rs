@@ -242,9 +242,9 @@ impl Execution<'_> {
 
 /// One value for each option that layers record, as `columns::recorded` names them.
 pub(super) fn recorded_values(options: &BTreeMap<String, String>) -> impl Iterator<Item = Value> {
-    JobOption::recorded().map(|it| {
+    JobOption::recorded().map(|option| {
         options
-            .get(it.name)
+            .get(option.name)
             .cloned()
             .map_or(Value::Null, Value::Text)
     })

@@ -108,13 +108,13 @@ impl Execution<'_> {
         let (collection, more_collections) = self.stores(&scope.collection)?;
         let time = |what, time: &Option<Expr>| {
             time.as_ref()
-                .map(|it| self.instant(what, it).map(|time| time.to_string()))
+                .map(|expr| self.instant(what, expr).map(|time| time.to_string()))
                 .transpose()
         };
         let transaction = match scope
             .transaction
             .as_ref()
-            .map(|it| constant(&self.eval_context(), it))
+            .map(|expr| constant(&self.eval_context(), expr))
             .transpose()?
         {
             None => String::new(),
@@ -178,30 +178,30 @@ impl Execution<'_> {
             .await;
         }
         for transaction in &list.transactions {
-            for it in &transaction.tables {
-                let other = Value::some_text(if it.truncated { "truncated" } else { "" });
+            for table in &transaction.tables {
+                let other = Value::some_text(if table.truncated { "truncated" } else { "" });
                 push_row(
                     &mut rows,
                     transaction,
                     [
-                        Value::text(&it.table),
-                        Value::count(it.inserted),
-                        Value::count(it.updated),
-                        Value::count(it.deleted),
+                        Value::text(&table.table),
+                        Value::count(table.inserted),
+                        Value::count(table.updated),
+                        Value::count(table.deleted),
                         other,
                     ],
                 );
             }
-            for it in &transaction.schema_changes {
+            for change in &transaction.schema_changes {
                 push_row(
                     &mut rows,
                     transaction,
                     [
-                        Value::text(&it.object),
+                        Value::text(&change.object),
                         Value::Null,
                         Value::Null,
                         Value::Null,
-                        Value::Text(describe_object_change(it)),
+                        Value::Text(describe_object_change(change)),
                     ],
                 );
             }
@@ -226,12 +226,12 @@ impl Execution<'_> {
         for (transaction, change) in row
             .versions
             .into_iter()
-            .filter_map(|it| it.transaction.zip(it.change))
+            .filter_map(|version| version.transaction.zip(version.change))
         {
             let none = change.columns.is_empty().then(v1::ColumnChange::default);
             for column in change.columns.into_iter().chain(none) {
                 let [before, after] =
-                    [column.before, column.after].map(|it| it.map_or(Value::Null, Value::Text));
+                    [column.before, column.after].map(|text| text.map_or(Value::Null, Value::Text));
                 push_row(
                     &mut rows,
                     &transaction,
@@ -325,7 +325,7 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
                 sample
                     .columns
                     .iter()
-                    .map(|it| describe_column(&sample.kind, it)),
+                    .map(|column| describe_column(&sample.kind, column)),
             );
             push(
                 &table.table,

@@ -28,7 +28,9 @@ impl Execution<'_> {
         let mut rows = Rows::new(columns.unwrap_or_default());
         for chain in answer.chains {
             let removed = job.iter().flat_map(|job| &job.expired);
-            let removed = removed.into_iter().find(|it| it.subdir == chain.subdir);
+            let removed = removed
+                .into_iter()
+                .find(|expired| expired.subdir == chain.subdir);
             let count = |value: Option<u64>| value.map_or(Value::Null, Value::count);
             rows.push(vec![
                 Value::Text(format!("/{}", chain.subdir)),
@@ -36,8 +38,8 @@ impl Execution<'_> {
                 Value::count(u64::from(chain.layers)),
                 Value::Bool(chain.expires),
                 Value::some_text(&chain.reason),
-                count(removed.map(|it| it.objects)),
-                count(removed.map(|it| it.bytes)),
+                count(removed.map(|expired| expired.objects)),
+                count(removed.map(|expired| expired.bytes)),
                 count((chain.expires && answer.job != 0).then_some(answer.job)),
             ]);
         }
@@ -79,12 +81,12 @@ impl Execution<'_> {
         for name in NAMES.into_iter().filter(|name| name.starts_with("keep_")) {
             rules.0.extend(
                 self.option_text(options, name)?
-                    .map(|it| (name.to_owned(), it)),
+                    .map(|value| (name.to_owned(), value)),
             );
         }
         rules.0.extend(
             self.option_bool(options, "shed")?
-                .map(|it| ("shed".to_owned(), it.to_string())),
+                .map(|sheds| ("shed".to_owned(), sheds.to_string())),
         );
         Ok(v1::ExpireBackupsRequest {
             request_key: String::new(),

@@ -343,8 +343,8 @@ fn describe_member_check(member: &v1::CheckedMember, named: &[String], lines: &m
     lines.push(format!("member {}: {}", member.name, text(&report["mode"])));
     for size in list("sizes") {
         let database = text(&size["database"]);
-        let of_it = |name: &String| name.split('.').next() == Some(database.as_str());
-        if !named.is_empty() && !named.iter().any(of_it) {
+        let is_of_database = |name: &String| name.split('.').next() == Some(database.as_str());
+        if !named.is_empty() && !named.iter().any(is_of_database) {
             continue;
         }
         let number = |name: &str| size[name].as_u64().unwrap_or_default();

@@ -44,8 +44,9 @@ impl Execution<'_> {
     ) -> Result<StatementResult, SqlError> {
         let id = self.schedule_to_alter(&create.schedule).await?;
         let all = self.api().list_schedules().await?.schedules;
-        let is_tested = |it: &v1::Schedule| it.restore_test.is_some();
-        let exists = (all.iter()).any(|it| [it.id, it.partner].contains(&id) && is_tested(it));
+        let is_tested = |schedule: &v1::Schedule| schedule.restore_test.is_some();
+        let exists = (all.iter())
+            .any(|schedule| [schedule.id, schedule.partner].contains(&id) && is_tested(schedule));
         let mut rows = Rows::new(created_columns());
         let taken = format!("schedule {id} already has a restore test");
         if exists && create.if_not_exists {
@@ -82,7 +83,8 @@ impl Execution<'_> {
     ) -> Result<Rows, SqlError> {
         for schedule in self.api().list_schedules().await?.schedules {
             let is_paused = schedule.is_paused();
-            let is_shown = state.is_none_or(|it| is_paused == (it == ScheduleState::Paused));
+            let is_shown =
+                state.is_none_or(|wanted| is_paused == (wanted == ScheduleState::Paused));
             if let Some(row) = row(schedule).filter(|_| is_shown) {
                 rows.push(row);
             }

@@ -37,14 +37,14 @@ impl RetentionOptions {
         options.set_calendar("", fulls.keep_calendar);
         options.set(
             "time_zone",
-            Some(&fulls.time_zone).filter(|it| !it.is_empty()),
+            Some(&fulls.time_zone).filter(|zone| !zone.is_empty()),
         );
         if let Some(copy) = &fulls.copy {
             options.set("copy_to", copy.stores.first());
-            options.set("copy_keep", Some(&copy.keep).filter(|it| !it.is_empty()));
+            options.set("copy_keep", Some(&copy.keep).filter(|age| !age.is_empty()));
             options.set(
                 "copy_keep_fulls",
-                Some(copy.keep_fulls).filter(|it| *it > 0),
+                Some(copy.keep_fulls).filter(|fulls| *fulls > 0),
             );
             options.set_calendar("copy_", copy.keep_calendar);
             options.set("merge_localities", copy.merge_localities.then_some(true));
@@ -55,7 +55,7 @@ impl RetentionOptions {
 
     fn set(&mut self, name: &str, value: Option<impl ToString>) {
         self.0
-            .extend(value.map(|it| (name.to_owned(), it.to_string())));
+            .extend(value.map(|value| (name.to_owned(), value.to_string())));
     }
 
     fn set_calendar(&mut self, prefix: &str, calendar: Option<v1::Calendar>) {

@@ -125,7 +125,11 @@ impl ScheduleOptions {
             return Ok(());
         };
         let options = options.get_or_insert_default();
-        if options.given.iter().any(|it| it.name == RECOVERY_POINT) {
+        if options
+            .given
+            .iter()
+            .any(|option| option.name == RECOVERY_POINT)
+        {
             return Err(twice(RECOVERY_POINT));
         }
         options.given.push(v1::JobOption {

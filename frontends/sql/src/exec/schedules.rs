@@ -272,7 +272,9 @@ impl Execution<'_> {
             ));
         }
         let changeable = ["revision_history", "encryption_passphrase", "kms"];
-        let shared: Vec<_> = JobOption::of(JobKind::Backup).map(|it| it.name).collect();
+        let shared: Vec<_> = JobOption::of(JobKind::Backup)
+            .map(|option| option.name)
+            .collect();
         let mut given = options.iter().map(|(option, _)| option.name);
         let other = given.find(|name| !changeable.contains(name) && !shared.contains(name));
         if let Some(name) = other {
@@ -394,7 +396,7 @@ impl Execution<'_> {
                     count += 1;
                     let full = answer
                         .schedule
-                        .filter(|it| it.layer() == ScheduledLayer::Full);
+                        .filter(|schedule| schedule.layer() == ScheduledLayer::Full);
                     if let (ScheduleVerb::Drop, Some(full)) = (verb, full) {
                         gone.push(full.partner);
                     }

@@ -25,7 +25,7 @@ impl Execution<'_> {
     pub(super) async fn show_standbys(&self, mut rows: Rows) -> Result<Rows, SqlError> {
         for (job, standby) in list_standbys(&self.list_jobs(false).await?) {
             let status = standby.status.clone().unwrap_or_default();
-            let lag = Some(standby.lag_seconds).filter(|it| *it >= 0.0);
+            let lag = Some(standby.lag_seconds).filter(|seconds| *seconds >= 0.0);
             rows.push(vec![
                 Value::text(&standby.database),
                 Value::text(&job.source),

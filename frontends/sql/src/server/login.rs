@@ -113,7 +113,11 @@ async fn proof(
     }
     let credential = shared.logins.credential(user).await;
     let credential = credential.map_err(SqlError::from)?;
-    if user == TOKEN_USER && !credential.as_ref().is_some_and(|it| it.exists) {
+    if user == TOKEN_USER
+        && !credential
+            .as_ref()
+            .is_some_and(|credential| credential.exists)
+    {
         // The cluster has only a token's digest, so the client must send the token itself.
         if !is_private {
             return Err(unencrypted(shared, "logins with a token").await.into());

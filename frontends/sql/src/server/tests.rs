@@ -226,7 +226,7 @@ async fn transactions_and_failed_ones_are_kept_to() {
         .await
         .expect("detached");
     let asked = scene.cluster.asked();
-    let submitted = asked.iter().filter(|it| it.starts_with("SubmitBackup"));
+    let submitted = asked.iter().filter(|call| call.starts_with("SubmitBackup"));
     assert_eq!(submitted.count(), 1);
 }
 

@@ -72,7 +72,8 @@ pub(super) fn commands_with_options() -> Vec<Command> {
         schedule: Box::new(schedule),
         if_not_exists: false,
     });
-    let has_options = |it: &&holdfast_ledger::ScheduleRecord| it.template.job_options == options;
+    let has_options =
+        |schedule: &&holdfast_ledger::ScheduleRecord| schedule.template.job_options == options;
     assert_eq!(world.ledger.schedules().filter(has_options).count(), 3);
     let job = world.submit(JobSpec::Backup(BackupSpec {
         job_options: options,
@@ -120,7 +121,9 @@ pub(super) fn placing_commands() -> Vec<Command> {
             ..ScheduleChange::default()
         }),
     });
-    let placed = |it: &holdfast_ledger::ScheduleRecord| it.template.execution_locality == locality;
+    let placed = |schedule: &holdfast_ledger::ScheduleRecord| {
+        schedule.template.execution_locality == locality
+    };
     assert!(world.ledger.schedules().all(placed), "both of the pair");
     world.log.into_iter().map(|(_, command)| command).collect()
 }

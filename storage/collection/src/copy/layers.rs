@@ -43,7 +43,10 @@ impl ChainCopier {
             for root in [Path::from(full), layout::incrementals(full)] {
                 let present = to.list_below(&root).await?;
                 for (at, meta) in from.list_below(&root).await? {
-                    if present.get(&at).is_none_or(|it| it.size != meta.size) {
+                    if present
+                        .get(&at)
+                        .is_none_or(|copied| copied.size != meta.size)
+                    {
                         lacking.insert(at);
                     }
                 }
@@ -127,10 +130,10 @@ impl ChainCopier {
         }
         for (at, stored) in inventory.unwrap_or_default().objects {
             // The first collection may have lost it. Copying it then fails, and names it.
-            let has_it = |there: &BTreeMap<Path, u64>| there.get(&at) == Some(&stored.length.0);
+            let has_object = |there: &BTreeMap<Path, u64>| there.get(&at) == Some(&stored.length.0);
             let store = match objects.get(&at) {
                 Some(listed) => listed.store,
-                None => present.iter().position(has_it).unwrap_or_default(),
+                None => present.iter().position(has_object).unwrap_or_default(),
             };
             let object = ObjectToCopy {
                 store,
@@ -140,8 +143,11 @@ impl ChainCopier {
             };
             objects.insert(at, object);
         }
-        let is_missing = |it: &ObjectToCopy| {
-            present.get(it.store).and_then(|there| there.get(&it.at)) != Some(&it.length.0)
+        let is_missing = |object: &ObjectToCopy| {
+            present
+                .get(object.store)
+                .and_then(|there| there.get(&object.at))
+                != Some(&object.length.0)
         };
         Ok(objects.into_values().filter(is_missing).collect())
     }
@@ -154,7 +160,7 @@ impl ChainCopier {
         let newest = present.iter().map(|(name, _)| *name).max();
         let missing = listed
             .into_iter()
-            .filter(|it| Some(it.0) >= newest && !present.contains(it));
+            .filter(|entry| Some(entry.0) >= newest && !present.contains(entry));
         Ok(missing
             .map(|(name, _)| directory.clone().join(name.to_string()))
             .collect())
@@ -176,7 +182,8 @@ impl ChainCopier {
             let entry = entries.get(path);
             if damage.is_clear() || self.to.has_manifest(path).await? {
                 let committed = Box::pin(self.commit_layer(path, entry)).await;
-                damage.note(committed.map_err(|it| it.context(format_args!("layer {path}"))))?;
+                damage
+                    .note(committed.map_err(|fault| fault.context(format_args!("layer {path}"))))?;
             }
             if !damage.is_clear() && !self.to.has_manifest(path).await? {
                 self.to.record_lacking_layer(path, entry).await?;

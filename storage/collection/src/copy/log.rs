@@ -58,7 +58,7 @@ impl ChainCopier {
                 .into_iter();
             logs.extend(
                 names
-                    .filter(|it| self.from.open_named_log(&self.full, it).is_some())
+                    .filter(|name| self.from.open_named_log(&self.full, name).is_some())
                     .map(|name| LogToCopy { name, store }),
             );
         }
@@ -78,7 +78,7 @@ impl ChainCopier {
             .list_missing(LogScan::Whole)
             .await?;
         Ok(ByteCount(
-            missing.iter().flatten().map(|it| it.length()).sum(),
+            missing.iter().flatten().map(|object| object.length()).sum(),
         ))
     }
 
@@ -138,7 +138,7 @@ impl ChainCopier {
         let (from, to) = self.stores(log.store)?;
         let present = BTreeSet::from_iter(to.list_objects::<DataName>(data).await?);
         let mut listed = from.list_objects::<DataName>(data).await?;
-        listed.retain(|it| !present.contains(it));
+        listed.retain(|entry| !present.contains(entry));
         let missing = Vec::from_iter(listed.into_iter().map(|(name, length)| {
             ObjectToCopy::listed(log.store, data.clone().join(name.to_string()), length)
         }));
@@ -178,7 +178,7 @@ impl ChainCopier {
         names.retain(|(mark, _)| matches!(mark, PointMark::Name(..)));
         if !names.is_empty() {
             let present = self.to.list_objects::<PointMark>(&directory).await?;
-            for (name, _) in names.iter().filter(|it| !present.contains(it)) {
+            for (name, _) in names.iter().filter(|entry| !present.contains(entry)) {
                 self.copy_record(&directory.clone().join(name.to_string()))
                     .await?;
             }
@@ -208,7 +208,7 @@ impl ChainCopier {
                 });
             let segments = copied
                 .iter()
-                .filter(|it| read_segment_id(&it.location).is_some());
+                .filter(|meta| read_segment_id(&meta.location).is_some());
             let reached = segments.map(|meta| meta.last_modified).max();
             if missing
                 .iter()
@@ -243,7 +243,9 @@ impl ChainCopier {
                 break;
             }
             match self.read_inventory(&path).await {
-                Ok(Some(inventory)) => loose.retain(|it, _| !inventory.log_starts.contains(it)),
+                Ok(Some(inventory)) => {
+                    loose.retain(|start, _| !inventory.log_starts.contains(start))
+                }
                 Err(fault) if !is_damage(&fault) => return Err(fault),
                 // Any segment may continue this layer.
                 Ok(None) | Err(_) => loose.clear(),

@@ -140,7 +140,10 @@ impl<'a> SegmentCopier<'a> {
                 length,
                 is_packed: !source.segments.contains_key(&id),
             };
-            match (target.segments.get(&id), place.map(|it| &mut missing[it])) {
+            match (
+                target.segments.get(&id),
+                place.map(|place| &mut missing[place]),
+            ) {
                 (Some(copied), _) if *copied == length => {}
                 (None, Some(MissingObject::Pack { segments, .. })) => segments.push(segment),
                 (None, _) if target.find_pack(&id).is_some() => {}
@@ -174,7 +177,7 @@ impl<'a> SegmentCopier<'a> {
         missing: &[MissingSegment],
     ) -> Result<ByteCount, Fault> {
         let (bytes, mut segments) = self.from.read_pack(name).await?;
-        segments.retain(|segment| missing.iter().any(|it| it.id == segment.id));
+        segments.retain(|segment| missing.iter().any(|wanted| wanted.id == segment.id));
         let mut named = Vec::new();
         for segment in segments {
             named.extend(self.list_named(&segment.id, &segment.bytes)?);
@@ -234,15 +237,19 @@ impl<'a> SegmentCopier<'a> {
         bytes: Bytes,
         named: Vec<ObjectRef>,
     ) -> Result<ByteCount, Fault> {
-        let mut named = BTreeMap::from_iter(named.into_iter().map(|it| (it.name.clone(), it)));
+        let mut named = BTreeMap::from_iter(
+            named
+                .into_iter()
+                .map(|object| (object.name.clone(), object)),
+        );
         named.retain(|name, _| {
             name.parse::<DataName>().is_ok() && !self.copied.lock().contains(name)
         });
-        let objects = Vec::from_iter(named.values().map(|it| ObjectToCopy {
+        let objects = Vec::from_iter(named.values().map(|object| ObjectToCopy {
             store: self.log.store,
-            at: self.from.data_key(&it.name),
-            length: it.length,
-            digest: Some(it.digest),
+            at: self.from.data_key(&object.name),
+            length: object.length,
+            digest: Some(object.digest),
         }));
         let mut copied = self.chain.copy_objects(&objects).await?;
         self.copied.lock().extend(named.into_keys());

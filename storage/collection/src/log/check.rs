@@ -69,7 +69,7 @@ impl DatabaseLog {
         };
         let segments = count(report, &at, quiet.read_pack(&at).await)?;
         let mut segments = segments.into_iter().flatten();
-        let Some(own) = segments.find(|it| it.database == self.database) else {
+        let Some(own) = segments.find(|segment| segment.database == self.database) else {
             return Ok(());
         };
         let hour = own.id.until.format(HOUR);
@@ -150,7 +150,12 @@ impl HourCheck {
         {
             let read = count(report, &log.pack_key(&name), log.read_pack(&name).await)?;
             let segments = read.into_iter().flat_map(|(_, segments)| segments);
-            self.pack = Some((name, segments.map(|it| (it.id, it.bytes)).collect()));
+            self.pack = Some((
+                name,
+                segments
+                    .map(|segment| (segment.id, segment.bytes))
+                    .collect(),
+            ));
         }
         let at = log.segment_key(&id);
         let decode = |stored| log.decode_segment(&id, stored);

@@ -148,7 +148,7 @@ impl DatabaseLog {
             let name = at.filename().unwrap_or_default();
             if let Some(id) = name.parse().ok().filter(|id| self.segment_key(id) == at) {
                 objects.segments.insert(id, meta.size);
-            } else if let Some(pack) = name.parse().ok().filter(|it| self.pack_key(it) == at) {
+            } else if let Some(pack) = name.parse().ok().filter(|pack| self.pack_key(pack) == at) {
                 objects.packs.insert(pack, meta.size);
             }
         }
@@ -187,7 +187,9 @@ impl DatabaseLog {
             }
         });
         match reading.await.flatten() {
-            Ok(index) => Ok(Vec::from_iter(index.iter().map(|it| (it.id, it.length)))),
+            Ok(index) => Ok(Vec::from_iter(
+                index.iter().map(|entry| (entry.id, entry.length)),
+            )),
             Err(fault) if is_damage(&fault) => Ok(vec![(name.whole, length)]),
             Err(fault) => Err(fault),
         }
@@ -211,8 +213,8 @@ impl DatabaseLog {
         let (_, segments) = self.read_pack(&pack).await?;
         Ok(segments
             .into_iter()
-            .find(|it| it.id == *id)
-            .map(|it| it.bytes))
+            .find(|segment| segment.id == *id)
+            .map(|segment| segment.bytes))
     }
 
     /// Reads segments in the given order, several at once, and from packs where that saves requests.
@@ -242,7 +244,7 @@ impl DatabaseLog {
             let pack = objects.find_pack(&id);
             match reads
                 .last_mut()
-                .filter(|it| pack.is_some() && it.pack == pack)
+                .filter(|read| pack.is_some() && read.pack == pack)
             {
                 Some(last) => last.ids.push(id),
                 None => reads.push(SegmentRead {
@@ -279,7 +281,11 @@ impl SegmentRead {
             Err(fault) if is_damage(&fault) => Vec::new(),
             read => read?.1,
         };
-        let mut packed = BTreeMap::from_iter(packed.into_iter().map(|it| (it.id, it.bytes)));
+        let mut packed = BTreeMap::from_iter(
+            packed
+                .into_iter()
+                .map(|segment| (segment.id, segment.bytes)),
+        );
         let read = move |id| {
             let log = log.clone();
             let stored = packed.remove(&id);

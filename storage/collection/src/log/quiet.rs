@@ -99,7 +99,11 @@ impl QuietLog {
     /// # Errors
     /// The store's error.
     pub async fn put(&self, sequence: u32, segments: &[StoredSegment]) -> Result<(), Fault> {
-        let Some(newest) = segments.iter().map(|it| it.id).max_by_key(|id| id.until) else {
+        let Some(newest) = segments
+            .iter()
+            .map(|segment| segment.id)
+            .max_by_key(|id| id.until)
+        else {
             return Ok(());
         };
         let hour = self.directory().join(newest.until.format(HOUR));
@@ -186,7 +190,8 @@ impl QuietLog {
                     Err(fault) if is_damage(&fault) => continue,
                     read => read?,
                 };
-                let is_meant = |it: &StoredSegment| it.database == database && it.id == *id;
+                let is_meant =
+                    |segment: &StoredSegment| segment.database == database && segment.id == *id;
                 if let Some(segment) = segments.into_iter().find(is_meant) {
                     return Ok(Some(segment.bytes));
                 }

@@ -288,7 +288,10 @@ async fn a_copy_has_only_the_pack_and_does_not_hide_its_damage() {
         let fault = read_all(&log).await.expect_err("damaged");
         assert!(fault.message.contains(pack.as_ref()), "{fault}");
         let (second, copied) = copy(&log.store).await;
-        assert_eq!(copied.map_err(|it| it.code), Err(ErrorCode::Corrupted));
+        assert_eq!(
+            copied.map_err(|fault| fault.code),
+            Err(ErrorCode::Corrupted)
+        );
         let lacking = second.store.find_lacking_segment(FULL).await;
         assert!(lacking.expect("a listing").is_some());
     }
@@ -330,7 +333,10 @@ async fn the_newest_quiet_segment_continues_a_log_and_the_others_stay_readable()
     assert_eq!(ends(&own, 0, None).await, [10, 12]);
     store.shed_chain(FULL).await.expect("shed");
     assert_eq!(
-        store.list_below(&directory(FULL)).await.map(|it| it.len()),
+        store
+            .list_below(&directory(FULL))
+            .await
+            .map(|objects| objects.len()),
         Ok(0)
     );
 }

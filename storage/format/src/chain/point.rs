@@ -96,7 +96,10 @@ impl Chain {
             }
             PointRequest::Lsn(member, place) => {
                 let end = |layer: &Manifest| {
-                    let own = layer.members.iter().find(|it| it.name == *member);
+                    let own = layer
+                        .members
+                        .iter()
+                        .find(|recorded| recorded.name == *member);
                     own.and_then(|own| own.log_end()).map(Lsn::at)
                 };
                 let base = layers().rfind(|layer| end(layer).is_some_and(|end| end <= *place));
@@ -234,7 +237,7 @@ impl Manifest {
     pub fn describe_passed_log(&self, runs: &[DatabaseRun]) -> Option<String> {
         runs.iter().find_map(|run| {
             let ended = self.find_snapshot_time(&run.member, run.database)?;
-            let until = run.until().filter(|it| *it > ended.plus(MAX_PASSED_LOG))?;
+            let until = run.until().filter(|until| *until > ended.plus(MAX_PASSED_LOG))?;
             Some(format!(
                 "{run} continues until {until}, but its backup ends at {ended}: restore that database by itself to get its later commits"
             ))

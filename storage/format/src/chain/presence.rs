@@ -51,14 +51,16 @@ impl Chain {
             at: Position::Hlc(manifest.end),
         };
         let chosen = manifest.members.iter().enumerate();
-        let chosen = chosen.filter(|(_, it)| members.is_empty() || members.contains(&&it.name));
+        let chosen =
+            chosen.filter(|(_, member)| members.is_empty() || members.contains(&&member.name));
         let held = chosen.flat_map(|(index, _)| there.relations_of(index));
         let held: BTreeSet<&TableName> = held.map(|relation| &relation.name).collect();
         match target {
             Target::Source => manifest.target == Target::Source,
             Target::Databases(names) => {
                 let whole = there.databases();
-                let is_held = |name: &DatabaseName| held.iter().any(|it| it.database == *name);
+                let is_held =
+                    |name: &DatabaseName| held.iter().any(|relation| relation.database == *name);
                 let mut names = names.iter();
                 names.all(|name| whole.contains(name) && (members.is_empty() || is_held(name)))
             }

@@ -129,7 +129,9 @@ impl FieldBuffer {
         let (longest, is_constant) = match self.width {
             VARIED => {
                 // Signed numbers have vector instructions on more CPUs.
-                let longest = lengths.iter().fold(0, |most, it| most.max(*it as i32));
+                let longest = lengths
+                    .iter()
+                    .fold(0, |most, length| most.max(*length as i32));
                 (
                     longest as u32,
                     lengths.iter().all(|length| *length == first),

@@ -354,7 +354,7 @@ impl TupleFileWriter {
         self.ready
             .iter_mut()
             .zip(header)
-            .for_each(|it| *it.0 = it.1);
+            .for_each(|(to, from)| *to = from);
     }
 }
 

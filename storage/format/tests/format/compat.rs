@@ -153,7 +153,7 @@ fn recoded_tuples() -> Vec<u8> {
         rows.extend(4i16.to_be_bytes());
         for field in [
             Some(&counter[..]),
-            time.as_ref().map(|it| &it[..]),
+            time.as_ref().map(|bytes| &bytes[..]),
             Some(&decimal),
             Some(word),
         ] {

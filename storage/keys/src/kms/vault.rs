@@ -132,7 +132,7 @@ impl VaultKey {
 
     pub(super) fn label(&self) -> String {
         let namespace = self.namespace.as_ref();
-        let namespace = namespace.map(|it| format!("?VAULT_NAMESPACE={it}"));
+        let namespace = namespace.map(|namespace| format!("?VAULT_NAMESPACE={namespace}"));
         format!(
             "vault://{}/{}/{}{}",
             self.authority,

@@ -29,7 +29,7 @@ const ACCEPTED: [Acceptance; 9] = [
             "the log lacks its rows",
             "… [cut:",
         ],
-        applies: |it, group| it.needs_log && !it.is_logged(group),
+        applies: |check, group| check.needs_log && !check.is_logged(group),
     },
     Acceptance {
         reason: "the log lacks DDL",
@@ -39,7 +39,7 @@ const ACCEPTED: [Acceptance; 9] = [
             "has no table ",
             "was added at about that time",
         ],
-        applies: |it, group| it.needs_log && it.has_ddl(group),
+        applies: |check, group| check.needs_log && check.has_ddl(group),
     },
     Acceptance {
         reason: "DDL may leave a table in doubt, and an undo names it",
@@ -51,12 +51,12 @@ const ACCEPTED: [Acceptance; 9] = [
     Acceptance {
         reason: "the log does not say whose partition a short-lived table was",
         texts: &["may have had another partition"],
-        applies: |it, _| it.needs_log && it.has_ddl(None),
+        applies: |check, _| check.needs_log && check.has_ddl(None),
     },
     Acceptance {
         reason: "a transaction is in no log if none of its tables is",
         texts: &["has no transaction"],
-        applies: |it, _| it.needs_log && it.logged_groups.is_empty(),
+        applies: |check, _| check.needs_log && check.logged_groups.is_empty(),
     },
     Acceptance {
         reason: "an undo needs rows that the server can read back and compare",
@@ -70,7 +70,7 @@ const ACCEPTED: [Acceptance; 9] = [
             "it has no column that it had then",
             "changed none of the chosen tables",
         ],
-        applies: |it, _| it.reader == Reader::Undo,
+        applies: |check, _| check.reader == Reader::Undo,
     },
     Acceptance {
         reason: "a constraint that was never validated keeps an older row from coming back",
@@ -79,17 +79,17 @@ const ACCEPTED: [Acceptance; 9] = [
             "a later write: its parent in",
             "may not be null: ",
         ],
-        applies: |it, group| group.is_some_and(|own| it.unvalidated_groups.contains(&own)),
+        applies: |check, group| group.is_some_and(|own| check.unvalidated_groups.contains(&own)),
     },
     Acceptance {
         reason: "a table that DDL has named may need the next backup",
         texts: &["has no table ", "is in the chain, but not as of"],
-        applies: |it, group| it.reader == Reader::Tables && it.has_ddl(group),
+        applies: |check, group| check.reader == Reader::Tables && check.has_ddl(group),
     },
     Acceptance {
         reason: "a restore of tables takes nothing from schemas without tables",
         texts: &["nothing is restored into schema"],
-        applies: |it, _| it.reader == Reader::Tables,
+        applies: |check, _| check.reader == Reader::Tables,
     },
 ];
 
@@ -120,11 +120,13 @@ impl Circumstances {
         if matches!(later.first(), Some(Step::Mark(_, Address::AfterBackup))) {
             start = earlier[..start].iter().rposition(is_backup).unwrap_or(0);
         }
-        let length = later.iter().position(|it| is_backup(it) || is_point(it));
-        let end = length.map_or(script.steps.len(), |it| mark.step + it);
+        let length = later
+            .iter()
+            .position(|step| is_backup(step) || is_point(step));
+        let end = length.map_or(script.steps.len(), |length| mark.step + length);
         let is_unvalidated = |step: &&Step| {
             step.statement()
-                .is_some_and(|it| it.sql.contains("NOT VALID"))
+                .is_some_and(|statement| statement.sql.contains("NOT VALID"))
         };
         let unvalidated = earlier.iter().filter(is_unvalidated);
         let mut circumstances = Self {
@@ -140,7 +142,7 @@ impl Circumstances {
             circumstances.logged_groups.clear();
         }
         for step in &script.steps[start..end] {
-            let is_ddl = step.statement().is_some_and(|it| it.is_ddl());
+            let is_ddl = step.statement().is_some_and(|statement| statement.is_ddl());
             let is_end = matches!(
                 step,
                 Step::Event(Event::Kill | Event::Crash | Event::Failover)
@@ -153,10 +155,10 @@ impl Circumstances {
         // These take no lock on tables, so an open transaction carries their effects past a backup.
         let previous = earlier[..start].iter().rposition(is_backup).unwrap_or(0);
         for step in &script.steps[previous..start] {
-            let sql = step.statement().map_or("", |it| &it.sql);
+            let sql = step.statement().map_or("", |statement| &statement.sql);
             if ["ALTER SCHEMA", "ALTER TYPE"]
                 .iter()
-                .any(|it| sql.starts_with(it))
+                .any(|prefix| sql.starts_with(prefix))
             {
                 circumstances.changed_groups.extend(step.group());
             }
@@ -166,23 +168,29 @@ impl Circumstances {
 
     /// Whether the log must have all changes to a group's rows.
     pub(super) fn is_logged(&self, group: Option<Group>) -> bool {
-        group.is_some_and(|it| self.logged_groups.contains(&it)) && !self.has_ddl(group)
+        group.is_some_and(|group| self.logged_groups.contains(&group)) && !self.has_ddl(group)
     }
 
     /// Whether a group had DDL. Without a group, whether any had.
     fn has_ddl(&self, group: Option<Group>) -> bool {
         self.has_general_change
-            || group.map_or(!self.changed_groups.is_empty(), |it| {
-                self.changed_groups.contains(&it)
+            || group.map_or(!self.changed_groups.is_empty(), |group| {
+                self.changed_groups.contains(&group)
             })
     }
 
     /// Returns the reason for which a refusal is right, if there is one.
     pub(super) fn find_reason(&self, refusal: &Finding) -> Option<&'static str> {
-        let covers = |it: &&Acceptance| {
-            it.texts.iter().any(|text| refusal.message.contains(text))
-                && (it.applies)(self, refusal.group)
+        let covers = |acceptance: &&Acceptance| {
+            acceptance
+                .texts
+                .iter()
+                .any(|text| refusal.message.contains(text))
+                && (acceptance.applies)(self, refusal.group)
         };
-        ACCEPTED.iter().find(covers).map(|it| it.reason)
+        ACCEPTED
+            .iter()
+            .find(covers)
+            .map(|acceptance| acceptance.reason)
     }
 }

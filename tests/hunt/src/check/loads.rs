@@ -91,15 +91,18 @@ impl Checker<'_> {
                 .state
                 .0
                 .keys()
-                .filter(|it| [Part::Rows, Part::PartitionedTable].contains(&it.part));
-            let tables =
-                tables.filter(|it| it.group().is_some_and(|group| !excluded.contains(&group)));
+                .filter(|object| [Part::Rows, Part::PartitionedTable].contains(&object.part));
+            let tables = tables.filter(|table| {
+                table
+                    .group()
+                    .is_some_and(|group| !excluded.contains(&group))
+            });
             tables
-                .map(|it| find_schema(&it.name))
+                .map(|table| find_schema(&table.name))
                 .collect::<BTreeSet<_>>()
         });
         let schemas: Vec<_> = objects.collect();
-        if schemas[0].is_empty() || schemas.iter().any(|it| *it != schemas[0]) {
+        if schemas[0].is_empty() || schemas.iter().any(|names| *names != schemas[0]) {
             return Ok(None);
         }
         servers::create_database(self.target(), &self.script.setup, name)?;
@@ -107,7 +110,7 @@ impl Checker<'_> {
         for statement in self.script.statements() {
             let is_shared = SHARED_OBJECTS
                 .iter()
-                .any(|it| statement.sql.starts_with(it));
+                .any(|prefix| statement.sql.starts_with(prefix));
             if is_shared && Group::named_in(&statement.sql).is_none() {
                 session.run(&statement.sql)?;
             }
@@ -179,10 +182,10 @@ pub(super) fn find_errors(output: &Output) -> Vec<String> {
     for line in output.stderr.lines() {
         let of_psql = line
             .strip_prefix("psql:")
-            .and_then(|it| Some(it.split_once(": ")?.1));
+            .and_then(|rest| Some(rest.split_once(": ")?.1));
         let starts_error = line
             .strip_prefix("pg_restore: error: ")
-            .or(of_psql.filter(|it| it.starts_with("ERROR")));
+            .or(of_psql.filter(|message| message.starts_with("ERROR")));
         if let Some(error) = starts_error {
             // The error of a `COPY` names its table without the schema.
             let table = if error.starts_with("COPY failed") {
@@ -193,7 +196,7 @@ pub(super) fn find_errors(output: &Output) -> Vec<String> {
             errors.push(format!("{error} {table}"));
             is_in_error = true;
         } else if line.starts_with("pg_restore: ")
-            || of_psql.is_some_and(|it| !it.starts_with("STATEMENT"))
+            || of_psql.is_some_and(|message| !message.starts_with("STATEMENT"))
         {
             table = line
                 .strip_prefix("pg_restore: processing data for table")

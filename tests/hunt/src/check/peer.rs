@@ -45,7 +45,7 @@ impl Peer {
         )?;
         let mut list = tempfile::NamedTempFile::new()?;
         for entry in contents.stdout.lines() {
-            if Group::named_in(entry).is_none_or(|it| groups.contains(&it)) {
+            if Group::named_in(entry).is_none_or(|group| groups.contains(&group)) {
                 writeln!(list, "{entry}")?;
             }
         }
@@ -57,29 +57,40 @@ impl Peer {
         let errors = find_errors(&output);
         let failed = errors
             .iter()
-            .flat_map(|it| Group::all_named_in(it))
+            .flat_map(|error| Group::all_named_in(error))
             .collect();
-        let differences = truth.state.compare(&state, |it| {
-            it.part == Part::Rows && it.group().is_some_and(|it| groups.contains(&it))
+        let differences = truth.state.compare(&state, |object| {
+            object.part == Part::Rows && object.group().is_some_and(|group| groups.contains(&group))
         });
         let inexact = differences
             .iter()
-            .filter_map(|it| it.object.group())
+            .filter_map(|difference| difference.object.group())
             .collect();
         let errors = unquote(&errors.concat());
-        let tables = truth.state.0.keys().filter(|it| it.part == Part::Rows);
+        let tables = truth
+            .state
+            .0
+            .keys()
+            .filter(|object| object.part == Part::Rows);
         let is_intact = |table: &&ObjectName| {
-            differences.iter().all(|it| it.object != **table)
+            differences
+                .iter()
+                .all(|difference| difference.object != **table)
                 && !errors.contains(&unquote(&table.name))
         };
         let (intact, damaged): (Vec<_>, Vec<_>) = tables.partition(is_intact);
         let list_names =
-            |tables: Vec<&ObjectName>| tables.iter().map(|it| unquote(&it.name)).collect();
-        let filled = differences
-            .iter()
-            .filter(|it| it.found.as_ref().is_some_and(|rows| !rows.is_empty()));
+            |tables: Vec<&ObjectName>| tables.iter().map(|table| unquote(&table.name)).collect();
+        let filled = differences.iter().filter(|difference| {
+            difference
+                .found
+                .as_ref()
+                .is_some_and(|rows| !rows.is_empty())
+        });
         Ok(Self {
-            reworded: filled.map(|it| unquote(&it.object.name)).collect(),
+            reworded: filled
+                .map(|difference| unquote(&difference.object.name))
+                .collect(),
             state,
             failed,
             intact: list_names(intact),
@@ -92,9 +103,11 @@ impl Peer {
     /// in other tables.
     pub(super) fn explains(&self, complaint: &Finding) -> bool {
         let message = unquote(&complaint.message);
-        let names_any = |tables: &[String]| tables.iter().any(|it| message.contains(it));
-        let has_error = complaint.group.is_some_and(|it| self.has_failed(it));
-        let is_inexact = complaint.group.is_some_and(|it| self.inexact.contains(&it));
+        let names_any = |tables: &[String]| tables.iter().any(|table| message.contains(table));
+        let has_error = complaint.group.is_some_and(|group| self.has_failed(group));
+        let is_inexact = complaint
+            .group
+            .is_some_and(|group| self.inexact.contains(&group));
         (has_error || is_inexact) && names_any(&self.damaged)
             || has_error && !names_any(&self.intact)
     }

@@ -72,8 +72,9 @@ impl Checker<'_> {
         excluded: &BTreeSet<Group>,
     ) -> Result<Reading> {
         let selects = mark.truths[0].queries[&reader].selects.iter();
-        let selects = selects
-            .filter(|(name, _)| Group::named_in(name).is_none_or(|it| !excluded.contains(&it)));
+        let selects = selects.filter(|(name, _)| {
+            Group::named_in(name).is_none_or(|group| !excluded.contains(&group))
+        });
         let selects: Vec<_> = selects.collect();
         // Which relations exist is unknown if a transaction committed during the backup.
         if selects.is_empty() || mark.truths.len() > 1 {
@@ -104,7 +105,7 @@ impl Checker<'_> {
         {
             let place = row["place"]
                 .as_u64()
-                .and_then(|it| lines.get_mut(usize::try_from(it).ok()?));
+                .and_then(|place| lines.get_mut(usize::try_from(place).ok()?));
             let line = row["line"].as_str().map(str::to_owned);
             place
                 .ok_or_else(|| format!("the query printed {row}"))?

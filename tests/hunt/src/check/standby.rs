@@ -104,13 +104,13 @@ impl Checker<'_> {
         let mut complaints = Vec::from_iter(
             lines
                 .lines()
-                .filter(|it| it.contains(CORRECTED))
+                .filter(|line| line.contains(CORRECTED))
                 .map(str::to_owned),
         );
         if let Err(cause) = &state {
             let hindrance = lines
                 .lines()
-                .rfind(|it| it.starts_with("error") || it.contains("waiting:"));
+                .rfind(|line| line.starts_with("error") || line.contains("waiting:"));
             let status = hindrance.or(lines.lines().next_back()).unwrap_or_default();
             complaints.push(format!(
                 "the standby does not reach the present state: {cause}: {status}"
@@ -120,7 +120,7 @@ impl Checker<'_> {
             complaints.extend(
                 stored
                     .iter()
-                    .map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()),
+                    .map(|encoded| percent_decode_str(encoded).decode_utf8_lossy().into_owned()),
             );
         }
         Ok(Reading {
@@ -132,9 +132,11 @@ impl Checker<'_> {
     pub(super) fn promote_standby(&mut self, mark: &Mark) -> Result<Reading> {
         let mut command = self.prepare_standby("promote");
         let output = program::run(
-            command
-                .arg("--json")
-                .args(mark.options.iter().filter(|it| it.starts_with("--as-of"))),
+            command.arg("--json").args(
+                mark.options
+                    .iter()
+                    .filter(|option| option.starts_with("--as-of")),
+            ),
         )?;
         self.keeper = None;
         if !output.has_result() {

@@ -43,7 +43,8 @@ impl Checker<'_> {
             .as_ref()
             .ok_or("the mark has no transaction")?;
         if reader == Reader::Undo {
-            let undo = |it: &mut Self, excluded: &_| it.undo(&transaction.number, excluded);
+            let undo =
+                |checker: &mut Self, excluded: &_| checker.undo(&transaction.number, excluded);
             return self.check_reader(reader, after, before, undo);
         }
         self.check_list(transaction, before, after)
@@ -58,11 +59,12 @@ impl Checker<'_> {
     ) -> Result<Vec<Finding>> {
         self.start_target()?;
         let is_hit = |object: &ObjectName| {
-            object
-                .group()
-                .is_some_and(|group| bug.iter().any(|it| it.groups.contains(&group)))
+            object.group().is_some_and(|group| {
+                bug.iter()
+                    .any(|transaction| transaction.groups.contains(&group))
+            })
         };
-        let [earlier, later] = [before, after].map(|it| &it.truths[0]);
+        let [earlier, later] = [before, after].map(|mark| &mark.truths[0]);
         let hit = earlier.state.0.iter().filter(|(object, _)| is_hit(object));
         let others = later.state.0.iter().filter(|(object, _)| !is_hit(object));
         let twin = Truth {
@@ -83,9 +85,10 @@ impl Checker<'_> {
             time: before.time.clone(),
             ..*before
         };
-        let numbers = Vec::from_iter(bug.iter().map(|it| it.number.as_str())).join(",");
-        self.check_reader(Reader::Undo, after, &expected, |it, excluded| {
-            it.undo(&numbers, excluded)
+        let numbers =
+            Vec::from_iter(bug.iter().map(|transaction| transaction.number.as_str())).join(",");
+        self.check_reader(Reader::Undo, after, &expected, |checker, excluded| {
+            checker.undo(&numbers, excluded)
         })
     }
 
@@ -105,19 +108,23 @@ impl Checker<'_> {
         let output = program::run(command.arg("--apply"))?;
         let plan = output.document();
         let conflicts = plan["conflicts"].as_array().into_iter().flatten();
-        let conflicts = conflicts.map(|it| {
+        let conflicts = conflicts.map(|conflict| {
             format!(
                 "a conflict without a later write: {}: {}",
-                it["reason"], it["table"]
+                conflict["reason"], conflict["table"]
             )
         });
-        let mut conflicts: Vec<_> = conflicts.map(|it| it.replace('"', "")).collect();
+        let mut conflicts: Vec<_> = conflicts
+            .map(|conflict| conflict.replace('"', ""))
+            .collect();
         // A table that is not undone may keep rows of its group from coming back.
         let mut doubts = output.complaints();
         doubts.retain(|complaint| complaint.contains(NOT_UNDONE));
         let doubtful_groups = Group::all_named_in(&doubts.join("\n"));
         // A transaction that a blocker leaves out looks like a later write.
-        let has_blockers = plan["blockers"].as_array().is_some_and(|it| !it.is_empty());
+        let has_blockers = plan["blockers"]
+            .as_array()
+            .is_some_and(|blockers| !blockers.is_empty());
         if !conflicts.is_empty() && !has_blockers {
             conflicts
                 .retain(|conflict| Group::all_named_in(conflict).is_disjoint(&doubtful_groups));
@@ -163,7 +170,7 @@ impl Checker<'_> {
         let has_truncation = self
             .script
             .statements()
-            .any(|it| it.sql.starts_with("TRUNCATE"));
+            .any(|statement| statement.sql.starts_with("TRUNCATE"));
         let tables = session.rows(TABLES)?;
         for entry in listed["tables"].as_array().into_iter().flatten() {
             if tables.iter().all(|[_, name, _]| entry["table"] != *name) {
@@ -176,7 +183,7 @@ impl Checker<'_> {
         }
         for [name, listed_name, key] in tables {
             let mut entries = listed["tables"].as_array().into_iter().flatten();
-            let entry = entries.find(|it| it["table"] == *listed_name);
+            let entry = entries.find(|entry| entry["table"] == *listed_name);
             let is_logged = circumstances.is_logged(Group::named_in(&name));
             let object = ObjectName {
                 part: Part::Rows,
@@ -187,7 +194,11 @@ impl Checker<'_> {
             let [Some(then), Some(now)] = rows else {
                 continue;
             };
-            if then.iter().chain(now).any(|it| it.starts_with(UNREADABLE)) {
+            if then
+                .iter()
+                .chain(now)
+                .any(|row| row.starts_with(UNREADABLE))
+            {
                 continue;
             }
             let name = &object.name;
@@ -250,7 +261,7 @@ impl Checker<'_> {
         let mut versions = document["versions"].as_array().into_iter().flatten();
         let finding = match output.complaints().first() {
             Some(complaint) => Finding::new(FindingKind::Complaint, complaint),
-            None if versions.any(|it| it["transaction"]["commit"] == *commit) => {
+            None if versions.any(|version| version["transaction"]["commit"] == *commit) => {
                 return Ok(Vec::new());
             }
             None => Finding::new(
@@ -276,10 +287,10 @@ fn find_wrong_count(
         return (!has_truncation).then_some("a transaction has a truncation that it did not make");
     }
     let [inserted, updated, deleted] =
-        ["inserted", "updated", "deleted"].map(|it| read_count(entry, it));
+        ["inserted", "updated", "deleted"].map(|field| read_count(entry, field));
     let new_rows = now
         .iter()
-        .filter(|it| then.binary_search(it).is_err())
+        .filter(|row| then.binary_search(row).is_err())
         .count();
     if then.len() + inserted != now.len() + deleted || inserted + updated < new_rows {
         Some("the counts of a transaction do not explain a table's rows")
@@ -292,6 +303,8 @@ fn find_wrong_count(
 }
 
 fn read_count(entry: &Value, name: &str) -> usize {
-    let count = entry[name].as_u64().and_then(|it| usize::try_from(it).ok());
+    let count = entry[name]
+        .as_u64()
+        .and_then(|count| usize::try_from(count).ok());
     count.unwrap_or(0)
 }

@@ -164,11 +164,14 @@ impl Catalog {
     }
 
     pub(crate) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Object> {
-        self.objects.iter().filter(move |it| it.kind == kind)
+        self.objects
+            .iter()
+            .filter(move |object| object.kind == kind)
     }
 
     pub(crate) fn parts(&self, kind: Kind, parent: Oid) -> impl Iterator<Item = &Object> {
-        self.of_kind(kind).filter(move |it| it.parent == parent)
+        self.of_kind(kind)
+            .filter(move |object| object.parent == parent)
     }
 
     /// Returns the properties that `later` lacks, or has with another value.
@@ -187,12 +190,13 @@ impl Catalog {
 
     /// Returns the statement that changes a property back, if its object still exists.
     pub(crate) fn change_back(&self, former: &FormerProperty) -> Option<String> {
-        let is_owner = |it: &&Object| it.kind != Kind::Column && it.oid == former.name.0;
+        let is_owner =
+            |object: &&Object| object.kind != Kind::Column && object.oid == former.name.0;
         let object = self.objects.iter().find(is_owner)?;
         let statement = former.statement.replace("{object}", &object.full_name());
         match self.properties.get(&former.name) {
             Some(now) => Some(statement.replace("{value}", &now.value)),
-            None => Some(statement).filter(|it| !it.contains("{value}")),
+            None => Some(statement).filter(|sql| !sql.contains("{value}")),
         }
     }
 }

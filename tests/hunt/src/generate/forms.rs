@@ -290,11 +290,11 @@ pub(crate) fn weigh(form: &Form) -> u32 {
         "TRUNCATE",
         "DROP TABLE",
     ];
-    let is_of_rows = of_rows.iter().any(|it| form.text.starts_with(it));
+    let is_of_rows = of_rows.iter().any(|prefix| form.text.starts_with(prefix));
     // The other commands have many forms that change names, and this one has only two.
     if form.text.starts_with("ALTER SCHEMA") && form.text.contains("RENAME") {
         30
-    } else if is_of_rows && WEIGHTY.iter().any(|it| form.text.contains(it)) {
+    } else if is_of_rows && WEIGHTY.iter().any(|text| form.text.contains(text)) {
         12
     } else if is_of_rows {
         3
@@ -305,7 +305,7 @@ pub(crate) fn weigh(form: &Form) -> u32 {
 
 /// Returns the forms that create the objects that a form acts on.
 pub(crate) fn find_prerequisites(form: &Form) -> impl Iterator<Item = &'static str> {
-    let applies = |texts: &[&str]| texts.iter().any(|it| form.text.contains(it));
+    let applies = |texts: &[&str]| texts.iter().any(|text| form.text.contains(text));
     let needed = PREREQUISITES
         .iter()
         .filter(move |(texts, _)| applies(texts));

@@ -350,7 +350,7 @@ LIGHT";
         ] {
             assert!(statements.contains(expected), "{statements:?}");
         }
-        assert!(statements.iter().all(|it| it.contains("x IN ")));
+        assert!(statements.iter().all(|sql| sql.contains("x IN ")));
     }
 
     #[test]

@@ -62,10 +62,10 @@ impl History {
     /// Creates a group's objects, and their first rows.
     pub(crate) fn begin(author: &mut Author, group: Group) -> Result<Self> {
         let ddl = choose_ddl(author);
-        let locks_no_table = ddl.first().is_some_and(|it| {
+        let locks_no_table = ddl.first().is_some_and(|form| {
             ["ALTER SCHEMA", "ALTER TYPE", "ALTER DOMAIN"]
                 .iter()
-                .any(|command| it.text.starts_with(command))
+                .any(|command| form.text.starts_with(command))
         });
         let mut history = Self {
             group,
@@ -75,7 +75,7 @@ impl History {
             changes: Vec::new(),
             next_number: 1,
         };
-        let needs_two = history.ddl.iter().any(|it| it.text.contains("SCHEMA"));
+        let needs_two = history.ddl.iter().any(|form| form.text.contains("SCHEMA"));
         for name in &author.ingredients.names[..1 + usize::from(needs_two)] {
             let name = quote_name(&format!("{group}{name}"));
             let create = Statement::new(0, format!("CREATE SCHEMA {name}"));
@@ -109,8 +109,11 @@ impl History {
 
     fn list_tables(&mut self, author: &Author) -> Result<Vec<Oid>> {
         self.refresh(author, 0)?;
-        let tables = self.catalog.iter().flat_map(|it| it.of_kind(Kind::Table));
-        Ok(tables.map(|it| it.oid).collect())
+        let tables = self
+            .catalog
+            .iter()
+            .flat_map(|catalog| catalog.of_kind(Kind::Table));
+        Ok(tables.map(|table| table.oid).collect())
     }
 
     fn fill(&mut self, author: &mut Author) -> Result<()> {
@@ -168,7 +171,7 @@ impl History {
         if self.catalog.is_none() {
             let read = author
                 .rehearsal
-                .isolate(session, |it| Catalog::read(it, self.group))?;
+                .isolate(session, |connection| Catalog::read(connection, self.group))?;
             self.catalog = match read {
                 Err(error) if error.is_lock_timeout() || error.is_about_rows() => None,
                 other => Some(other?),
@@ -181,7 +184,11 @@ impl History {
         let mut is_accepted = false;
         for former in self.changes.pop().into_iter().flatten() {
             self.refresh(author, session)?;
-            if let Some(sql) = self.catalog.as_ref().and_then(|it| it.change_back(&former)) {
+            if let Some(sql) = self
+                .catalog
+                .as_ref()
+                .and_then(|catalog| catalog.change_back(&former))
+            {
                 let error = author
                     .rehearsal
                     .try_statement(Statement::new(session, sql))?;
@@ -206,7 +213,7 @@ impl History {
         };
         let table = catalog
             .of_kind(Kind::Table)
-            .find(|it| Some(it.oid) == table);
+            .find(|object| Some(object.oid) == table);
         for _ in 0..ATTEMPTS {
             let mut next_number = self.next_number;
             let picker = Picker::new(
@@ -221,7 +228,7 @@ impl History {
             };
             let statements: Vec<_> = texts
                 .into_iter()
-                .map(|it| Statement::new(session, it))
+                .map(|sql| Statement::new(session, sql))
                 .collect();
             let is_for_all = statements[0].is_ddl()
                 && Group::named_in(&statements[0].sql).is_none()
@@ -290,9 +297,9 @@ fn choose_ddl(author: &mut Author) -> Vec<Form> {
             .filter(|_| author.random.random_bool(0.5));
         let all = author.ingredients.ddl.iter();
         let forms: Vec<_> = all
-            .filter(|it| kin.as_ref().is_none_or(|kin| *kin == command(it)))
+            .filter(|form| kin.as_ref().is_none_or(|kin| *kin == command(form)))
             .collect();
-        match forms.choose_weighted(&mut author.random, |it| forms::weigh(it)) {
+        match forms.choose_weighted(&mut author.random, |form| forms::weigh(form)) {
             Ok(form) => chosen.push((*form).clone()),
             Err(_) => break,
         }

@@ -222,7 +222,7 @@ fn choose_types(
     random: &mut StdRng,
 ) -> Result<Vec<Oid>> {
     let all = values.column_types().map(|(oid, _)| oid);
-    let (built_in, of_extensions): (Vec<_>, Vec<_>) = all.partition(|it| is_built_in(*it));
+    let (built_in, of_extensions): (Vec<_>, Vec<_>) = all.partition(|oid| is_built_in(*oid));
     let mut chosen = take_in_turn(&built_in, TYPES_IN_TURN, seed);
     chosen.extend(built_in.sample(random, 2));
     chosen.extend(of_extensions.sample(random, 3));

@@ -124,7 +124,7 @@ impl Placeholders for Picker<'_> {
 
     fn fill(&mut self, name: &str, before: &[String]) -> Option<String> {
         let is_kept = ["new_", "the_", "other_", "spare_"];
-        if !is_kept.iter().any(|it| name.starts_with(it)) {
+        if !is_kept.iter().any(|prefix| name.starts_with(prefix)) {
             return self.pick(name, before);
         }
         if !self.texts.contains_key(name) {
@@ -164,12 +164,12 @@ impl<'a> Picker<'a> {
     }
 
     fn pick(&mut self, name: &str, before: &[String]) -> Option<String> {
-        let has_name = |(names, _): &&(&str, _)| names.split(' ').any(|it| it == name);
+        let has_name = |(names, _): &&(&str, _)| names.split(' ').any(|word| word == name);
         if let Some((_, texts)) = CHOICES.iter().find(has_name) {
             return Some(self.choose(texts));
         }
         let verb = find_verb(before);
-        let is_created = before.first().is_some_and(|it| it == "CREATE");
+        let is_created = before.first().is_some_and(|word| word == "CREATE");
         match name {
             "name" if verb == "TABLESPACE" => self.pick("tablespace_name", before),
             "name" if is_created => self.pick_unused_name(),
@@ -225,7 +225,7 @@ impl<'a> Picker<'a> {
             "first_labels" => {
                 let labels = self.ingredients.names[..2]
                     .iter()
-                    .map(|it| quote_literal(it));
+                    .map(|label| quote_literal(label));
                 Some(labels.collect::<Vec<_>>().join(", "))
             }
             "new_enum_value" | "label_text" => Some(quote_literal(
@@ -254,16 +254,18 @@ impl<'a> Picker<'a> {
 
     /// Whether `before` is the beginning of `CREATE TABLE AS`.
     fn is_query_of_table(&self, before: &[String]) -> bool {
-        find_verb(before) == "TABLE" && !before.iter().any(|it| it == "AS") && self.texts.is_empty()
+        find_verb(before) == "TABLE"
+            && !before.iter().any(|word| word == "AS")
+            && self.texts.is_empty()
     }
 
     fn pick_subject(&mut self, before: &[String]) -> Option<String> {
-        let named = |(word, _): &&(&str, Kind)| before.iter().any(|it| it == word);
+        let named = |(word, _): &&(&str, Kind)| before.iter().any(|earlier| earlier == word);
         self.kind = KINDS.iter().find(named)?.1;
         let object = self.catalog.of_kind(self.kind).choose(self.random)?;
         if object.schema.is_empty() && object.parent != 0 {
             let mut tables = self.catalog.of_kind(Kind::Table);
-            self.subject = tables.find(|it| it.oid == object.parent);
+            self.subject = tables.find(|table| table.oid == object.parent);
         } else {
             self.subject = Some(object);
         }
@@ -290,20 +292,20 @@ impl<'a> Picker<'a> {
         };
         let unused = labels
             .iter()
-            .filter(|it| !self.texts.values().any(|text| text == *it));
+            .filter(|label| !self.texts.values().any(|text| text == *label));
         unused.choose(self.random).cloned()
     }
 
     pub(super) fn columns(&self) -> Vec<&'a Object> {
         let columns = self
             .subject
-            .map(|it| self.catalog.parts(Kind::Column, it.oid));
+            .map(|table| self.catalog.parts(Kind::Column, table.oid));
         columns.into_iter().flatten().collect()
     }
 
     fn pick_column(&mut self) -> Option<String> {
         let mut columns = self.columns();
-        columns.retain(|it| !self.texts.values().any(|text| *text == it.name));
+        columns.retain(|column| !self.texts.values().any(|text| *text == column.name));
         let column = *columns.choose(self.random)?;
         self.column = Some(column);
         self.data_type = Some(column.data_type);
@@ -324,17 +326,17 @@ impl<'a> Picker<'a> {
         let others = self
             .catalog
             .of_kind(Kind::Table)
-            .filter(|it| *it != subject);
+            .filter(|table| *table != subject);
         others.choose(self.random)
     }
 
     fn pick_other_schema(&mut self) -> Option<String> {
         let own = self.texts.get("the_schema");
-        let own = own.or(self.subject.map(|it| &it.schema));
+        let own = own.or(self.subject.map(|table| &table.schema));
         let others = self
             .catalog
             .of_kind(Kind::Schema)
-            .filter(|it| Some(&it.name) != own);
+            .filter(|schema| Some(&schema.name) != own);
         Some(others.choose(self.random)?.name.clone())
     }
 
@@ -344,14 +346,14 @@ impl<'a> Picker<'a> {
         let unused = names.filter(|name| {
             self.catalog
                 .of_kind(Kind::Schema)
-                .all(|it| it.name != *name)
+                .all(|schema| schema.name != *name)
         });
         unused.choose(self.random)
     }
 
     /// Returns the first of a few names that is free, so that names are reused.
     fn pick_unused_name(&mut self) -> Option<String> {
-        let schema = self.subject.map(|it| it.schema.clone());
+        let schema = self.subject.map(|table| table.schema.clone());
         self.find_unused_name(&schema?)
     }
 
@@ -363,8 +365,11 @@ impl<'a> Picker<'a> {
         let is_taken = |name: &String| {
             let full_name = format!("{schema}.{name}");
             let mut objects = self.catalog.objects.iter();
-            objects.any(|it| it.schema == schema && it.name == *name)
-                || self.texts.values().any(|it| it == name || *it == full_name)
+            objects.any(|object| object.schema == schema && object.name == *name)
+                || self
+                    .texts
+                    .values()
+                    .any(|text| text == name || *text == full_name)
         };
         names.into_iter().find(|name| !is_taken(name))
     }
@@ -377,8 +382,8 @@ impl<'a> Picker<'a> {
 
     fn pick_new_column(&mut self) -> Option<String> {
         self.column = None;
-        let mut taken: Vec<_> = self.columns().iter().map(|it| &it.name).collect();
-        taken.extend(self.fields().into_iter().flatten().map(|it| &it.name));
+        let mut taken: Vec<_> = self.columns().iter().map(|column| &column.name).collect();
+        taken.extend(self.fields().into_iter().flatten().map(|field| &field.name));
         let mut names = self.ingredients.names.iter().map(|name| quote_name(name));
         names.find(|name| !taken.contains(&name))
     }
@@ -396,12 +401,14 @@ pub(super) fn find_verb(before: &[String]) -> &str {
         "(",
     ];
     let mut words = before.iter().rev().map(String::as_str);
-    words.find(|it| !fillers.contains(it)).unwrap_or("")
+    words.find(|word| !fillers.contains(word)).unwrap_or("")
 }
 
 /// Quotes a name as the server does, for the names that scripts use.
 pub(crate) fn quote_name(name: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '_';
+    let is_plain = |character: char| {
+        character.is_ascii_lowercase() || character.is_ascii_digit() || character == '_'
+    };
     if name.chars().all(is_plain) && name != "user" {
         name.to_owned()
     } else {

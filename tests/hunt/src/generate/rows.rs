@@ -51,7 +51,9 @@ impl<'a> KnownTypes<'a> {
                 random.random_range(1..4).to_string()
             }
             Shape::Base | Shape::Pseudo => return None,
-            Shape::Array(element) => build_array(name, random, &mut |it| self.draw(*element, it)),
+            Shape::Array(element) => {
+                build_array(name, random, &mut |random| self.draw(*element, random))
+            }
             Shape::Domain(base) | Shape::Multirange(base) => {
                 format!("({})::{name}", self.draw(*base, random)?)
             }
@@ -72,7 +74,7 @@ impl<'a> KnownTypes<'a> {
             Shape::Composite(fields) => {
                 let values = fields
                     .iter()
-                    .map(|it| self.draw_or_null(it.data_type, random));
+                    .map(|field| self.draw_or_null(field.data_type, random));
                 format!("ROW({})::{name}", values.collect::<Vec<_>>().join(", "))
             }
         })
@@ -92,11 +94,11 @@ impl<'a> Picker<'a> {
             "data_type" => self.pick_type(),
             "new_columns" => self.pick_new_columns(),
             "own_columns" => {
-                let define = |it: &Object| {
+                let define = |column: &Object| {
                     Some(format!(
                         "{} {}",
-                        it.name,
-                        self.types().get(it.data_type)?.name
+                        column.name,
+                        self.types().get(column.data_type)?.name
                     ))
                 };
                 let columns: Option<Vec<_>> = self.columns().into_iter().map(define).collect();
@@ -143,13 +145,13 @@ impl<'a> Picker<'a> {
 
     fn pick_type(&mut self) -> Option<String> {
         let own = self.catalog.objects.iter();
-        let own = own.filter(|it| [Kind::Type, Kind::Domain].contains(&it.kind));
-        let own = own.map(|it| it.oid).choose(self.random);
+        let own = own.filter(|object| [Kind::Type, Kind::Domain].contains(&object.kind));
+        let own = own.map(|object| object.oid).choose(self.random);
         let usual = *self.ingredients.column_types.choose(self.random)?;
         let mut oid = match self.random.random_range(0..20) {
             0 | 1 => TEXT,
             2 => *[INTEGER, BIGINT].choose(self.random)?,
-            3..=6 => self.column.map_or(usual, |it| it.data_type),
+            3..=6 => self.column.map_or(usual, |column| column.data_type),
             7..=13 => own.unwrap_or(usual),
             _ => usual,
         };
@@ -179,7 +181,7 @@ impl<'a> Picker<'a> {
 
     fn find_number_column(&self) -> Option<&'a Object> {
         let mut columns = self.columns().into_iter();
-        columns.find(|it| [INTEGER, BIGINT].contains(&it.data_type))
+        columns.find(|column| [INTEGER, BIGINT].contains(&column.data_type))
     }
 
     fn pick_row_filter(&mut self) -> Option<String> {
@@ -255,14 +257,14 @@ impl<'a> Picker<'a> {
     fn pick_inserted_columns(&mut self, share: f64) -> (Vec<&'a Object>, Option<usize>) {
         let number = self.find_number_column();
         let mut columns = self.columns();
-        columns.retain(|it| match it.need {
+        columns.retain(|column| match column.need {
             Need::Required => true,
             Need::Optional => {
-                Some(*it) == number || it.name != "pad" && self.random.random_bool(share)
+                Some(*column) == number || column.name != "pad" && self.random.random_bool(share)
             }
             Need::Computed => false,
         });
-        let place = columns.iter().position(|it| Some(*it) == number);
+        let place = columns.iter().position(|column| Some(*column) == number);
         (columns, place)
     }
 
@@ -322,6 +324,6 @@ impl<'a> Picker<'a> {
 }
 
 fn list_names(columns: &[&Object]) -> String {
-    let names: Vec<_> = columns.iter().map(|it| it.name.as_str()).collect();
+    let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
     names.join(", ")
 }

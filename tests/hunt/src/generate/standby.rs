@@ -9,7 +9,7 @@ pub(super) fn replace_checks(script: &Script, seed: u64) -> Script {
     for step in script
         .steps
         .iter()
-        .take_while(|it| it.checked_mark().is_none())
+        .take_while(|step| step.checked_mark().is_none())
     {
         steps.push(step.clone());
         if let Step::Run(_, Some(mark)) | Step::Mark(mark, Address::Point) = step {

@@ -74,7 +74,7 @@ pub(crate) struct Timeline {
 impl Timeline {
     /// Writes a whole script.
     pub(crate) fn write(mut author: Author, protection: Protection, groups: u32) -> Result<Author> {
-        let histories = (1..=groups).map(|it| History::begin(&mut author, Group(it)));
+        let histories = (1..=groups).map(|number| History::begin(&mut author, Group(number)));
         let histories = histories.collect::<Result<_>>()?;
         let mut timeline = Self {
             author,
@@ -111,7 +111,7 @@ impl Timeline {
         // The actions of a group follow each other closely, are spread over the period, or all lie
         // between two steps of the edge.
         let between = edge.windows(2).map(|pair| pair[0].0..pair[1].0);
-        let between: Vec<_> = between.filter(|it| it.end - it.start > 0.15).collect();
+        let between: Vec<_> = between.filter(|gap| gap.end - gap.start > 0.15).collect();
         let random = &mut self.author.random;
         for (place, history) in self.histories.iter().enumerate() {
             let mut actions = Vec::new();
@@ -276,10 +276,10 @@ impl Timeline {
             .choose(&mut self.author.random)
             .copied();
         let edge = edge.filter(|_| self.random().random_ratio(3, 4));
-        let of_edge = edge.map_or_else(Period::new, |it| self.plan_edge(it, is_first));
+        let of_edge = edge.map_or_else(Period::new, |edge| self.plan_edge(edge, is_first));
         let starts_backup = of_edge
             .iter()
-            .any(|(_, it)| matches!(it, Entry::Step(Step::Start(..))));
+            .any(|(_, entry)| matches!(entry, Entry::Step(Step::Start(..))));
         let has_chain = !is_first || starts_backup;
         let mut period = self.plan_actions(is_busy, &of_edge);
         if starts_backup {
@@ -376,7 +376,7 @@ impl Timeline {
                 for session in 0..SESSIONS {
                     if self.transactions[session]
                         .as_ref()
-                        .is_some_and(|it| it.scope == Scope::Anything)
+                        .is_some_and(|transaction| transaction.scope == Scope::Anything)
                     {
                         self.end(session, "COMMIT")?;
                     }
@@ -406,7 +406,7 @@ impl Timeline {
     fn forget_catalogs(&mut self, session: usize) {
         for place in self.transactions[session]
             .iter()
-            .flat_map(|it| &it.changers)
+            .flat_map(|transaction| &transaction.changers)
         {
             self.histories[*place].forget_catalog();
         }
@@ -425,15 +425,19 @@ impl Timeline {
 
     fn choose_session(&mut self, place: usize, action: Action) -> usize {
         let open = self.transactions.iter().enumerate();
-        let open = open.filter_map(|(session, it)| Some((session, it.as_ref()?)));
-        let allowed = open.filter(|(_, it)| action == Action::Write || it.scope == Scope::Anything);
+        let open = open.filter_map(|(session, transaction)| Some((session, transaction.as_ref()?)));
+        let allowed = open.filter(|(_, transaction)| {
+            action == Action::Write || transaction.scope == Scope::Anything
+        });
         let allowed: Vec<_> = allowed.collect();
         if self.histories[place].overtakes_writes && !self.author.rehearsal.is_open(0) {
             let last = allowed.last().filter(|_| action == Action::Write);
             return last.map_or(0, |(session, _)| *session);
         }
         let random = &mut self.author.random;
-        let own = allowed.iter().find(|(_, it)| it.changers.contains(&place));
+        let own = allowed
+            .iter()
+            .find(|(_, transaction)| transaction.changers.contains(&place));
         let own = own.filter(|_| random.random_ratio(4, 5));
         let share = if action == Action::Write {
             self.shared
@@ -477,7 +481,7 @@ impl Timeline {
         for _ in 0..self.random().random_range(2..5) {
             for session in [BUG_SESSION, 0] {
                 self.play(Entry::Begin(session, Scope::Rows))?;
-                for place in (0..count).filter(|it| is_hit[*it] == (session == BUG_SESSION)) {
+                for place in (0..count).filter(|place| is_hit[*place] == (session == BUG_SESSION)) {
                     if self.random().random_bool(0.5) {
                         self.histories[place].act(&mut self.author, session, Action::Write)?;
                     }
@@ -564,7 +568,7 @@ impl Timeline {
         // A restore takes longer than all else. The first state is in most later ones.
         if restored.len() > 3 {
             self.checks
-                .retain(|it| *it != Step::Check(Reader::Restore, restored[0].clone()));
+                .retain(|check| *check != Step::Check(Reader::Restore, restored[0].clone()));
         }
         let count = self.random().random_range(1..3);
         let readers: Vec<_> = READERS.sample(self.random(), count).copied().collect();

@@ -95,7 +95,7 @@ pub(crate) fn read(session: &Session, sql: &str) -> Result<Types, SqlError> {
         let data_type = types.entry(parse_oid(&oid)).or_insert(DataType {
             name,
             shape,
-            array: Some(parse_oid(&array)).filter(|it| *it != 0),
+            array: Some(parse_oid(&array)).filter(|oid| *oid != 0),
             has_modifier: modifier == "t",
             subscript: has_parts.then_some(subscript),
         });

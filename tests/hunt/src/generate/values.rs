@@ -114,13 +114,13 @@ impl Values {
 
     /// Returns the types that a column can have, without arrays and the rows of tables.
     pub(crate) fn column_types(&self) -> impl Iterator<Item = (Oid, &DataType)> {
-        let is_listed = |(_, it): &(Oid, &DataType)| {
+        let is_listed = |(_, data_type): &(Oid, &DataType)| {
             !matches!(
-                it.shape,
+                data_type.shape,
                 Shape::Pseudo | Shape::Array(_) | Shape::Composite(_)
             )
         };
-        let all = self.types.iter().map(|(oid, it)| (*oid, it));
+        let all = self.types.iter().map(|(oid, data_type)| (*oid, data_type));
         all.filter(is_listed)
     }
 
@@ -148,7 +148,7 @@ impl Values {
         let pools: Vec<_> = pools
             .into_iter()
             .flatten()
-            .filter(|it| !it.is_empty())
+            .filter(|pool| !pool.is_empty())
             .collect();
         pools.choose(random)?.choose(random).cloned()
     }
@@ -166,13 +166,13 @@ impl Values {
             } else {
                 // Another server may have an object with this number, and print its name.
                 let is_unsafe = |literal: &str| name.starts_with("reg") && literal == "'32767'";
-                let literals = LITERALS.lines().filter(|it| !is_unsafe(it));
+                let literals = LITERALS.lines().filter(|literal| !is_unsafe(literal));
                 candidates.extend(literals.map(|literal| format!("{literal}::{name}")));
             }
             let mut texts = BTreeSet::new();
             let accepted = self.evaluate(&candidates, oid)?.into_iter();
-            let distinct = accepted.filter(|it| texts.insert(it.digest.clone()));
-            let literals = distinct.map(|it| it.expression).collect();
+            let distinct = accepted.filter(|value| texts.insert(value.digest.clone()));
+            let literals = distinct.map(|value| value.expression).collect();
             self.literals.insert(oid, literals);
         }
         Ok(&self.literals[&oid])
@@ -182,7 +182,7 @@ impl Values {
         self.find_literals(oid, random)?;
         let functions = self.functions.iter();
         let functions: Vec<_> = functions
-            .filter_map(|it| self.specialise(it, oid))
+            .filter_map(|function| self.specialise(function, oid))
             .collect();
         let mut calls = BTreeSet::new();
         for _ in 0..CALLS.min(functions.len() * 30) {
@@ -193,13 +193,17 @@ impl Values {
         results.shuffle(random);
         let mut kept = Vec::new();
         for storage in [Storage::Parsed, Storage::Other, Storage::Unreadable] {
-            let of_kind = results.iter().filter(|it| it.storage == storage);
-            kept.extend(of_kind.take(KEPT_RESULTS).map(|it| it.expression.clone()));
+            let of_kind = results.iter().filter(|value| value.storage == storage);
+            kept.extend(
+                of_kind
+                    .take(KEPT_RESULTS)
+                    .map(|value| value.expression.clone()),
+            );
         }
         results.sort_by(|a, b| (a.length, &a.digest).cmp(&(b.length, &b.digest)));
         results.dedup_by(|a, b| a.digest == b.digest);
         let shortest = results.into_iter().take(KEPT_RESULTS);
-        kept.extend(shortest.map(|it| it.expression));
+        kept.extend(shortest.map(|value| value.expression));
         Ok(kept)
     }
 
@@ -219,8 +223,8 @@ impl Values {
                 _ => None,
             }
         };
-        resolve(function.result).filter(|it| *it == result)?;
-        let arguments = function.arguments.iter().map(|it| resolve(*it));
+        resolve(function.result).filter(|oid| *oid == result)?;
+        let arguments = function.arguments.iter().map(|oid| resolve(*oid));
         Some(Function {
             result,
             arguments: arguments.collect::<Option<_>>()?,
@@ -232,7 +236,7 @@ impl Values {
         let mut arguments = Vec::new();
         for oid in &function.arguments {
             let literals = self.find_literals(*oid, random)?.iter();
-            let modest: Vec<_> = literals.filter(|it| is_modest(it)).collect();
+            let modest: Vec<_> = literals.filter(|literal| is_modest(literal)).collect();
             let Some(argument) = modest.choose(random) else {
                 return Ok(None);
             };
@@ -246,7 +250,10 @@ impl Values {
     }
 
     fn evaluate(&self, expressions: &[String], oid: Oid) -> Result<Vec<Evaluation>> {
-        let list: Vec<_> = expressions.iter().map(|it| quote_literal(it)).collect();
+        let list: Vec<_> = expressions
+            .iter()
+            .map(|expression| quote_literal(expression))
+            .collect();
         let sql = format!(
             "SELECT expression, storage, length, digest
              FROM unnest(ARRAY[{}]::text[]) WITH ORDINALITY AS e (expression, n), pg_temp.evaluate(expression, {})
@@ -294,8 +301,10 @@ fn prepare(session: &Session) -> Result<()> {
 
 /// Whether a literal is a safe argument. A long text or a large count can make a call take minutes.
 fn is_modest(literal: &str) -> bool {
-    let mut numbers = literal.split('\'').filter_map(|it| it.parse::<f64>().ok());
-    let is_large = numbers.any(|it| it.is_finite() && it.abs() > 100.0);
+    let mut numbers = literal
+        .split('\'')
+        .filter_map(|text| text.parse::<f64>().ok());
+    let is_large = numbers.any(|number| number.is_finite() && number.abs() > 100.0);
     !is_large && !literal.contains("generate_series") && !literal.contains("repeat")
 }
 

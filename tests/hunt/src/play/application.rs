@@ -131,7 +131,7 @@ impl Application {
         if error.state.is_none() {
             return Err(format!("the server ended: {error}").into());
         }
-        let has_diverged = group.is_some_and(|it| self.diverged_groups.contains(&it));
+        let has_diverged = group.is_some_and(|group| self.diverged_groups.contains(&group));
         self.diverged_groups.extend(affected);
         self.last_transaction = None;
         let (message, detail) = match blocker {
@@ -171,11 +171,19 @@ impl Application {
         }
         // An open transaction sees the new name of a schema only when it next takes a lock.
         if statement.sql.starts_with("ALTER SCHEMA") {
-            let mut others = self.open.iter().filter(|it| it.session != session);
-            let is_in_use = |group: &Group| others.any(|it| it.groups.contains(group));
+            let mut others = self
+                .open
+                .iter()
+                .filter(|transaction| transaction.session != session);
+            let is_in_use =
+                |group: &Group| others.any(|transaction| transaction.groups.contains(group));
             self.diverged_groups.extend(group.filter(is_in_use));
         }
-        let Some(place) = self.open.iter().position(|it| it.session == session) else {
+        let Some(place) = self
+            .open
+            .iter()
+            .position(|transaction| transaction.session == session)
+        else {
             if statement.begins_transaction() {
                 self.open.push(OpenTransaction {
                     session,
@@ -193,10 +201,10 @@ impl Application {
             let own = self
                 .last_transaction
                 .iter()
-                .filter(|it| session == BUG_SESSION && !it.writes.is_empty());
-            self.bug.extend(own.map(|it| BugTransaction {
+                .filter(|transaction| session == BUG_SESSION && !transaction.writes.is_empty());
+            self.bug.extend(own.map(|transaction| BugTransaction {
                 commits: self.commits,
-                number: it.number.clone(),
+                number: transaction.number.clone(),
                 groups: self.open[place].groups.clone(),
             }));
         }
@@ -241,7 +249,7 @@ fn read_transaction(session: &Session) -> Option<Transaction> {
     let counts = session.rows(COUNTS).ok()?.into_iter();
     let writes = counts.map(|[table, count]| Some((table, count.parse().ok()?)));
     Some(Transaction {
-        number: number.filter(|it| !it.is_empty())?,
+        number: number.filter(|number| !number.is_empty())?,
         writes: writes.collect::<Option<_>>()?,
     })
 }
@@ -266,5 +274,7 @@ fn find_blocker(observer: &Session) -> Option<String> {
 
 /// Whether only another session can have caused an error: a deadlock, or a lack of resources.
 fn is_conflict(error: &SqlError) -> bool {
-    ["40", "53", "57"].iter().any(|it| error.has_class(it))
+    ["40", "53", "57"]
+        .iter()
+        .any(|class| error.has_class(class))
 }

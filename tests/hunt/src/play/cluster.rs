@@ -98,7 +98,7 @@ impl<'a> Cluster<'a> {
         start.envs(
             self.small_bytes
                 .iter()
-                .map(|it| ("HOLDFAST_SMALL_TABLE_BYTES", it)),
+                .map(|bytes| ("HOLDFAST_SMALL_TABLE_BYTES", bytes)),
         );
         start.env("HOLDFAST_FOLLOWER_DELAY_SECONDS", "2");
         start.arg("--external-io-allow-dir").arg(self.directory);
@@ -111,7 +111,7 @@ impl<'a> Cluster<'a> {
         } else {
             &["source", "add", DATABASE, "--member", &member]
         };
-        let answer = self.repeat(&mut self.command(words), |it| !it.is_ok())?;
+        let answer = self.repeat(&mut self.command(words), |output| !output.is_ok())?;
         if !answer.is_ok() {
             return Err(format!("the cluster does not start: {}", answer.stderr).into());
         }

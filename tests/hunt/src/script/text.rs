@@ -121,7 +121,7 @@ impl fmt::Display for Step {
 impl fmt::Display for Script {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let setup = &self.setup;
-        let options = Some(setup.backup_options.join(" ")).filter(|it| !it.is_empty());
+        let options = Some(setup.backup_options.join(" ")).filter(|options| !options.is_empty());
         let lines = [
             ("release", &setup.release),
             ("language", &setup.language),
@@ -175,7 +175,7 @@ fn read_line(script: &mut Script, line: &str) -> Result<(), String> {
 }
 
 fn check_marks(script: &Script, step: &Step) -> Result<(), String> {
-    let exists = |name| script.steps.iter().any(|it| it.mark() == Some(name));
+    let exists = |name| script.steps.iter().any(|step| step.mark() == Some(name));
     match (step, step.mark()) {
         (Step::Check(_, mark), _) if !exists(mark) => Err(format!("no earlier mark is {mark}")),
         (_, Some(mark)) if exists(mark) => Err(format!("an earlier mark is {mark} too")),
@@ -202,13 +202,13 @@ fn read_step(line: &str) -> Result<Step, String> {
 }
 
 fn read_statement(line: &str) -> Result<Statement, String> {
-    let sql = line.trim_start_matches(|it: char| it.is_ascii_digit());
+    let sql = line.trim_start_matches(|character: char| character.is_ascii_digit());
     let number = &line[..line.len() - sql.len()];
     let sql = sql.trim_end_matches(';');
     if number.is_empty() {
         return Ok(Statement::new(0, sql));
     }
-    let session = number.parse().ok().filter(|it| *it < SESSIONS);
+    let session = number.parse().ok().filter(|session| *session < SESSIONS);
     let session = session.ok_or_else(|| format!("the sessions are 0 to {}", SESSIONS - 1))?;
     let text = sql.strip_prefix([':', '!']);
     let text = text.ok_or("a session's number is followed by `:` or `!`")?;

@@ -52,7 +52,7 @@ fn combine(script: &Script, group: Group, candidates: &[Candidate], first: u32) 
         for (candidate, number) in candidates.iter().zip(first..) {
             let sql = candidate[place]
                 .as_ref()
-                .map(|it| group.move_to(Group(number), it));
+                .map(|sql| group.move_to(Group(number), sql));
             steps.extend(sql.map(|sql| {
                 Step::Sql(Statement {
                     sql,
@@ -70,7 +70,11 @@ fn list_edits(candidate: &Candidate) -> Vec<Edit> {
     let statements = statements.filter_map(|(place, sql)| Some((place, sql.as_ref()?)));
     let mut edits: Vec<Edit> = statements.clone().map(|(place, _)| (place, None)).collect();
     for (place, sql) in statements {
-        edits.extend(shorten(sql).into_iter().map(|it| (place, Some(it))));
+        edits.extend(
+            shorten(sql)
+                .into_iter()
+                .map(|shorter| (place, Some(shorter))),
+        );
     }
     edits
 }
@@ -81,7 +85,7 @@ impl Shrinker<'_> {
     pub(super) fn shrink_group(&mut self, group: Group, deadline: Instant) -> Result<Script> {
         let of_group = |step: &Step| {
             let statement = step.statement().filter(|_| step.group() == Some(group));
-            statement.map(|it| it.sql.clone())
+            statement.map(|statement| statement.sql.clone())
         };
         let mut best: Candidate = self.script.steps.iter().map(of_group).collect();
         let mut random = StdRng::seed_from_u64(0);
@@ -106,17 +110,21 @@ impl Shrinker<'_> {
                     good.push(edit.clone());
                 }
             }
-            let mut failing: Vec<_> = places.iter().map(|it| candidates[*it].clone()).collect();
+            let mut failing: Vec<_> = places
+                .iter()
+                .map(|place| candidates[*place].clone())
+                .collect();
             if good.len() > 1 {
                 // Edits that keep the finding one by one may not keep it together.
                 let prefixes = (2..=good.len())
                     .rev()
                     .map(|length| apply(&best, &good[..length]));
-                let but_one = (0..good.len())
-                    .map(|it| apply(&best, &[&good[..it], &good[it + 1..]].concat()));
+                let but_one = (0..good.len()).map(|omitted| {
+                    apply(&best, &[&good[..omitted], &good[omitted + 1..]].concat())
+                });
                 let candidates: Vec<_> = prefixes.chain(but_one).take(CANDIDATES).collect();
                 let places = self.play_candidates(group, &candidates)?;
-                failing.extend(places.iter().map(|it| candidates[*it].clone()));
+                failing.extend(places.iter().map(|place| candidates[*place].clone()));
             }
             match failing.into_iter().min_by_key(measure) {
                 Some(smallest) if measure(&smallest) < measure(&best) => best = smallest,
@@ -131,10 +139,10 @@ impl Shrinker<'_> {
         let played = self.play(&combine(&self.script, group, candidates, FIRST_GROUP));
         let findings = played.iter().flat_map(|(_, findings)| findings);
         let groups = findings
-            .filter(|it| same_symptom(it, &self.finding))
-            .filter_map(|it| it.group);
+            .filter(|finding| same_symptom(finding, &self.finding))
+            .filter_map(|finding| finding.group);
         let mut places = Vec::new();
-        for place in groups.filter_map(|it| it.0.checked_sub(FIRST_GROUP)) {
+        for place in groups.filter_map(|group| group.0.checked_sub(FIRST_GROUP)) {
             places.push(usize::try_from(place)?);
         }
         places.sort_unstable();

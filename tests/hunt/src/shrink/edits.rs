@@ -87,7 +87,10 @@ fn edit_lists(sql: &str, mut edit: impl FnMut(usize, &mut Vec<&str>)) -> String 
 pub(super) fn shorten(sql: &str) -> Vec<String> {
     let mut results = Vec::new();
     // The rows of an `INSERT`, or the actions of an `ALTER TABLE`.
-    let (head, list) = sql.split_at(sql.find(" VALUES (").map_or(0, |it| it + " VALUES ".len()));
+    let (head, list) = sql.split_at(
+        sql.find(" VALUES (")
+            .map_or(0, |start| start + " VALUES ".len()),
+    );
     let items = split_list(list);
     for place in 0..items.len() {
         let others = [&items[..place], &items[place + 1..]].concat();
@@ -124,7 +127,7 @@ pub(super) fn shorten(sql: &str) -> Vec<String> {
             .iter()
             .filter_map(|word| Some(sql[..sql.find(word)?].to_owned())),
     );
-    results.retain(|it| !it.is_empty() && it.len() < sql.len());
+    results.retain(|shorter| !shorter.is_empty() && shorter.len() < sql.len());
     results.sort_by_key(String::len);
     results.dedup();
     results
@@ -143,7 +146,10 @@ mod tests {
             "INSERT INTO t (a, b) VALUES (1, 'x, (y'), (2, NULL)",
         ];
         for statement in expected {
-            assert!(results.iter().any(|it| it == statement), "{results:?}");
+            assert!(
+                results.iter().any(|shorter| shorter == statement),
+                "{results:?}"
+            );
         }
     }
 

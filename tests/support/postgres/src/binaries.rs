@@ -73,7 +73,7 @@ impl Version {
         let major = std::env::var("HOLDFAST_EXACTNESS_VERSION").ok()?;
         let found = Self::ALL
             .into_iter()
-            .find(|it| it.major().to_string() == major);
+            .find(|version| version.major().to_string() == major);
         Some(found.expect("14 to 19"))
     }
 

@@ -78,7 +78,9 @@ impl Proxy {
     /// Cuts all open connections and returns their number. New ones are still accepted.
     pub fn cut(&self) -> usize {
         let mut connections = self.connections.lock();
-        let open = connections.drain(..).filter(|it| !it.is_finished());
+        let open = connections
+            .drain(..)
+            .filter(|connection| !connection.is_finished());
         open.map(|connection| connection.abort()).count()
     }
 }

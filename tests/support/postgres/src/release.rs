@@ -22,7 +22,7 @@ impl Release {
     pub fn install(name: &str) -> Result<Self, String> {
         let is_release_of = |version: &Version| {
             let minor = name.strip_prefix(&format!("{}.", version.major()));
-            minor.is_some_and(|it| it.parse::<u8>().is_ok())
+            minor.is_some_and(|minor| minor.parse::<u8>().is_ok())
         };
         let version = Version::ALL.into_iter().find(is_release_of);
         let version =

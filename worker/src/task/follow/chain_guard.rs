@@ -109,7 +109,7 @@ impl<'a> ChainGuard<'a> {
             // Earlier leases may have left theirs.
             None => store.list_follower_marks().await?,
         };
-        let is_own = |it: &FollowerMark| it.job == mark.job && it.member == mark.member;
+        let is_own = |stored: &FollowerMark| stored.job == mark.job && stored.member == mark.member;
         for other in earlier {
             if other != mark && other.full == mark.full && (is_own(&other) || other.until < now) {
                 store.remove_follower_mark(&other).await?;

@@ -265,7 +265,7 @@ impl<'a> DatabaseFollower<'a> {
             points.inspect(|points| points.begin_round());
             let collecting = follower.collect(&mut writer);
             let round = (context.read(&self.doing, LOGGED_DEADLINE, collecting)).await?;
-            let adopt = |points: &Points| points.adopt(&round, |it| follower.is_still_at(it));
+            let adopt = |points: &Points| points.adopt(&round, |point| follower.is_still_at(point));
             let update = points.map_or(PointUpdate::None, adopt);
             let may_wait = self.is_quiet(&round) && !round.is_costly && update == PointUpdate::None;
             if !may_wait || began >= next_quiet_segment {
@@ -463,8 +463,9 @@ impl<'a> DatabaseFollower<'a> {
         }
         let large_changes = &mut self.report.large_changes;
         LargeChange::merge(large_changes, &round.large_changes);
-        large_changes.retain(|it| {
-            round.large_changes.contains(it) || segment.until.since(it.time) < REPEAT_LARGE_CHANGES
+        large_changes.retain(|change| {
+            round.large_changes.contains(change)
+                || segment.until.since(change.time) < REPEAT_LARGE_CHANGES
         });
         self.report = LogReport {
             end: segment.end,

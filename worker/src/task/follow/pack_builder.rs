@@ -39,7 +39,11 @@ impl PackBuilder {
         let mut pack = None;
         if let Some((first, last)) = self.segments.first().zip(self.segments.last()) {
             let span = Duration::from(last.id.until.since(first.id.until));
-            let bytes: usize = self.segments.iter().map(|it| it.bytes.len()).sum();
+            let bytes: usize = self
+                .segments
+                .iter()
+                .map(|segment| segment.bytes.len())
+                .sum();
             let count = self.segments.len();
             let is_full = bytes >= MAX_PACK_BYTES
                 || count >= MAX_SEGMENTS

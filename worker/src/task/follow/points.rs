@@ -134,8 +134,9 @@ impl Points {
             let is_spoilt =
                 |waiting: &mut WaitingPoint| Some(waiting.point.time) <= round.spoilt_until;
             state.is_discarded |= state.waiting.take_if(is_spoilt).is_some();
-            let is_reached =
-                |it: &mut WaitingPoint| it.point.end <= round.end && it.point.time <= round.until;
+            let is_reached = |waiting: &mut WaitingPoint| {
+                waiting.point.end <= round.end && waiting.point.time <= round.until
+            };
             let stored = &mut state.stored;
             if let Some(reached) = state.waiting.take_if(is_reached) {
                 update = if reached.is_unchanged && reached.request <= stored.request {
@@ -147,7 +148,7 @@ impl Points {
                 stored.newest = Some(reached.point);
                 stored.request = stored.request.max(reached.request);
             } else if state.waiting.is_none()
-                && let Some(newest) = stored.newest.as_mut().filter(|it| is_still_at(it))
+                && let Some(newest) = stored.newest.as_mut().filter(|point| is_still_at(point))
             {
                 state.is_wanted = false;
                 // A point that is being made may have an earlier time, and times must not go back.

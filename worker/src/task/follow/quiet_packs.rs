@@ -49,7 +49,7 @@ impl QuietPacks {
         let offers = self.0.borrow();
         offers
             .get(&database)
-            .is_none_or(|it| it.state == OfferState::Stored)
+            .is_none_or(|offer| offer.state == OfferState::Stored)
     }
 
     /// Replaces a database's segment in the next packs.
@@ -106,11 +106,13 @@ impl QuietPacks {
 
     /// Waits for an offer, and then briefly for those of the other databases.
     async fn gather(&self, member: &MemberFollower<'_>) -> Vec<StoredSegment> {
-        let has = |offers: &Offers, state| offers.values().any(|it| it.state == state);
+        let has = |offers: &Offers, state| offers.values().any(|offer| offer.state == state);
         let mut offers = self.0.subscribe();
         // The sender lives as long as this call.
-        let _ = offers.wait_for(|it| has(it, OfferState::Offered)).await;
-        let others = offers.wait_for(|it| !has(it, OfferState::Stored));
+        let _ = offers
+            .wait_for(|offers| has(offers, OfferState::Offered))
+            .await;
+        let others = offers.wait_for(|offers| !has(offers, OfferState::Stored));
         let _ = tokio::time::timeout(member.cadence.grace(), others).await;
         let mut segments = Vec::new();
         self.0.send_modify(|offers| {

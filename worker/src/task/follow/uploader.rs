@@ -60,7 +60,9 @@ pub(super) async fn run<'a>(
             bytes: bytes.clone(),
         });
         // It goes first, so that an hour is complete when the next begins.
-        if let Some(pack) = segment.and_then(|it| packs.add(it, member.quiet.has(database))) {
+        if let Some(pack) =
+            segment.and_then(|segment| packs.add(segment, member.quiet.has(database)))
+        {
             let (upload, bytes) = log.prepare_pack(pack).await?;
             uploader.upload(&upload, bytes).await?;
             note(context, 0, upload.length());

@@ -36,13 +36,19 @@ pub(crate) struct ChangedRowCache(Mutex<BTreeMap<MemberName, Option<Arc<ChangedR
 /// Compares a layer's relations with those of a later description that exist at a position. Returns
 /// the name of each that only one side has, and the reason.
 pub(crate) fn gaps(base: &[Relation], later: &[Relation], at: Position) -> Vec<(String, String)> {
-    let exists = |it: &&Relation| it.created_at <= at && it.dropped_at.is_none_or(|end| end > at);
-    let then: BTreeSet<RelationId> = base.iter().map(|it| it.id).collect();
-    let now: BTreeSet<RelationId> = later.iter().filter(exists).map(|it| it.id).collect();
-    let dropped = base.iter().filter(|it| !now.contains(&it.id));
-    let created = (later.iter().filter(exists)).filter(|it| !then.contains(&it.id));
-    let dropped = dropped.map(|it| (it, "dropped since the last backup"));
-    let created = created.map(|it| (it, "created since the last backup"));
+    let exists = |relation: &&Relation| {
+        relation.created_at <= at && relation.dropped_at.is_none_or(|end| end > at)
+    };
+    let then: BTreeSet<RelationId> = base.iter().map(|relation| relation.id).collect();
+    let now: BTreeSet<RelationId> = later
+        .iter()
+        .filter(exists)
+        .map(|relation| relation.id)
+        .collect();
+    let dropped = base.iter().filter(|relation| !now.contains(&relation.id));
+    let created = (later.iter().filter(exists)).filter(|relation| !then.contains(&relation.id));
+    let dropped = dropped.map(|relation| (relation, "dropped since the last backup"));
+    let created = created.map(|relation| (relation, "created since the last backup"));
     (dropped.chain(created))
         .map(|(relation, reason)| (relation.name.to_string(), reason.to_owned()))
         .collect()
@@ -101,8 +107,9 @@ impl<'a> CollectedRows<'a> {
         let (description, _) = self.log.description(ALL_DATABASES.0, self.last).await?;
         let mut later = decode_relations(&description)?;
         let patterns = || (self.layers.log_point.iter()).flat_map(|point| &point.patterns);
-        later.retain(|it| {
-            self.spec.target.covers(&it.name) || patterns().any(|name| name.covers(&it.name))
+        later.retain(|relation| {
+            self.spec.target.covers(&relation.name)
+                || patterns().any(|name| name.covers(&relation.name))
         });
         let base = self.plan.relations.iter().map(|held| held.relation.clone());
         let gaps = gaps(&base.collect::<Vec<_>>(), &later, self.spec.as_of);
@@ -164,7 +171,10 @@ impl<'a> CollectedRows<'a> {
     ) -> Result<Option<ChangedRows>, Fault> {
         let start = self.after.wall.as_micros();
         let segments = self.log.segments(ALL_DATABASES.0, 0, start).await?;
-        if segments.last().is_none_or(|it| it.end < self.last.end) {
+        if segments
+            .last()
+            .is_none_or(|segment| segment.end < self.last.end)
+        {
             return Err(incomplete("a segment is missing"));
         }
         let mut chunks = self.log.changes(ALL_DATABASES.0, segments);
@@ -181,7 +191,9 @@ impl<'a> CollectedRows<'a> {
             while let Some(batch) = VersionBatch::take(&mut buffer)? {
                 for entry in batch.entries {
                     let key = (batch.relation, entry.key.clone());
-                    let is_newest = rows.get(&key).is_none_or(|it| it.position < entry.position);
+                    let is_newest = rows
+                        .get(&key)
+                        .is_none_or(|known| known.position < entry.position);
                     if is_newest && is_inside(entry.position) && is_wanted(key.0, &key.1) {
                         bytes += size(&entry);
                         bytes -= rows.insert(key, entry).as_ref().map_or(0, size);

@@ -126,7 +126,7 @@ impl JobLayerReader {
             let of_run = self
                 .run
                 .as_ref()
-                .and_then(|it| Some((it.database, *it.segments.last()?)));
+                .and_then(|run| Some((run.database, *run.segments.last()?)));
             own.map(|(_, database, id)| (*database, *id))
                 .chain(of_run)
                 .collect()
@@ -293,7 +293,7 @@ impl LayerReader for JobLayerReader {
             .manifest
             .members
             .iter()
-            .any(|it| it.name == self.member);
+            .any(|member| member.name == self.member);
         let reader = Self {
             layers: Arc::new(JobLayers::of_layers(store.clone(), vec![full])),
             next_full: None,
@@ -309,8 +309,11 @@ impl LayerReader for JobLayerReader {
         let own = members.filter(|member| member.name == self.member);
         let definitions =
             own.filter_map(|member| Some(&member.relation(database)?.relation.definition));
-        let summaries = definitions.filter_map(|it| DatabaseSummary::of_definition(it));
-        Ok(summaries.flat_map(|it| it.comparison.mismatches).collect())
+        let summaries =
+            definitions.filter_map(|definition| DatabaseSummary::of_definition(definition));
+        Ok(summaries
+            .flat_map(|summary| summary.comparison.mismatches)
+            .collect())
     }
 
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault> {

@@ -78,16 +78,16 @@ impl<'a> ChainWatch<'a> {
     pub(super) async fn find_state(&mut self, limit: Timestamp) -> Result<ChainState, Fault> {
         self.is_at_end = true;
         let chain = self.load_chain().await?;
-        let manifests = || chain.all_layers().map(|it| &it.manifest);
+        let manifests = || chain.all_layers().map(|layer| &layer.manifest);
         let base = manifests()
-            .rfind(|it| it.end.wall <= limit)
+            .rfind(|manifest| manifest.end.wall <= limit)
             .or_else(|| manifests().next());
         let base = base.ok_or_else(|| Fault::not_found("the chain has no layers"))?;
         let ended = base.ended_by().wall;
         let mut run = self.list_run(base, limit).await?;
         let times = manifests()
-            .map(|it| it.ended_by().wall)
-            .chain(run.segments.last().map(|it| it.until));
+            .map(|manifest| manifest.ended_by().wall)
+            .chain(run.segments.last().map(|segment| segment.until));
         self.is_at_end = times.max() <= Some(self.reached);
         self.vain_looks = if self.is_at_end {
             self.vain_looks.saturating_add(1)
@@ -97,7 +97,7 @@ impl<'a> ChainWatch<'a> {
         run.segments.retain(|id| id.until <= limit);
         let state = ChainState {
             layers: self.open_layers(&chain, &base.path)?,
-            run: Some(run).filter(|it| it.segments.last().is_some_and(|id| id.until > ended)),
+            run: Some(run).filter(|run| run.segments.last().is_some_and(|id| id.until > ended)),
         };
         self.reached = state.time_in_log().unwrap_or(ended);
         Ok(state)
@@ -124,8 +124,12 @@ impl<'a> ChainWatch<'a> {
     }
 
     fn open_layers(&mut self, chain: &Chain, last: &LayerPath) -> Result<Arc<JobLayers>, Fault> {
-        let ends_there =
-            |it: &&Arc<JobLayers>| it.layers.last().is_some_and(|it| it.manifest.path == *last);
+        let ends_there = |opened: &&Arc<JobLayers>| {
+            opened
+                .layers
+                .last()
+                .is_some_and(|layer| layer.manifest.path == *last)
+        };
         if let Some(layers) = self.layers.as_ref().filter(ends_there) {
             return Ok(Arc::clone(layers));
         }
@@ -144,7 +148,7 @@ impl<'a> ChainWatch<'a> {
         let find = || {
             let (index, member) = (0u16..)
                 .zip(&base.members)
-                .find(|(_, it)| it.name == *self.member)?;
+                .find(|(_, member)| member.name == *self.member)?;
             let (start, logs) = base.logs_of(member)?;
             let (database, _) = logs.into_iter().find(|(_, name)| is_own(name))?;
             Some((index, start, database))
@@ -157,11 +161,12 @@ impl<'a> ChainWatch<'a> {
         })?;
         let log = self.store.log(&base.path, index, database).await?;
         let segments = log
-            .run_from(start, Some(limit).filter(|it| *it < Timestamp::MAX))
+            .run_from(start, Some(limit).filter(|limit| *limit < Timestamp::MAX))
             .await?;
         if let Some(last) = segments.last().filter(|_| self.interval.is_none()) {
             let points = log.segment(last).await?.points;
-            self.interval = points.map(|it| FollowCadence::of(it.recovery_point).between_points());
+            self.interval =
+                points.map(|points| FollowCadence::of(points.recovery_point).between_points());
         }
         Ok(ListedRun {
             database,

@@ -37,7 +37,7 @@ impl ChainFinder<'_> {
             NewestBackup::InNewestChain => Ok(newest.mention_log(parsed).await),
             NewestBackup::Continued(found) => Ok(found.mention_log(parsed).await.mention_chain()),
             NewestBackup::LastState(older, end) => {
-                let found = older.map_or(newest, |it| *it);
+                let found = older.map_or(newest, |boxed| *boxed);
                 found.up_to(end, parsed).with_last_log(parsed).await
             }
         }
@@ -47,7 +47,8 @@ impl ChainFinder<'_> {
     pub(super) async fn find_latest_with_target(&self) -> Result<RestoreChain, Fault> {
         let parsed = self.parsed;
         let latest = Box::pin(self.find_latest()).await?;
-        let is_missing = |it: Fault| matches!(it.code, ErrorCode::NotFound | ErrorCode::NotCovered);
+        let is_missing =
+            |fault: Fault| matches!(fault.code, ErrorCode::NotFound | ErrorCode::NotCovered);
         let is_settled = if latest.plan(parsed).is_err_and(is_missing) {
             !self.is_all_gone(&latest)
         } else {
@@ -71,18 +72,18 @@ impl ChainFinder<'_> {
     fn is_all_gone(&self, latest: &RestoreChain) -> bool {
         let parts = match &self.parsed.target {
             Target::Tables(names) => {
-                Vec::from_iter(names.iter().map(|it| Target::Tables(vec![it.clone()])))
+                Vec::from_iter(names.iter().map(|name| Target::Tables(vec![name.clone()])))
             }
             other => vec![other.clone()],
         };
         let members = chosen_members(&self.parsed.members);
-        let end = latest.last_manifest().map(|it| it.end);
+        let end = latest.last_manifest().map(|manifest| manifest.end);
         // Several databases would each get their own time.
         latest.is_one_database(self.parsed)
             && latest.choose_point().is_ok()
             && parts
                 .iter()
-                .all(|it| latest.chain.newest_with(it, &members) != end)
+                .all(|part| latest.chain.newest_with(part, &members) != end)
     }
 
     async fn locate_target(&self, newest: &RestoreChain) -> Result<NewestBackup, Fault> {
@@ -102,7 +103,7 @@ impl ChainFinder<'_> {
         let mut best = find_end(newest);
         let mut older: Option<Box<RestoreChain>> = None;
         let mut summaries = self.list_older().await?;
-        summaries.sort_by_key(|it| Reverse(it.end));
+        summaries.sort_by_key(|summary| Reverse(summary.end));
         for summary in summaries.iter().take(MOST_CHAINS) {
             if Some(summary.end) <= best {
                 break;
@@ -126,7 +127,8 @@ impl ChainFinder<'_> {
                 older = Some(Box::new(found));
             }
         }
-        let is_end_of = |chain: &RestoreChain| chain.last_manifest().map(|it| it.end) == best;
+        let is_end_of =
+            |chain: &RestoreChain| chain.last_manifest().map(|manifest| manifest.end) == best;
         Ok(match (older, best) {
             (_, None) => NewestBackup::InNewestChain,
             (None, _) if is_end_of(newest) => NewestBackup::InNewestChain,
@@ -165,7 +167,7 @@ impl ChainFinder<'_> {
         let is_whole = self.parsed.target == Target::Source && !self.parsed.names_chain();
         let Some(now) = found
             .last_manifest()
-            .filter(|it| is_whole && it.kind.is_logged())
+            .filter(|manifest| is_whole && manifest.kind.is_logged())
         else {
             return Ok(None);
         };
@@ -179,14 +181,14 @@ impl ChainFinder<'_> {
             return Ok(None);
         }
         let mut older = self.list_older().await?;
-        older.retain(|it| it.full < now.path.full);
+        older.retain(|summary| summary.full < now.path.full);
         let is_empty = now.totals.rows.0 == 0 && now.is_full();
         for summary in older.iter().take(if is_empty { MOST_CHAINS } else { 1 }) {
             if let Ok(former) = self.try_open(&summary.full).await?
                 && former.is_of_same_source(found)
                 && let Some(lost) = former
                     .last_manifest()
-                    .and_then(|it| find_lost_database(it, now))
+                    .and_then(|manifest| find_lost_database(manifest, now))
             {
                 return Ok(Some((summary.full.clone(), lost)));
             }
@@ -198,7 +200,10 @@ impl ChainFinder<'_> {
 /// Returns a database that a member has lost, if its log has begun anew too.
 fn find_lost_database(then: &Manifest, now: &Manifest) -> Option<DatabaseName> {
     then.members.iter().find_map(|former| {
-        let present = now.members.iter().find(|it| it.name == former.name)?;
+        let present = now
+            .members
+            .iter()
+            .find(|member| member.name == former.name)?;
         let (reached, had) = then.logs_of(former)?;
         let (position, has) = now.logs_of(present)?;
         let has = BTreeSet::from_iter(has.into_iter().map(|(_, name)| name));

@@ -290,7 +290,8 @@ async fn backups_are_listed_and_shown_layer_by_layer() {
 
 #[tokio::test]
 async fn the_windows_of_the_log_name_the_objects_that_differ() {
-    let [start, altered, end] = ["10", "20", "30"].map(|it| format!("2026-11-23T20:{it}:00Z"));
+    let [start, altered, end] =
+        ["10", "20", "30"].map(|minute| format!("2026-11-23T20:{minute}:00Z"));
     let window = |database: &str, end: &str| v1::LogWindow {
         member: "m0".to_owned(),
         database: database.to_owned(),

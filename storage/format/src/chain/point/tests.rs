@@ -68,7 +68,7 @@ impl Model {
         for (backup, (time, position)) in self.backups.iter().zip(self.ends()) {
             // Each database ends a second after the previous one.
             let name = time + self.skew.max(self.databases - 1);
-            let next = plain.map_or_else(|| full(name), |it| incremental(&it, name));
+            let next = plain.map_or_else(|| full(name), |parent| incremental(&parent, name));
             let mut layer = next.clone();
             plain = Some(next);
             let manifest = &mut layer.manifest;
@@ -111,7 +111,10 @@ impl Model {
             sequence: 0,
         };
         let mut segments: Vec<_> = (first..last + self.tail).map(segment).collect();
-        if let Some(place) = self.lost.and_then(|it| segments.len().checked_sub(it + 1)) {
+        if let Some(place) = self
+            .lost
+            .and_then(|from_end| segments.len().checked_sub(from_end + 1))
+        {
             segments.remove(place);
         }
         segments
@@ -202,7 +205,7 @@ chosen.at.time().expect("a time")
         let mut run = model.runs(&chain, &request).swap_remove(0);
         run.follows_layer = false;
         let (_, position) = *model.ends().last().expect("a layer");
-        if let Some(until) = run.until().filter(|it| *it > at(position).wall) {
+        if let Some(until) = run.until().filter(|until| *until > at(position).wall) {
             let chosen = chain.choose_point(&request, &[run]).expect("a point");
             prop_assert_eq!(chosen.at.time(), Some(until));
         }

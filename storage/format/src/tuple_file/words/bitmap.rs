@@ -24,7 +24,7 @@ pub(super) fn at_least(chunk: &[u8; CHUNK], least: u8) -> u64 {
 pub(super) fn each_at_least(bytes: &[u8], least: u8, mut each: impl FnMut(usize)) {
     let (chunks, rest) = bytes.as_chunks();
     let mut last = [0; CHUNK];
-    last.iter_mut().zip(rest).for_each(|it| *it.0 = *it.1);
+    last.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
     for (chunk, at) in chunks.iter().chain([&last]).zip((0usize..).step_by(CHUNK)) {
         let mut bitmap = at_least(chunk, least);
         while bitmap != 0 {

@@ -52,7 +52,12 @@ impl WordCounter {
         (self.frequent).extend(frequent.map(|(word, count)| (Reverse(*count), *word)));
         self.frequent.sort_unstable();
         list.clear();
-        list.extend(self.frequent.iter().take(MAX_ENTRIES).map(|it| it.1));
+        list.extend(
+            self.frequent
+                .iter()
+                .take(MAX_ENTRIES)
+                .map(|(_, word)| *word),
+        );
     }
 }
 

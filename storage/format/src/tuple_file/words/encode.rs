@@ -110,7 +110,12 @@ impl Tables {
         // Every word is written to both buffers, and the next one overwrites what is not needed.
         let mut seconds = 0usize;
         let mut literals = 0usize;
-        for [place, index] in self.rare.iter().take(rare).map(|it| it.map(usize::from)) {
+        for [place, index] in self
+            .rare
+            .iter()
+            .take(rare)
+            .map(|pair| pair.map(usize::from))
+        {
             let (Some(word), Some(first)) = (words.get(place), firsts.get_mut(place)) else {
                 continue;
             };

@@ -114,7 +114,10 @@ impl<'a> Splitter<'a> {
             if let Some(chunk) = starts.get_mut(at / CHUNK) {
                 *chunk |= 1 << (at % CHUNK);
             }
-            let length = self.lengths.next().map_or(usize::MAX, |it| *it as usize);
+            let length = self
+                .lengths
+                .next()
+                .map_or(usize::MAX, |length| *length as usize);
             self.field_start = self.field_start.saturating_add(length);
         }
         starts
@@ -182,14 +185,16 @@ impl<'a> Splitter<'a> {
         let mut end = 0usize;
         for length in self.word_lengths.into_iter().take(count) {
             end = end.wrapping_add(length.into());
-            let is_marked = tile.get(end.wrapping_sub(1)).is_some_and(|it| *it >= MARK);
+            let is_marked = tile
+                .get(end.wrapping_sub(1))
+                .is_some_and(|byte| *byte >= MARK);
             if is_marked && usize::from(length) == LENGTH {
                 lengths.extend([length.wrapping_sub(1), 1])
             } else {
                 lengths.push(length)
             }
         }
-        (self.word_lengths.iter_mut().zip(&lengths)).for_each(|it| *it.0 = *it.1);
+        (self.word_lengths.iter_mut().zip(&lengths)).for_each(|(to, from)| *to = *from);
         lengths.len()
     }
 }
