@@ -41,7 +41,11 @@ impl SpecCache {
             .collect();
         let source = job.spec().source().and_then(|name| ledger.source(name));
         let members = source.map_or(&[][..], |source| &source.members);
-        let data_keys = Vec::from_iter(job.spec().chain_keys().map(|key| key.sealed.clone()));
+        let data_keys: Vec<_> = job
+            .spec()
+            .chain_keys()
+            .map(|key| key.sealed.clone())
+            .collect();
         let seals = (key.id(), job.spec().access().sealed.clone(), data_keys);
         let mut specs = self.0.lock();
         if let Some((spec, (connections, reached, sealed))) = specs.get(&job.id())

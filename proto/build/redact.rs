@@ -56,7 +56,7 @@ pub(crate) fn configure(
         let path = format!(".{}", message.full_name());
         builder = builder.skip_debug([&path]);
         // That also turns it off for the message's oneofs.
-        for oneof in BTreeSet::from_iter(shown.iter().filter_map(oneof_of)) {
+        for oneof in shown.iter().filter_map(oneof_of).collect::<BTreeSet<_>>() {
             builder = builder.enum_attribute(format!("{path}.{oneof}"), "#[derive(Debug)]");
         }
     }

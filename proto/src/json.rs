@@ -47,7 +47,7 @@ pub(crate) fn sorted<'a, V: Serialize + 'a, S: Serializer>(
     map: impl IntoIterator<Item = (&'a String, &'a V)>,
     out: S,
 ) -> Written<S> {
-    BTreeMap::from_iter(map).serialize(out)
+    map.into_iter().collect::<BTreeMap<_, _>>().serialize(out)
 }
 
 pub(crate) fn or_default<S: Serializer>(target: &Option<v1::Target>, out: S) -> Written<S> {

@@ -155,7 +155,10 @@ impl Operator {
             name: "recovery_point".to_owned(),
             values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
         };
-        let mut given = Vec::from_iter(follows.then_some(recovery_point));
+        let mut given = Vec::new();
+        if follows {
+            given.push(recovery_point);
+        }
         if is_log && layer == Layer::Full(true) && number.is_multiple_of(3) {
             given.push(v1::JobOption {
                 name: "exclude_tables".to_owned(),

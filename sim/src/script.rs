@@ -269,7 +269,7 @@ impl Script {
                 let copies = COPIES
                     .into_iter()
                     .filter(|(first, _)| collections.contains(first));
-                collections.extend(Vec::from_iter(copies.map(|(_, copy)| copy)));
+                collections.extend(copies.map(|(_, copy)| copy).collect::<Vec<_>>());
             }
             request.roles.push(role("admin", source));
             let further =

@@ -143,7 +143,7 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     server.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
     register_servers(&cluster, "shop", &[("main", &server, 0)]).await;
     let command = |line: &str| {
-        let output = cluster.command(&Vec::from_iter(line.split(' ')));
+        let output = cluster.command(&line.split(' ').collect::<Vec<_>>());
         output.assert_ok();
         output
     };
@@ -244,11 +244,10 @@ fn a_pin_outweighs_every_rule_and_the_calendar_can_shed() {
         run(&backup_line(&dsn, &collection, &state, options)).assert_ok();
     }
     let names = || {
-        Vec::from_iter(
-            list_chains(&collection)
-                .iter()
-                .map(|chain| chain["subdir"].as_str().expect("a name").to_owned()),
-        )
+        list_chains(&collection)
+            .iter()
+            .map(|chain| chain["subdir"].as_str().expect("a name").to_owned())
+            .collect::<Vec<_>>()
     };
     let backups = |command: &str, more: &[&str]| -> Output {
         run(&[&["backups", command, &collection, "--local"], more].concat())

@@ -60,7 +60,11 @@ impl Backup {
 
     fn run(&self, command: &str, more: &[&str], input: &str) -> Output {
         run_with(
-            &Vec::from_iter(self.line(command, more).iter().map(String::as_str)),
+            &self
+                .line(command, more)
+                .iter()
+                .map(String::as_str)
+                .collect::<Vec<_>>(),
             input,
         )
     }

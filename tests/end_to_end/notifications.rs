@@ -35,7 +35,12 @@ async fn command(cluster: &Cluster, code: i32, arguments: &[&str]) -> String {
 /// Runs `holdfast notify add --replace` with the words of `line`.
 async fn add_channel(cluster: &Cluster, line: &str) {
     let words = ["notify", "add", "--replace"].into_iter();
-    command(cluster, 0, &Vec::from_iter(words.chain(line.split(' ')))).await;
+    command(
+        cluster,
+        0,
+        &words.chain(line.split(' ')).collect::<Vec<_>>(),
+    )
+    .await;
 }
 
 /// Waits until exactly these channels have yet to get the only notification.
@@ -87,7 +92,7 @@ fn assert_told_once(hook: &Webhook, key: &str) {
     let mut accepted = hook.accepted();
     // A message is repeated if the leader changes just after the receiver has accepted it.
     accepted.dedup_by_key(|body| (body["type"].clone(), body["data"]["id"].clone()));
-    let types = Vec::from_iter(accepted.iter().map(|body| body["type"].clone()));
+    let types: Vec<_> = accepted.iter().map(|body| body["type"].clone()).collect();
     assert_eq!(types, ["notification.firing", "notification.resolved"]);
     let firing = &accepted[0]["data"];
     let resolved = &accepted[1]["data"];
@@ -154,8 +159,9 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
     assert!(labels["alertname"] == "HoldfastFailed" && labels["key"] == key.as_str());
     eventually("the message is retried under the same id", || async {
         let firing = dead.requests().into_iter();
-        let firing =
-            Vec::from_iter(firing.filter(|request| request.body["type"] == "notification.firing"));
+        let firing: Vec<_> = firing
+            .filter(|request| request.body["type"] == "notification.firing")
+            .collect();
         (firing.len() > 1).then(|| assert_eq!(firing[0].id, firing[1].id))
     })
     .await;
@@ -215,8 +221,11 @@ async fn a_failed_schedule_fires_once_and_resolves_once_across_a_change_of_leade
     assert_told_once(&hook, &key);
     assert_told_once(&dead, &key);
     assert_eq!(elsewhere.requests().len(), 0);
-    let field =
-        |all: Vec<Value>, name| Vec::from_iter(all.iter().map(|body| body[name].to_string()));
+    let field = |all: Vec<Value>, name| {
+        all.iter()
+            .map(|body| body[name].to_string())
+            .collect::<Vec<_>>()
+    };
     for mut texts in [
         field(mail.mails(), "subject"),
         field(chat.accepted(), "text"),

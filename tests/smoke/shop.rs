@@ -61,7 +61,7 @@ impl ShopCollection {
 
     pub(crate) fn back_up(&self, options: &[&str]) {
         let line = self.backup_line(options);
-        run(&Vec::from_iter(line.iter().map(String::as_str))).assert_ok();
+        run(&line.iter().map(String::as_str).collect::<Vec<_>>()).assert_ok();
     }
 
     /// Starts a follower, and waits for its first segment.
@@ -92,8 +92,9 @@ impl ShopCollection {
 pub(crate) fn list_chains(collection: &str) -> Vec<String> {
     let listed = run(&["backups", "list", collection, "--local", "--json"]).json();
     let chains = listed["chains"].as_array().into_iter().flatten();
-    let mut names =
-        Vec::from_iter(chains.filter_map(|chain| chain["subdir"].as_str().map(String::from)));
+    let mut names: Vec<_> = chains
+        .filter_map(|chain| chain["subdir"].as_str().map(String::from))
+        .collect();
     names.sort();
     names
 }

@@ -105,7 +105,11 @@ impl ShopServer {
                 .into_iter()
                 .map(|segment| (segment.database, segment.id));
             let later = own.chain(packed).filter(|(_, id)| id.until > now);
-            BTreeSet::from_iter(later.map(|(database, _)| database)).len() >= databases
+            later
+                .map(|(database, _)| database)
+                .collect::<BTreeSet<_>>()
+                .len()
+                >= databases
         };
         eventually("the log reaches the present", || async {
             reach().then_some(())

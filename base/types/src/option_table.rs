@@ -338,7 +338,7 @@ impl JobOption {
 
     /// Moves its values out of `options`. There are none if it has its default.
     fn take(&self, options: &mut JobOptions) -> Vec<String> {
-        Vec::from_iter(match self.field {
+        let value = match self.field {
             Field::Switch(field) => field(options).then(|| self.switched()),
             Field::Globals(scope) => (options.globals == scope).then(|| self.switched()),
             Field::Patterns(field) => return std::mem::take(field(options)),
@@ -351,7 +351,8 @@ impl JobOption {
             Field::Alert => options.alert_rows.map(|rule| rule.to_string()),
             Field::Condition => Some(std::mem::take(&mut options.condition))
                 .filter(|condition| !condition.is_empty()),
-        })
+        };
+        value.into_iter().collect()
     }
 
     fn set(&self, options: &mut JobOptions, values: &[String]) -> Result<(), Fault> {

@@ -150,12 +150,11 @@ impl fmt::Display for Destination {
             write!(f, ":{port}")?;
         }
         if let Protocol::Mail(account) = &self.protocol {
-            let to = Vec::from_iter(
-                account
-                    .to
-                    .iter()
-                    .map(|recipient| recipient.email.to_string()),
-            );
+            let to: Vec<_> = account
+                .to
+                .iter()
+                .map(|recipient| recipient.email.to_string())
+                .collect();
             write!(f, " to {}", to.join(", "))?;
         }
         Ok(())

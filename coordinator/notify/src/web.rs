@@ -111,7 +111,7 @@ pub(crate) fn alerts(messages: &[Message], now: Timestamp) -> Payload {
             "endsAt": message.resolved().unwrap_or(now.plus(lifetime)).to_string(),
         })
     };
-    Value::from_iter(messages.iter().map(alert)).into()
+    messages.iter().map(alert).collect::<Value>().into()
 }
 
 /// Converts `chain_ended` to `HoldfastChainEnded`.
@@ -266,7 +266,7 @@ mod tests {
         let summary = "<!channel> & <https://e.example|here>\n```@all";
         let payload = body(&slack(&sample(Status::Firing, summary)));
         let text = payload["text"].as_str().expect("a text");
-        let lines = Vec::from_iter(text.lines());
+        let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines[0], "[Holdfast] WARNING: chain ended (source shop)");
         let escaped = r"&lt;!channel&gt; &amp; &lt;https://e.example|here&gt;\n'";
         assert!(lines[2].starts_with(escaped), "{text}");

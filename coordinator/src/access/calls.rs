@@ -323,7 +323,9 @@ impl ControlApi for Guard {
         if !rights.is_admin() {
             let stores = self.core().replica.read(|ledger| {
                 let stores = ledger.allowed_stores().cloned();
-                Vec::from_iter(stores.filter(|store| rights.sees_scope(store.source.as_ref())))
+                stores
+                    .filter(|store| rights.sees_scope(store.source.as_ref()))
+                    .collect::<Vec<_>>()
             });
             let is_allowed = |name: &str| {
                 stores
@@ -540,7 +542,9 @@ impl ControlApi for Guard {
             .roles
             .iter()
             .map(|role| format!("{}@{}", role.role, role.source));
-        let roles = Vec::from_iter(roles.map(|role| role.trim_end_matches('@').to_owned()));
+        let roles: Vec<_> = roles
+            .map(|role| role.trim_end_matches('@').to_owned())
+            .collect();
         let rule = Rule::change("CreateToken", ClusterAdmin).with("name", &request.name);
         let rule = rule.with("roles", roles.join(","));
         self.run(rule, self.inner.create_token(request)).await

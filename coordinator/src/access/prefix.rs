@@ -156,7 +156,9 @@ pub(super) fn check(
         let stores = prefixes
             .iter()
             .map(|prefix| Collection::to_read(core, prefix, &[]));
-        Vec::from_iter(stores.filter_map(|store| ComparableUri::read(&store.ok()?.to_string())))
+        stores
+            .filter_map(|store| ComparableUri::read(&store.ok()?.to_string()))
+            .collect::<Vec<_>>()
     });
     for uri in uris {
         let place = ComparableUri::read(uri);

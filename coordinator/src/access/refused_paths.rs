@@ -40,7 +40,7 @@ pub(super) async fn list(core: &Core) -> Vec<v1::RefusedPath> {
             node,
             flag: named_path.usage.flag().to_owned(),
         });
-        Vec::from_iter(views)
+        views.collect::<Vec<_>>()
     });
     checking.await
 }

@@ -33,7 +33,11 @@ pub(super) fn showing(rule: Rule, request: &v1::ShowBackupRequest) -> Rule {
 
 /// Addresses stay out of the audit log: one may hold a password by mistake.
 pub(super) fn of_source(action: &'static str, request: &v1::RegisterSourceRequest) -> Rule {
-    let members = Vec::from_iter(request.members.iter().map(|member| member.name.as_str()));
+    let members: Vec<_> = request
+        .members
+        .iter()
+        .map(|member| member.name.as_str())
+        .collect();
     let rule = Rule::change(action, ClusterAdmin).about(&request.name);
     rule.with("members", members.join(","))
 }

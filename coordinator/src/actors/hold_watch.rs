@@ -148,7 +148,9 @@ fn useless_holds(ledger: &Ledger) -> Vec<HoldId> {
     let unchained = ledger
         .schedules()
         .filter(|schedule| schedule.keeps_no_hold());
-    let unchained = BTreeSet::from_iter(unchained.map(|schedule| &schedule.template.collection));
+    let unchained: BTreeSet<_> = unchained
+        .map(|schedule| &schedule.template.collection)
+        .collect();
     held.filter(|hold| {
         ledger.job(hold.job).is_some_and(has_failed) || is_replaced(ledger, hold, &unchained)
     })
@@ -188,7 +190,9 @@ fn list_unchained_sources(ledger: &Ledger) -> BTreeSet<&SourceName> {
     let unchained = ledger
         .schedules()
         .filter(|schedule| schedule.keeps_no_hold());
-    let mut sources = BTreeSet::from_iter(unchained.map(|schedule| &schedule.template.source));
+    let mut sources: BTreeSet<_> = unchained
+        .map(|schedule| &schedule.template.source)
+        .collect();
     for chained in ledger
         .schedules()
         .filter(|schedule| !schedule.keeps_no_hold())

@@ -19,11 +19,10 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             tokio::time::sleep(INTERVAL).await;
             let action = core.replica.read(|ledger| {
                 let sample = sample_trends(ledger, &core.config.cluster_key, core.env.clock.now());
-                let days = Vec::from_iter(
-                    sample
-                        .into_values()
-                        .filter(|day| is_news(ledger.trend(&day.source).next_back(), day)),
-                );
+                let days: Vec<_> = sample
+                    .into_values()
+                    .filter(|day| is_news(ledger.trend(&day.source).next_back(), day))
+                    .collect();
                 (!days.is_empty()).then_some(Action::RecordTrends { days })
             });
             if let Some(action) = action.filter(|action| core.replica.decodes(action.level()))

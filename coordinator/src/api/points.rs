@@ -219,7 +219,7 @@ impl FollowedChain {
         let problems: BTreeSet<String> = logs.iter().flat_map(WatchedLog::list_losses).collect();
         Ok(CreatedPoint {
             point: view(name, time, &self.collection, &self.full),
-            problems: Vec::from_iter(problems),
+            problems: problems.into_iter().collect(),
         })
     }
 

@@ -98,7 +98,7 @@ fn view_comparisons(ledger: &Ledger, newest: &LayerRecord) -> Vec<v1::DatabaseCo
     let start = chain.first().map(|full| full.end.wall);
     let layers = catalogue.of_collection(&newest.collection);
     let of_source = layers.filter(|layer| layer.source == newest.source);
-    let mut differed = Vec::from_iter(of_source.flat_map(|layer| &layer.comparisons));
+    let mut differed: Vec<_> = of_source.flat_map(|layer| &layer.comparisons).collect();
     differed
         .retain(|comparison| comparison.differed_at.is_some() && comparison.differed_at >= start);
     let show = |time: Option<Timestamp>| time.map_or_else(String::new, |time| time.to_string());

@@ -98,5 +98,10 @@ pub(super) fn describe_standby(standby: &v1::Standby) -> Option<String> {
         ("not ready for a promotion:", &status.blocker),
     ];
     let known = parts.iter().filter(|(_, text)| !text.is_empty());
-    Some(Vec::from_iter(known.map(|(label, text)| format!("{label} {text}"))).join("; "))
+    Some(
+        known
+            .map(|(label, text)| format!("{label} {text}"))
+            .collect::<Vec<_>>()
+            .join("; "),
+    )
 }

@@ -40,12 +40,11 @@ pub(crate) fn sample_trends(
             },
         ))
     };
-    let mut days = BTreeMap::from_iter(
-        protection::sources(ledger, key, now)
-            .sources
-            .into_iter()
-            .filter_map(begin),
-    );
+    let mut days: BTreeMap<_, _> = protection::sources(ledger, key, now)
+        .sources
+        .into_iter()
+        .filter_map(begin)
+        .collect();
     for job in ledger
         .jobs()
         .filter(|job| job.state() == JobState::Succeeded)
@@ -88,11 +87,10 @@ pub(super) async fn list(
         let today =
             sample_trends(ledger, &core.config.cluster_key, core.env.clock.now()).remove(&source);
         (
-            BTreeMap::from_iter(
-                ledger
-                    .trend(&source)
-                    .map(|trend| (trend.day, trend.clone())),
-            ),
+            ledger
+                .trend(&source)
+                .map(|trend| (trend.day, trend.clone()))
+                .collect::<BTreeMap<_, _>>(),
             today,
         )
     });

@@ -133,7 +133,7 @@ impl<'a> ChainSearch<'a> {
             store,
             summaries,
             remaining,
-            failures: Vec::from_iter(unread),
+            failures: unread.into_iter().collect(),
             has_opened: false,
             needs_earlier: false,
             members: BTreeSet::new(),
@@ -177,7 +177,7 @@ impl<'a> ChainSearch<'a> {
     ) -> Result<Vec<ChainMember>, Fault> {
         let following = (self.summaries.iter()).filter(|chain| member.start < chain.start.wall);
         let mut found = Vec::new();
-        for chain in Vec::from_iter(following.take(count).cloned()) {
+        for chain in following.take(count).cloned().collect::<Vec<_>>() {
             match Box::pin(self.open(&chain)).await {
                 Ok(members) => found.extend(
                     members
@@ -261,11 +261,10 @@ impl<'a> ChainSearch<'a> {
 
     /// Remembers a member's names, and returns whether the request is about it.
     fn note_member(&mut self, member: &ManifestMember) -> bool {
-        let databases = BTreeSet::from_iter(
-            member
-                .databases()
-                .map(|relation| relation.name.database.clone()),
-        );
+        let databases: BTreeSet<_> = member
+            .databases()
+            .map(|relation| relation.name.database.clone())
+            .collect();
         let has_database = self
             .request
             .scope

@@ -22,7 +22,7 @@ pub(crate) struct FoundTransactions {
 pub(crate) async fn find_transactions(
     search: &mut ChainSearch<'_>,
 ) -> Result<FoundTransactions, Fault> {
-    let mut missing = BTreeSet::from_iter(search.request.transactions.iter().copied());
+    let mut missing: BTreeSet<_> = search.request.transactions.iter().copied().collect();
     let mut filter = search.request.filter();
     filter.scope.tables.clear();
     filter.limit = u32::try_from(missing.len()).unwrap_or(u32::MAX);
@@ -93,7 +93,11 @@ fn describe_missing(
             "it has kept no changes: those need a recovery point, or revision history".to_owned()
         }
     });
-    let ids = Vec::from_iter(missing.iter().take(MAX_NAMED).map(ToString::to_string));
+    let ids: Vec<_> = missing
+        .iter()
+        .take(MAX_NAMED)
+        .map(ToString::to_string)
+        .collect();
     Fault::not_found(format!(
         "the collection has no transaction {} that changed rows or definitions; {}",
         ids.join(" or "),

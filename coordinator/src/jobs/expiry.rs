@@ -158,7 +158,7 @@ async fn carry_out(
                 .iter()
                 .zip(&decisions)
                 .filter(|(_, decision)| is_wanted(decision));
-            Vec::from_iter(chosen.map(|(chain, _)| chain.facts.full.clone()))
+            chosen.map(|(chain, _)| chain.facts.full.clone()).collect()
         };
         let chains = those(Decision::needs_job);
         let shed = those(Decision::sheds);
@@ -208,7 +208,7 @@ async fn decide_on(
     } else if named.facts.lineage.is_none() {
         Decision::IsLast(KeepReason::Unknown)
     } else {
-        let others = Vec::from_iter(chains.iter());
+        let others: Vec<_> = chains.iter().collect();
         let reason = Prover::new(core)
             .find_reason_to_keep(&named, &others)
             .await?;

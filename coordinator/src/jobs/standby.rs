@@ -67,11 +67,10 @@ impl<'a> StandbyJob<'a> {
     /// Whether another job writes the same standby.
     fn has_standby_of(&self, other: &RestoreSpec) -> bool {
         let members = |spec: &RestoreSpec| {
-            Vec::from_iter(
-                spec.members
-                    .iter()
-                    .map(|restored| restored.member.name.clone()),
-            )
+            spec.members
+                .iter()
+                .map(|restored| restored.member.name.clone())
+                .collect::<Vec<_>>()
         };
         self.spec.source == other.source
             && self.database() == find_name(other)
@@ -289,12 +288,11 @@ async fn resolve_near(
             store.summaries(),
         )
         .await?;
-    let ends = BTreeSet::from_iter(
-        chains
-            .iter()
-            .flat_map(|chain| &chain.layers)
-            .map(|(_, end)| *end),
-    );
+    let ends: BTreeSet<_> = chains
+        .iter()
+        .flat_map(|chain| &chain.layers)
+        .map(|(_, end)| *end)
+        .collect();
     let passed = ends.iter().filter(|end| end.wall <= time).count();
     for end in ends.into_iter().skip(passed.saturating_sub(1)) {
         resolved = resolve_as_of(core, request, AsOf::Exact(end).to_string()).await;

@@ -151,7 +151,10 @@ fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
     scope.database = listed
         .first()
         .map(|transaction| transaction.database.clone());
-    match Vec::from_iter(summaries().filter_map(|summary| summary.commit)) {
+    match summaries()
+        .filter_map(|summary| summary.commit)
+        .collect::<Vec<_>>()
+    {
         commits if commits.len() == 1 => undo.commit = Some(commits[0]),
         commits => {
             undo.part = UndoPart::Transactions(TransactionChoice {
@@ -170,8 +173,11 @@ async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, F
     let mut chains = Vec::new();
     while let Some(mut members) = search.next_chain().await? {
         if members.len() > 1 {
-            let names =
-                Vec::from_iter(members.iter().map(|member| member.name().as_str())).join(", ");
+            let names = members
+                .iter()
+                .map(|member| member.name().as_str())
+                .collect::<Vec<_>>()
+                .join(", ");
             return Err(
                 Fault::invalid(format!("the backup has several members: {names}"))
                     .hint("name one of them"),

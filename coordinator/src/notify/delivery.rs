@@ -187,19 +187,22 @@ impl Pacing {
             return (now >= self.repeat_at).then(|| delivery(None, Vec::new()));
         }
         if channel.definition.kind == ChannelKind::Alertmanager && now >= self.repeat_at {
-            let unsent =
-                BTreeSet::from_iter(channel.queue.iter().map(|queued| queued.notification));
+            let unsent: BTreeSet<_> = channel
+                .queue
+                .iter()
+                .map(|queued| queued.notification)
+                .collect();
             let firing = (ledger.open_notifications()).filter(|notification| {
                 channel.definition.covers(notification) && !unsent.contains(&notification.id)
             });
-            let mut messages =
-                Vec::from_iter(firing.map(|notification| message(Status::Firing, notification)));
+            let mut messages: Vec<_> = firing
+                .map(|notification| message(Status::Firing, notification))
+                .collect();
             // An alert that fires again has the same labels, and must not be resolved by a repeat.
-            let open = BTreeSet::from_iter(
-                ledger
-                    .open_notifications()
-                    .map(|notification| &notification.key),
-            );
+            let open: BTreeSet<_> = ledger
+                .open_notifications()
+                .map(|notification| &notification.key)
+                .collect();
             (self.resolved).retain(|(until, message)| {
                 now < *until && !open.contains(&message.notification.key)
             });
@@ -216,7 +219,7 @@ impl Pacing {
             keys.insert(&notification.key)
                 .then_some((*queued, notification))
         });
-        let ready = Vec::from_iter(ready);
+        let ready: Vec<_> = ready.collect();
         let (queued, notification) = ready[self.rejections.checked_rem(ready.len())?];
         let status = if queued.resolved {
             Status::Resolved
@@ -340,7 +343,7 @@ mod tests {
             !messages.is_empty()
         });
         let expected = [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 811, 1111];
-        assert_eq!(Vec::from_iter(attempts), expected);
+        assert_eq!(attempts.collect::<Vec<_>>(), expected);
     }
 
     #[test]
@@ -363,10 +366,10 @@ mod tests {
     fn alertmanager_gets_an_alert_again_while_it_fires_and_for_a_while_afterwards() {
         let mut fixture = Fixture::new(ChannelKind::Alertmanager, &["a"]);
         let attempts = (0..150).filter(|&second| !fixture.attempt(second, None).is_empty());
-        assert_eq!(Vec::from_iter(attempts), [0, 60, 120]);
+        assert_eq!(attempts.collect::<Vec<_>>(), [0, 60, 120]);
         fixture.resolve(1);
         let resolved =
             (150..1000).filter(|&second| fixture.attempt(second, None) == [(1, Status::Resolved)]);
-        assert_eq!(Vec::from_iter(resolved), [150, 180, 240, 300, 360, 420]);
+        assert_eq!(resolved.collect::<Vec<_>>(), [150, 180, 240, 300, 360, 420]);
     }
 }

@@ -87,10 +87,12 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
     let worse = alerts
         .iter()
         .filter(|alert| alert.problem.level == Level::Critical && is_warning(&alert.key));
-    let worse = Vec::from_iter(worse.map(|alert| Alert {
-        key: format!("{}{CRITICAL}", alert.key),
-        ..alert.clone()
-    }));
+    let worse: Vec<_> = worse
+        .map(|alert| Alert {
+            key: format!("{}{CRITICAL}", alert.key),
+            ..alert.clone()
+        })
+        .collect();
     alerts.extend(worse);
     // Health shows no failure while the next run is under way, but only a success ends one.
     let failing: Vec<String> = core.replica.read(|ledger| {
@@ -99,7 +101,11 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
             .filter(|schedule| schedule.failures_in_a_row > 0);
         (failing.map(|schedule| Event::Failed.schedule_key(schedule.id.0))).collect()
     });
-    let current = BTreeSet::from_iter(alerts.iter().map(|alert| &alert.key).chain(&failing));
+    let current: BTreeSet<_> = alerts
+        .iter()
+        .map(|alert| &alert.key)
+        .chain(&failing)
+        .collect();
     let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter()).partition(|notification| {
         current.contains(&notification.key)
             || health.may_persist(
@@ -108,14 +114,17 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
             )
     });
     let capacity = MAX_OPEN_NOTIFICATIONS.saturating_sub(lasting.len());
-    let mut keys = BTreeSet::from_iter(lasting.iter().map(|notification| &notification.key));
+    let mut keys: BTreeSet<_> = lasting
+        .iter()
+        .map(|notification| &notification.key)
+        .collect();
     let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));
     let new = new.filter(|alert| {
         let lag = now.since(alert.problem.since.unwrap_or(now));
         !awaits_report(alert.event, lag.into(), term_age)
     });
     let new = new.take(capacity.min(MAX_OPENED));
-    let opened = Vec::from_iter(new.map(|alert| notification(core, alert, now)));
+    let opened: Vec<_> = new.map(|alert| notification(core, alert, now)).collect();
     if opened.is_empty() && ended.is_empty() {
         return Ok(());
     }

@@ -229,10 +229,12 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
         }
         let lines = lines.lock();
         let changes = lines.iter().filter(|line| line.contains("SetSetting"));
-        let changes = Vec::from_iter(changes.map(|line| {
-            let entry: serde_json::Value = serde_json::from_str(line).expect("JSON");
-            format!("{} {}", entry["user"], entry["detail"])
-        }));
+        let changes: Vec<_> = changes
+            .map(|line| {
+                let entry: serde_json::Value = serde_json::from_str(line).expect("JSON");
+                format!("{} {}", entry["user"], entry["detail"])
+            })
+            .collect();
         let expected = [r#""root" "set=max_jobs:7""#, r#""root" "set=max_jobs:8""#];
         assert_eq!(changes, expected);
     });
@@ -488,7 +490,7 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
             .await
             .into_iter()
             .map(|entry| entry.result);
-        assert_eq!(Vec::from_iter(results), ["failed", "ok"]);
+        assert_eq!(results.collect::<Vec<_>>(), ["failed", "ok"]);
 
         let mut request = v1::ListAuditRequest::default();
         let mut paged = Vec::new();
@@ -527,7 +529,11 @@ fn the_leader_knows_the_caller_and_a_cut_off_coordinator_trusts_no_token() {
                 .iter()
                 .all(|coordinator| !coordinator.unknown)
         );
-        let seen = Vec::from_iter(status.anonymous_clients.iter().map(|client| client.node));
+        let seen: Vec<_> = status
+            .anonymous_clients
+            .iter()
+            .map(|client| client.node)
+            .collect();
         assert_eq!((status.coordinators.len(), seen), (3, vec![follower]));
 
         let shop = client(

@@ -224,7 +224,7 @@ fn descriptions_are_listed_and_outlive_a_compaction() {
         let backups = chain.backups.iter();
         let texts = backups.map(|backup| backup.options.get("description").map(String::as_str));
         assert_eq!(
-            Vec::from_iter(texts),
+            texts.collect::<Vec<_>>(),
             [Some("first"), None, None, Some("last")]
         );
     });

@@ -454,7 +454,7 @@ fn health_looks_at_more_unfinished_jobs_than_a_plain_list_has() {
         }
         let health = Health::ask(&scene.api, v1::ListJobsRequest::default()).await;
         let jobs = health.expect("an answer").jobs.expect("a list");
-        let oldest_first = Vec::from_iter(jobs.iter().rev().map(|job| job.id));
+        let oldest_first: Vec<_> = jobs.iter().rev().map(|job| job.id).collect();
         assert_eq!(oldest_first, submitted);
     });
 }

@@ -35,7 +35,9 @@ fn promtool(arguments: &[&str]) {
 /// Builds the check that a query returns the value 1 for exactly these sets of labels.
 fn returns(query: &str, labels: impl IntoIterator<Item = String>) -> Value {
     let samples = labels.into_iter();
-    let samples = Vec::from_iter(samples.map(|labels| json!({ "labels": labels, "value": 1 })));
+    let samples: Vec<_> = samples
+        .map(|labels| json!({ "labels": labels, "value": 1 }))
+        .collect();
     json!({ "expr": query, "eval_time": "3d", "exp_samples": samples })
 }
 
@@ -51,7 +53,7 @@ fn evaluate(page: &str, checks: &[Value]) {
         "evaluation_interval": "5m",
         "tests": [{
             "interval": "5m",
-            "input_series": Vec::from_iter(series),
+            "input_series": series.collect::<Vec<_>>(),
             "promql_expr_test": checks,
         }],
     });
@@ -187,11 +189,13 @@ fn every_query_of_the_dashboard_returns_data() {
     let targets = panels
         .filter_map(|panel| panel["targets"].as_array())
         .flatten();
-    let checks = Vec::from_iter(targets.map(|target| {
-        let query = target["expr"].as_str().expect("a query");
-        let query = query.replace("$job", ".*").replace("$source", "bank");
-        returns(&format!("group({query})"), ["{}".to_owned()])
-    }));
+    let checks: Vec<_> = targets
+        .map(|target| {
+            let query = target["expr"].as_str().expect("a query");
+            let query = query.replace("$job", ".*").replace("$source", "bank");
+            returns(&format!("group({query})"), ["{}".to_owned()])
+        })
+        .collect();
     assert!(checks.len() > 10, "{checks:?}");
     evaluate(&page(false), &checks);
 }

@@ -178,9 +178,9 @@ impl NotifyState {
 
         // Go by the end of a problem: working channels still need the one that has just ended.
         let all = self.notifications.values();
-        let resolved = BTreeSet::from_iter(
-            all.filter_map(|notification| Some((notification.resolved?, notification.id))),
-        );
+        let resolved: BTreeSet<_> = all
+            .filter_map(|notification| Some((notification.resolved?, notification.id)))
+            .collect();
         let excess = resolved.iter().rev().skip(MAX_RESOLVED_NOTIFICATIONS);
         let excess: BTreeSet<u64> = excess.map(|(_, id)| *id).collect();
         self.notifications.retain(|id, _| !excess.contains(id));

@@ -72,7 +72,7 @@ impl Ledger {
             Tag::Trends,
             self.trends.values().flat_map(|days| days.values()),
         )?;
-        let acknowledgements = Vec::from_iter(self.acknowledgements());
+        let acknowledgements: Vec<_> = self.acknowledgements().collect();
         sections.records(Tag::Acknowledgements, acknowledgements.iter())?;
         for job in self.jobs.values() {
             sections.job(job)?;

@@ -169,7 +169,11 @@ fn rights_end_with_their_user_and_their_source() {
 
     world.done(Action::DropUser { user: ann() });
     assert_eq!(world.ledger.grants_of(&ann()), None);
-    let names = Vec::from_iter(world.ledger.tokens().map(|token| token.name.as_str()));
+    let names: Vec<_> = world
+        .ledger
+        .tokens()
+        .map(|token| token.name.as_str())
+        .collect();
     assert_eq!(names, ["ci"]);
 }
 
@@ -214,7 +218,11 @@ fn a_command_carries_its_owner_and_its_audit_entry() {
         *request = Some(RequestKey::of_run(ScheduleId(7), due));
     }
     world.apply(run);
-    let owners = Vec::from_iter(world.ledger.jobs().map(|job| job.owner().to_string()));
+    let owners: Vec<_> = world
+        .ledger
+        .jobs()
+        .map(|job| job.owner().to_string())
+        .collect();
     assert_eq!(owners, ["ann", "ann"]);
 }
 
@@ -227,7 +235,7 @@ fn refused_attempts_displace_no_change() {
     let stranger = entry(Principal::Anonymous, AuditResult::Unauthenticated);
     let kept = AuditResult::Unauthenticated.kept();
     world.done(record(vec![stranger; 2 * kept], ""));
-    let ids = Vec::from_iter(world.ledger.audit().map(|entry| entry.id));
+    let ids: Vec<_> = world.ledger.audit().map(|entry| entry.id).collect();
     assert_eq!((ids.len(), ids[0]), (kept + 1, 2 * kept as u64 + 1));
     assert!(ids.is_sorted_by(|newer, older| newer > older));
     let oldest = world.ledger.audit().last().expect("an entry");

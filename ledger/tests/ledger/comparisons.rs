@@ -30,7 +30,7 @@ fn back_up(world: &mut World, spec: BackupSpec, second: u64, has_mended: bool) -
         lacks: BTreeSet::new(),
         comparison: Comparison {
             equal_at: Some(time),
-            mismatches: Vec::from_iter(has_mended.then_some(mismatch)),
+            mismatches: has_mended.then_some(mismatch).into_iter().collect(),
         },
     };
     let path = spec.path.clone();
@@ -110,6 +110,6 @@ fn nothing_is_recorded_while_an_older_coordinator_runs() {
 fn the_key_of_the_next_full_is_forgotten_with_the_job() {
     let world = build_chain(3).0;
     let keys = world.ledger.jobs().flat_map(|job| job.spec().chain_keys());
-    let lengths = Vec::from_iter(keys.map(|key| key.sealed.as_bytes().len()));
+    let lengths: Vec<_> = keys.map(|key| key.sealed.as_bytes().len()).collect();
     assert_eq!(lengths, [0]);
 }

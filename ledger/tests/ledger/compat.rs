@@ -160,7 +160,10 @@ fn version_2_is_read_and_written_as_ever() {
     pin_tagged("basic", &commands());
     pin_tagged("keep", &later_commands());
     let log = crate::findings::half_done().0.log.into_iter();
-    pin_tagged("findings", &Vec::from_iter(log.map(|(_, command)| command)));
+    pin_tagged(
+        "findings",
+        &log.map(|(_, command)| command).collect::<Vec<_>>(),
+    );
     // The state's level stays 0 in most of these: the content alone decides the snapshot's version.
     for (name, commands, snapshot_version) in [
         ("options", commands_with_options(), 2),

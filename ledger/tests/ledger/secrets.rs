@@ -153,7 +153,14 @@ fn a_secret_that_changed_meanwhile_stays() {
 fn a_job_shows_the_bounds_of_plans_and_checkpoints() {
     let mut world = World::new();
     let job = world.started_backup();
-    let bounds = |world: &World| Vec::from_iter(world.ledger.job(job).expect("a job").bounds());
+    let bounds = |world: &World| {
+        world
+            .ledger
+            .job(job)
+            .expect("a job")
+            .bounds()
+            .collect::<Vec<_>>()
+    };
     assert_eq!(bounds(&world), []);
     let mut plans = world.lease_all(job);
     world.accepted(&plans.remove(0), crate::world::plan_of(1));

@@ -40,7 +40,10 @@ fn a_day_keeps_its_last_size_and_its_longest_times_for_a_quarter() {
         world.done(record(day, 9));
         world.done(record(day, 5));
     }
-    let days = Vec::from_iter(world.ledger.trend(&"app".parse().expect("a name")));
+    let days: Vec<_> = world
+        .ledger
+        .trend(&"app".parse().expect("a name"))
+        .collect();
     assert_eq!(days.len(), TREND_DAYS);
     assert_eq!(
         (days[0].day.as_millis(), days[0].stored, days[0].full),

@@ -75,6 +75,6 @@ pub(crate) fn commands() -> Vec<Command> {
 fn the_keys_of_later_chains_are_forgotten_with_the_job() {
     let world = run_undos();
     let keys = world.ledger.jobs().flat_map(|job| job.spec().chain_keys());
-    let lengths = Vec::from_iter(keys.map(|key| key.sealed.as_bytes().len()));
+    let lengths: Vec<_> = keys.map(|key| key.sealed.as_bytes().len()).collect();
     assert_eq!(lengths, [0, 0]);
 }

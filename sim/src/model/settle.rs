@@ -182,13 +182,16 @@ async fn attempt(
             time: ended_at,
         };
         summary.comparison.equal_at = Some(ended_at);
-        summary.comparison.mismatches = Vec::from_iter(differing.iter().map(|table| Mismatch {
-            relation: relation_id(*table),
-            name: table.to_string(),
-            equal: None,
-            mended,
-            is_of_carried: false,
-        }));
+        summary.comparison.mismatches = differing
+            .iter()
+            .map(|table| Mismatch {
+                relation: relation_id(*table),
+                name: table.to_string(),
+                equal: None,
+                mended,
+                is_of_carried: false,
+            })
+            .collect::<Vec<_>>();
         folded = folded.overlay(new_sorter(client)?, &differing)?;
         whole.extend(differing);
     }

@@ -179,7 +179,10 @@ impl ChainCopier {
     /// # Errors
     /// The first damage, after all objects were tried. Otherwise a store's error.
     pub async fn copy_objects(&self, objects: &[ObjectToCopy]) -> Result<ByteCount, Fault> {
-        let copies = Vec::from_iter(objects.iter().map(|object| self.copy_object(object)));
+        let copies: Vec<_> = objects
+            .iter()
+            .map(|object| self.copy_object(object))
+            .collect();
         let mut copies = stream::iter(copies).buffer_unordered(AT_ONCE);
         let mut damage = FirstDamage::default();
         let mut bytes = ByteCount(0);

@@ -438,7 +438,7 @@ impl CollectionStore {
 
     /// Removes objects with as few requests as the store allows. Returns whether all are gone.
     async fn remove_in_bulk(&self, batch: &[ObjectMeta]) -> bool {
-        let keys = Vec::from_iter(batch.iter().map(|meta| Ok(meta.location.clone())));
+        let keys: Vec<_> = batch.iter().map(|meta| Ok(meta.location.clone())).collect();
         let removals = self
             .objects()
             .delete_stream(futures::stream::iter(keys).boxed());

@@ -84,7 +84,7 @@ impl CollectionStore {
     ) -> Result<Option<LostLayer>, Fault> {
         let directory = layout::lacking_of(full);
         let records = self.default_store().list_below(&directory).await?;
-        let mut segments = Vec::from_iter(records.keys().filter_map(read_lacking_segment));
+        let mut segments: Vec<_> = records.keys().filter_map(read_lacking_segment).collect();
         segments.sort_by_key(|(_, id)| id.until);
         'segments: while let Some((name, id)) = segments.pop() {
             for number in 0..self.stores() {
@@ -123,7 +123,7 @@ impl CollectionStore {
         if self.is_expired(full).await? {
             return Ok(BTreeSet::new());
         }
-        let mut layers = BTreeSet::from_iter(self.list_recorded_layers(full).await?.into_keys());
+        let mut layers: BTreeSet<_> = self.list_recorded_layers(full).await?.into_keys().collect();
         match self.list_layers(full).await {
             Ok(listed) => layers.extend(listed),
             // Its incrementals or its log may be all that is left.

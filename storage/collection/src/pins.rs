@@ -42,7 +42,10 @@ impl CollectionStore {
             .list_directory(&Path::from(layout::PINS))
             .await?
             .objects;
-        let mut records = Vec::from_iter(listed.into_iter().filter_map(|meta| read(meta.location)));
+        let mut records: Vec<_> = listed
+            .into_iter()
+            .filter_map(|meta| read(meta.location))
+            .collect();
         // Of two that were written at once, the pin counts.
         records.sort_by_key(|(_, record)| (record.number, record.is_pin));
         let mut chains: BTreeMap<String, Vec<PinRecord>> = BTreeMap::new();

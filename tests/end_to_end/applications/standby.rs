@@ -34,7 +34,7 @@ impl StepCounter {
     fn look_at(&mut self, spare: &Server) {
         let mut reloaded = Vec::new();
         for line in spare.psql(DATABASE, FILES).lines() {
-            let cells = Vec::from_iter(line.split('|').map(str::to_owned));
+            let cells: Vec<_> = line.split('|').map(str::to_owned).collect();
             let [definitions, oid, at_source, own, name] = cells.try_into().expect("five cells");
             self.steps +=
                 u32::from(!self.definitions.is_empty() && definitions != self.definitions);

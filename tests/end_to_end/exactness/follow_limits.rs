@@ -33,7 +33,9 @@ impl FollowedServer {
     /// Starts everything but the backup. Each database has an empty table of notes.
     async fn prepare(options: Options, databases: usize) -> Self {
         let server = Server::start_alike(options);
-        let databases = Vec::from_iter((0..databases).map(|_| server.create_database("shop")));
+        let databases: Vec<_> = (0..databases)
+            .map(|_| server.create_database("shop"))
+            .collect();
         for database in &databases {
             server.psql(database, TABLE);
         }
@@ -251,12 +253,11 @@ async fn a_huge_transaction_needs_little_memory_and_stalls_no_other_database() {
     let huge_log = logs.max_by_key(|log| parts_of(log)).expect("a log");
     let numbers = |is_huge: bool| {
         let is_wanted = |(_, path): &&(SegmentId, PathBuf)| (log_of(path) == huge_log) == is_huge;
-        let mut numbers = Vec::from_iter(
-            segments
-                .iter()
-                .filter(is_wanted)
-                .map(|segment| segment.0.sequence),
-        );
+        let mut numbers: Vec<_> = segments
+            .iter()
+            .filter(is_wanted)
+            .map(|segment| segment.0.sequence)
+            .collect();
         numbers.sort_unstable();
         numbers
     };

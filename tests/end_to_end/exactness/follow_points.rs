@@ -252,7 +252,10 @@ async fn a_named_point_has_what_preceded_its_request() {
     server.psql(&shop.database, "DROP TABLE notes");
     let listed = run(&["point", "list", &collection, "--local"]).stdout;
     let names = listed.lines().filter_map(|line| line.split(' ').next());
-    assert_eq!(Vec::from_iter(names), ["POINT", "before-deploy", "after"]);
+    assert_eq!(
+        names.collect::<Vec<_>>(),
+        ["POINT", "before-deploy", "after"]
+    );
 
     let copy = shop.restore("before-deploy", &[]).await.expect("a restore");
     assert_eq!(server.psql(&copy, LINES), "aabc");

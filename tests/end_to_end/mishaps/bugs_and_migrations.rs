@@ -78,7 +78,9 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
         .iter()
         .rev();
     assert_eq!(
-        Vec::from_iter(listed.map(|transaction| transaction["id"].clone())),
+        listed
+            .map(|transaction| transaction["id"].clone())
+            .collect::<Vec<_>>(),
         numbers
     );
 

@@ -131,7 +131,7 @@ async fn a_large_table_is_compared_on_demand_and_health_reports_the_difference()
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
     let into = shop.directory.path("c");
-    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let command = |line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
     let backup = |more: &str| command(&format!("backup fleet INTO {into} --database shop {more}"));
     backup("--revision-history").assert_ok();
     let equal_at = || command("health --json").json()["comparisons"][0]["equal_at"].clone();
@@ -162,7 +162,7 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
     shop.types("echo secret > key").assert_ok();
     let into = shop.directory.path("c");
     let key = shop.directory.path("key");
-    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let command = |line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
     let full = format!(
         "backup fleet INTO {into} --database shop --recovery-point 1s --passphrase-file {key}"
     );
@@ -226,7 +226,7 @@ async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
     };
     for _ in 0..2 {
         cluster
-            .command(&Vec::from_iter(full.split(' ')))
+            .command(&full.split(' ').collect::<Vec<_>>())
             .assert_ok();
     }
     wait_for_incrementals(1).await;
@@ -283,7 +283,7 @@ async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
     );
     let cluster = Cluster::start(SMALL).await;
     register_servers(&cluster, "fleet", &[("m0", &shop.server, 0)]).await;
-    let command = |line: &str| cluster.command(&Vec::from_iter(line.split(' ')));
+    let command = |line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
     let backup = format!(
         "backup fleet INTO {} --database shop",
         shop.directory.path("c")

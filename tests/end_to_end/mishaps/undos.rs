@@ -73,7 +73,9 @@ const CONSTRAINTS: [(&str, &str); 9] = [
 
 #[test]
 fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
-    let tables = Vec::from_iter((0..CONSTRAINTS.len()).map(|number| format!("t{number}")));
+    let tables: Vec<_> = (0..CONSTRAINTS.len())
+        .map(|number| format!("t{number}"))
+        .collect();
     let creations = tables.iter().zip(CONSTRAINTS).map(|(table, (columns, _))| {
         format!(
             "CREATE TABLE {table} (id int PRIMARY KEY, {columns}); INSERT INTO {table} VALUES (1, 1), (2, 2);
@@ -83,16 +85,19 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     let schema = format!(
         "{TOUCH}; CREATE DOMAIN number int NOT NULL; CREATE DOMAIN amount number;
         CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false); {}",
-        Vec::from_iter(creations).concat()
+        creations.collect::<Vec<_>>().concat()
     );
-    let deletions = Vec::from_iter(tables.iter().map(|table| format!("DELETE FROM {table}")));
+    let deletions: Vec<_> = tables
+        .iter()
+        .map(|table| format!("DELETE FROM {table}"))
+        .collect();
     let accident = Accident::stage(&schema, &deletions.join("; "));
     for (table, (_, later)) in tables.iter().zip(CONSTRAINTS) {
         accident.shop.sql(&later.replace("{t}", table));
     }
     let plan = accident.undo("--on-conflict skip --json").json();
     let conflicts = plan["conflicts"].as_array().expect("a list").iter();
-    let keys = Vec::from_iter(conflicts.map(|conflict| conflict["key"].clone()));
+    let keys: Vec<_> = conflicts.map(|conflict| conflict["key"].clone()).collect();
     assert_eq!(keys, ["id=1"; CONSTRAINTS.len()], "{plan}");
     assert_ends(&accident.undo("--on-conflict skip --yes"), 8, "not undone");
     for table in &tables {

@@ -87,7 +87,9 @@ impl Webhook {
             .into_iter()
             .filter(|request| request.status == 200);
         let bodies = accepted.map(|request| request.body);
-        Vec::from_iter(bodies.filter(|body| body["type"] != "notification.test"))
+        bodies
+            .filter(|body| body["type"] != "notification.test")
+            .collect()
     }
 }
 
@@ -170,7 +172,9 @@ impl TlsServers {
     pub(crate) fn mails(&self) -> Vec<Value> {
         let log = self.process.log();
         let mails = log.lines().filter(|line| line.starts_with('{'));
-        Vec::from_iter(mails.filter_map(|line| serde_json::from_str(line).ok()))
+        mails
+            .filter_map(|line| serde_json::from_str(line).ok())
+            .collect()
     }
 }
 

@@ -85,7 +85,7 @@ fn load(target: &Server, database: &str, (format, jobs): (&str, &str), path: &st
 #[test]
 #[ignore = "long"]
 fn every_kind_of_object_is_exported_as_well_as_by_pg_dump() {
-    let every_kind = Vec::from_iter(databases().pop());
+    let every_kind: Vec<_> = databases().pop().into_iter().collect();
     let wrong = compare_exports(&every_kind, &["directory", "plain"], "-j2");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

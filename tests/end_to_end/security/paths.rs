@@ -132,7 +132,9 @@ async fn running_coordinators_and_workers_follow_the_switch() {
     let status = root.security_status().await.expect("a status");
     let refused = status.refused_paths.into_iter();
     assert_eq!(
-        Vec::from_iter(refused.map(|refusal| (refusal.used_by, refusal.path))),
+        refused
+            .map(|refusal| (refusal.used_by, refusal.path))
+            .collect::<Vec<_>>(),
         [
             ("connection outside".to_owned(), machine.path("outside")),
             (schedule, machine.path("outside/yearly")),

@@ -43,7 +43,7 @@ fn draw_change(random: &mut StdRng) -> String {
 
 impl StandbyPair {
     fn change_objects(&self, random: &mut StdRng) {
-        let changes = String::from_iter((0..30).map(|_| draw_change(random)));
+        let changes: String = (0..30).map(|_| draw_change(random)).collect();
         self.source.sql(&format!("SET ROLE app; {changes}"));
     }
 

@@ -118,7 +118,7 @@ fn count_steps(server: &Server, occasion: &str) -> Option<u64> {
     // A step may commit between the snapshot and the query.
     let sql = format!(
         "BEGIN ISOLATION LEVEL REPEATABLE READ; DO 'BEGIN PERFORM pg_sleep(0.5); END'; SELECT sum(step), bool_and(fits) FROM ({}) p",
-        Vec::from_iter(proofs).join(" UNION ALL ")
+        proofs.collect::<Vec<_>>().join(" UNION ALL ")
     );
     let answer = server.try_psql("shop", &sql).ok()?;
     assert!(answer.ends_with("|t"), "{occasion}: wrong rows at {answer}");
@@ -174,7 +174,7 @@ impl StandbyCluster {
         let words = line
             .split(' ')
             .chain(self.options.iter().map(String::as_str));
-        self.cluster.command(&Vec::from_iter(words))
+        self.cluster.command(&words.collect::<Vec<_>>())
     }
 
     /// The follower's own incremental may be in the way.
@@ -254,9 +254,9 @@ impl StandbyCluster {
 
     /// Checks the standby until it has the source's present state. Returns what changes if it is loaded again.
     async fn watch(&self, occasion: &str) -> String {
-        let steps = Vec::from_iter(
-            (0..WRITERS).map(|writer| format!("(SELECT step FROM w{writer}.proof)")),
-        );
+        let steps: Vec<_> = (0..WRITERS)
+            .map(|writer| format!("(SELECT step FROM w{writer}.proof)"))
+            .collect();
         let present: u64 = self
             .source
             .psql("shop", &format!("SELECT {}", steps.join("+")))
@@ -277,11 +277,13 @@ impl StandbyCluster {
 async fn follow_events(seed: u64) {
     let mut system = StandbyCluster::start(seed).await;
     let is_over = Arc::new(AtomicBool::new(false));
-    let writers = Vec::from_iter((0..WRITERS).map(|writer| {
-        let source = system.source;
-        let is_over = Arc::clone(&is_over);
-        tokio::task::spawn_blocking(move || write_randomly(source, writer, seed, &is_over))
-    }));
+    let writers: Vec<_> = (0..WRITERS)
+        .map(|writer| {
+            let source = system.source;
+            let is_over = Arc::clone(&is_over);
+            tokio::task::spawn_blocking(move || write_randomly(source, writer, seed, &is_over))
+        })
+        .collect();
     let stop = StopWriters(is_over);
     system.back_up("").await;
     system
@@ -336,7 +338,7 @@ async fn follow_events(seed: u64) {
         .await
         .expect("jobs")
         .jobs;
-    let notes = Vec::from_iter(jobs.iter().flat_map(|job| &job.notes));
+    let notes: Vec<_> = jobs.iter().flat_map(|job| &job.notes).collect();
     assert!(
         !notes.iter().any(|note| note.contains("differed")),
         "seed {seed}: {notes:?}"

@@ -24,7 +24,10 @@ impl StandbyPair {
         };
         let oids = self.source.sql(&select("oid"));
         let files = self.spare.psql("shop", &select("relfilenode"));
-        let files = BTreeMap::from_iter(files.lines().filter_map(|line| line.split_once('|')));
+        let files: BTreeMap<_, _> = files
+            .lines()
+            .filter_map(|line| line.split_once('|'))
+            .collect();
         let tables = oids.lines().filter_map(|line| line.split_once('|'));
         tables
             .map(|(name, oid)| (oid.to_owned(), (name.to_owned(), files[name].to_owned())))

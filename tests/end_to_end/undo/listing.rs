@@ -29,12 +29,14 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
     let largest = shop.list(&["--largest", "--limit", "1"]);
     assert_eq!(numbers(&largest), [&accident]);
     let tables = largest[0]["tables"].as_array().expect("tables").iter();
-    let deleted = Value::from_iter(tables.map(|table| {
-        (
-            table["table"].as_str().expect("a name"),
-            table["deleted"].clone(),
-        )
-    }));
+    let deleted: Value = tables
+        .map(|table| {
+            (
+                table["table"].as_str().expect("a name"),
+                table["deleted"].clone(),
+            )
+        })
+        .collect();
     assert_eq!(
         deleted,
         json!({"public.customers": 10, "public.sales": 100})
@@ -72,7 +74,7 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
         health.contains("deleted 100 rows of public.sales"),
         "{health}"
     );
-    let shown = cluster.command(&Vec::from_iter(remedy.split(' ').skip(1)));
+    let shown = cluster.command(&remedy.split(' ').skip(1).collect::<Vec<_>>());
     assert!(
         shown.stdout.contains("public.customers"),
         "{}{}",

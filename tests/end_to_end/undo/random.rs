@@ -181,12 +181,11 @@ fn predict(
     accident: &str,
     later: &str,
 ) -> (BTreeSet<RowName>, State) {
-    let names = BTreeSet::from_iter(before.keys().chain(after.keys()));
-    let changed = Vec::from_iter(
-        names
-            .into_iter()
-            .filter(|name| before.get(name) != after.get(name)),
-    );
+    let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+    let changed: Vec<_> = names
+        .into_iter()
+        .filter(|name| before.get(name) != after.get(name))
+        .collect();
     let is_back = |name: &RowName| live.get(name) == before.get(name);
     // A row without a key may be half of an update.
     let needs_nothing = |name: &RowName| {
@@ -220,12 +219,11 @@ fn predict(
     );
     let is_altered = |name: &&RowName| live.get(name) != after.get(name);
     loop {
-        let troubled = Vec::from_iter(
-            conflicts
-                .iter()
-                .chain(after.keys().filter(is_altered))
-                .cloned(),
-        );
+        let troubled: Vec<_> = conflicts
+            .iter()
+            .chain(after.keys().filter(is_altered))
+            .cloned()
+            .collect();
         conflicts.extend(undone.extract_if(.., |own| {
             troubled.iter().any(|other| is_grouped(own, other))
         }));
@@ -248,7 +246,7 @@ fn predict(
                 child
             }
         });
-        let blocked = Vec::from_iter(blocked.cloned());
+        let blocked: Vec<_> = blocked.cloned().collect();
         if blocked.is_empty() {
             return (conflicts, state);
         }
@@ -292,9 +290,9 @@ async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     let plan = plan.json();
     let found = plan["conflicts"].as_array().expect("conflicts").iter();
     assert_eq!(
-        BTreeSet::from_iter(
-            found.map(|conflict| (text(&conflict["table"]), text(&conflict["key"])))
-        ),
+        found
+            .map(|conflict| (text(&conflict["table"]), text(&conflict["key"])))
+            .collect::<BTreeSet<_>>(),
         conflicts
     );
     assert_eq!(
@@ -327,7 +325,7 @@ async fn repeat_undo(shop: &FollowedDatabase, client: &Client, accident: &str, n
             .iter()
             .any(|text| sql.contains(text))
     };
-    let repeated = Vec::from_iter(statements.filter(is_repeatable));
+    let repeated: Vec<_> = statements.filter(is_repeatable).collect();
     if repeated.is_empty() {
         return;
     }

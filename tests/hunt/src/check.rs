@@ -290,10 +290,13 @@ impl<'a> Checker<'a> {
                     )
                 });
             }
-            let explained =
-                Vec::from_iter(findings.extract_if(.., |finding| peer.explains(finding)));
-            let announced =
-                BTreeSet::from_iter(explained.iter().filter_map(|finding| finding.group));
+            let explained: Vec<_> = findings
+                .extract_if(.., |finding| peer.explains(finding))
+                .collect();
+            let announced: BTreeSet<_> = explained
+                .iter()
+                .filter_map(|finding| finding.group)
+                .collect();
             differences.retain(|difference| {
                 let is_announced = difference
                     .object

@@ -134,7 +134,7 @@ impl Shrinker<'_> {
     /// Leaves out the groups that the finding does not need. Returns whether it shows again at all.
     fn drop_groups(&mut self) -> bool {
         let whole = self.script.clone();
-        let mut groups = Vec::from_iter(whole.groups());
+        let mut groups: Vec<_> = whole.groups().into_iter().collect();
         // A finding may need any other group too, for example one whose DDL starts a backup.
         groups.sort_by_key(|group| Some(*group) != self.finding.group);
         let counts = [1, 4, 16].into_iter().filter(|count| *count < groups.len());
@@ -234,7 +234,11 @@ fn list_general_cuts(script: &Script) -> Vec<Cut> {
 
 fn list_first_cuts(script: &Script) -> Vec<Cut> {
     let marks = script.steps.iter().filter_map(Step::mark);
-    Vec::from_iter((marks.count() > 1).then_some(Cut::LaterMarks))
+    if marks.count() > 1 {
+        vec![Cut::LaterMarks]
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns the steps up to the first mark, and the check for that mark.

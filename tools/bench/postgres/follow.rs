@@ -202,7 +202,7 @@ async fn followed(
     let named = stored
         .iter()
         .filter_map(|segment| Some((segment.written, points::read_point(&segment.path)?)));
-    let ages = points::ages(&Vec::from_iter(named), instants(start, end));
+    let ages = points::ages(&named.collect::<Vec<_>>(), instants(start, end));
     let per_hour = |amount: u64| amount.saturating_mul(3_600_000) / end.since(start).0.max(1);
     figures.log = Some(LogFigures {
         lag_p50_seconds: percentile(&lags, 50),
@@ -341,7 +341,7 @@ fn text(all: &[LoadFigures]) -> String {
             ByteCount(log.bytes_per_hour)
         ))
     });
-    format!("{table}{}", String::from_iter(logs))
+    format!("{table}{}", logs.collect::<String>())
 }
 
 #[cfg(test)]

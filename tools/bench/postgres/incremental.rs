@@ -106,8 +106,9 @@ async fn compare_all(bench: &Bench<'_>) -> Result<Series, Fault> {
 async fn add_columns(bench: &Bench<'_>) -> Result<Series, Fault> {
     let alter = async |action: &str| {
         let tables = bench.tables.iter();
-        let statements =
-            Vec::from_iter(tables.map(|table| format!("ALTER TABLE {} {action}", table.name)));
+        let statements: Vec<_> = tables
+            .map(|table| format!("ALTER TABLE {} {action}", table.name))
+            .collect();
         bench.server.run_sql(Some(&bench.main), &statements).await?;
         backup(bench, &bench.main, LARGE_CHAIN, &["--append"]).await
     };

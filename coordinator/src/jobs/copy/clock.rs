@@ -23,12 +23,11 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         let mut known = BTreeSet::new();
         loop {
             let new = core.replica.read(|ledger| {
-                Vec::from_iter(
-                    ledger
-                        .schedules()
-                        .filter(|schedule| !known.contains(&schedule.id))
-                        .filter_map(CopiedSchedule::of),
-                )
+                ledger
+                    .schedules()
+                    .filter(|schedule| !known.contains(&schedule.id))
+                    .filter_map(CopiedSchedule::of)
+                    .collect::<Vec<_>>()
             });
             for schedule in new {
                 known.insert(schedule.record.id);

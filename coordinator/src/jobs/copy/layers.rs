@@ -109,7 +109,11 @@ impl LayerCopies<'_> {
     }
 
     fn doubt_all_chains(&mut self, ledger: &Ledger) {
-        let layers = BTreeSet::from_iter(self.schedule.layers(ledger).map(|layer| &layer.path));
+        let layers: BTreeSet<_> = self
+            .schedule
+            .layers(ledger)
+            .map(|layer| &layer.path)
+            .collect();
         self.settled.retain(|path| layers.contains(path));
         self.doubted = layers.iter().map(|path| path.full.clone()).collect();
         self.failed.clear();

@@ -20,7 +20,7 @@ impl Periods {
                 .iter()
                 .map(|periods| &periods.0[*rule])
                 .filter(|period| period > own);
-            (BTreeSet::from_iter(later).len() as u64) < u64::from(calendar.periods[*rule])
+            (later.collect::<BTreeSet<_>>().len() as u64) < u64::from(calendar.periods[*rule])
         };
         let kept = self.0.iter().enumerate().filter(is_kept);
         kept.map(|(_, period)| period).collect()
@@ -37,7 +37,7 @@ pub(super) fn choose<'a>(
     chains: impl Iterator<Item = (&'a str, &'a Periods)>,
     calendar: Calendar,
 ) -> BTreeMap<&'a str, String> {
-    let chains = BTreeMap::from_iter(chains);
+    let chains: BTreeMap<_, _> = chains.collect();
     let mut kept: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (rule, (name, mut left)) in Calendar::RULES
         .into_iter()
@@ -136,8 +136,8 @@ mod tests {
                 .iter()
                 .zip(calendar.periods)
                 .flat_map(|(all, count)| all.values().rev().take(count as usize));
-            let wanted = BTreeSet::from_iter(last);
-            let left = BTreeSet::from_iter(stored.iter().map(|chain| &chain.full));
+            let wanted: BTreeSet<_> = last.collect();
+            let left: BTreeSet<_> = stored.iter().map(|chain| &chain.full).collect();
             let has_spare = newest[3].len() < 6;
             assert!(
                 wanted.is_subset(&left) && left.len() <= wanted.len() + usize::from(has_spare),

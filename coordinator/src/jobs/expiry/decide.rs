@@ -175,7 +175,7 @@ pub(crate) fn decide<'a>(
             rule.calendar,
         )
     };
-    let by_calendar = BTreeMap::from_iter(whole.values().flat_map(choose));
+    let by_calendar: BTreeMap<_, _> = whole.values().flat_map(choose).collect();
     let decision = |chain: &ChainFacts| {
         if chain.is_marked {
             return match (&chain.used, &chain.obstacle) {

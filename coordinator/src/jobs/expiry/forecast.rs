@@ -61,10 +61,10 @@ pub(crate) fn forecast(
             Some((Ok(keep), zone)) => (keep.calendar, zone.clone()),
             _ => (Calendar::default(), Zone::utc()),
         };
-        let periods = Vec::from_iter(
-            same.iter()
-                .map(|chain| (chain.full, Periods::of(chain.start, &zone))),
-        );
+        let periods: Vec<_> = same
+            .iter()
+            .map(|chain| (chain.full, Periods::of(chain.start, &zone)))
+            .collect();
         let by_calendar = calendar::choose(
             periods.iter().map(|(full, periods)| (*full, periods)),
             calendar,

@@ -114,7 +114,7 @@ impl<'a> Prover<'a> {
                 && other.facts.is_restorable
                 && !other.facts.is_marked
         });
-        let lineage = Vec::from_iter(kept.iter().map(|other| &other.facts.periods));
+        let lineage: Vec<_> = kept.iter().map(|other| &other.facts.periods).collect();
         for period in chain.facts.periods.list_kept(&lineage, calendar) {
             let mut peers = kept.clone();
             peers.retain(|peer| peer.facts.periods.has(period));

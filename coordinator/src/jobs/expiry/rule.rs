@@ -63,8 +63,9 @@ impl fmt::Display for ExpiryRule {
             .calendar
             .rules()
             .map(|(rule, periods)| format!("keep_{rule} = '{periods}'"));
-        let options =
-            Vec::from_iter(calendar.chain(self.calendar.sheds.then(|| "shed".to_owned())));
+        let options: Vec<_> = calendar
+            .chain(self.calendar.sheds.then(|| "shed".to_owned()))
+            .collect();
         let options = (!options.is_empty()).then(|| format!("WITH {}", options.join(", ")));
         let clauses: Vec<String> = before.into_iter().chain(keep).chain(options).collect();
         f.write_str(&clauses.join(" "))

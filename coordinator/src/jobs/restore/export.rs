@@ -31,7 +31,10 @@ pub(crate) async fn export_spec(
         as_of: request.as_of,
         encryption: request.encryption,
         options: request.options,
-        members: Vec::from_iter(Some(request.member).filter(|name| !name.is_empty())),
+        members: Some(request.member)
+            .filter(|name| !name.is_empty())
+            .into_iter()
+            .collect(),
         ..v1::SubmitRestoreRequest::default()
     };
     let side = Box::pin(resolve_side(core, &mut request)).await?;
@@ -83,11 +86,10 @@ async fn find_only_database(
         .last()
         .into_iter()
         .flat_map(|layer| &layer.manifest.members);
-    let mut names = BTreeSet::from_iter(
-        members
-            .flat_map(|member| member.databases())
-            .map(|relation| relation.name.database.clone()),
-    );
+    let mut names: BTreeSet<_> = members
+        .flat_map(|member| member.databases())
+        .map(|relation| relation.name.database.clone())
+        .collect();
     if names
         .iter()
         .any(|name| !OWN_DATABASES.contains(&name.as_str()))
@@ -101,7 +103,7 @@ fn choose_only(what: &str, mut names: BTreeSet<String>) -> Result<String, Fault>
     if names.len() > 1 {
         let message = format!(
             "an export is of one {what}, and the choice has several: {}",
-            Vec::from_iter(names).join(", ")
+            names.into_iter().collect::<Vec<_>>().join(", ")
         );
         return Err(Fault::invalid(message).hint(format!("name one {what}")));
     }

@@ -57,7 +57,7 @@ pub(super) async fn free_names(
         return None;
     }
     let names = (spec.members.iter()).map(|member| new_names(spec, newest, exclude, &member.from));
-    let are_alike = BTreeSet::from_iter(names).len() == 1;
+    let are_alike = names.collect::<BTreeSet<_>>().len() == 1;
     if occupied.len() < taken.len() && are_alike && !has_chosen_members {
         return Some(leave_out_members(spec, &occupied));
     }
@@ -85,11 +85,11 @@ pub(super) async fn free_names(
 fn leave_out_members(spec: &mut RestoreSpec, occupied: &[&str]) -> String {
     spec.members
         .retain(|member| !occupied.contains(&member.member.name.as_str()));
-    let left = Vec::from_iter(
-        spec.members
-            .iter()
-            .map(|member| member.member.name.as_str()),
-    );
+    let left: Vec<_> = spec
+        .members
+        .iter()
+        .map(|member| member.member.name.as_str())
+        .collect();
     format!(
         "restoring only on member {}, where the names are free; to restore beside the tables on {} too, choose that member",
         left.join(", "),

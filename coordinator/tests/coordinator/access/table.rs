@@ -163,11 +163,10 @@ fn the_table_and_the_manual_have_every_call_of_the_service() {
     let files = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
     let services = files.file.iter().flat_map(|file| &file.service);
     let methods = services.filter(|service| service.name() == "Control");
-    let methods = BTreeSet::from_iter(
-        methods
-            .flat_map(|method| &method.method)
-            .map(|method| method.name()),
-    );
+    let methods: BTreeSet<_> = methods
+        .flat_map(|method| &method.method)
+        .map(|method| method.name())
+        .collect();
     assert_eq!(methods, calls().iter().map(|call| call.0).collect());
     let manual = include_str!("../../../../docs/reference/SECURITY.md");
     for method in methods {

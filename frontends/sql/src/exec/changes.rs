@@ -321,12 +321,11 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
             .filter(|(_, count)| *count > 0)
             .for_each(|(action, count)| push(&table.table, action, Some(count), "", ""));
         for sample in &table.samples {
-            let columns = Vec::from_iter(
-                sample
-                    .columns
-                    .iter()
-                    .map(|column| describe_column(&sample.kind, column)),
-            );
+            let columns: Vec<_> = sample
+                .columns
+                .iter()
+                .map(|column| describe_column(&sample.kind, column))
+                .collect();
             push(
                 &table.table,
                 "sample",

@@ -55,7 +55,7 @@ impl Execution<'_> {
         for member in members {
             wire.push(self.member(member)?);
         }
-        let addresses = Vec::from_iter(wire.iter().map(|member| member.address.as_str()));
+        let addresses: Vec<_> = wire.iter().map(|member| member.address.as_str()).collect();
         let kind = kind.unwrap_or(SourceKind::of_addresses(&addresses).descriptor().name);
         Ok(v1::RegisterSourceRequest {
             name: name.to_owned(),

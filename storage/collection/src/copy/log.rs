@@ -116,7 +116,7 @@ impl ChainCopier {
             let copies = segments
                 .iter()
                 .map(|segment| Box::pin(copier.copy(segment)));
-            let mut copies = stream::iter(Vec::from_iter(copies)).buffered(at_once);
+            let mut copies = stream::iter(copies.collect::<Vec<_>>()).buffered(at_once);
             while let Some(outcome) = copies.next().await {
                 progress(damage.note(outcome)?.unwrap_or_default());
             }
@@ -136,12 +136,19 @@ impl ChainCopier {
         progress: &(dyn Fn(ByteCount) + Sync),
     ) -> Result<(), Fault> {
         let (from, to) = self.stores(log.store)?;
-        let present = BTreeSet::from_iter(to.list_objects::<DataName>(data).await?);
+        let present: BTreeSet<_> = to
+            .list_objects::<DataName>(data)
+            .await?
+            .into_iter()
+            .collect();
         let mut listed = from.list_objects::<DataName>(data).await?;
         listed.retain(|entry| !present.contains(entry));
-        let missing = Vec::from_iter(listed.into_iter().map(|(name, length)| {
-            ObjectToCopy::listed(log.store, data.clone().join(name.to_string()), length)
-        }));
+        let missing: Vec<_> = listed
+            .into_iter()
+            .map(|(name, length)| {
+                ObjectToCopy::listed(log.store, data.clone().join(name.to_string()), length)
+            })
+            .collect();
         let mut damage = FirstDamage::default();
         for objects in missing.chunks(MAX_IN_ORDER) {
             progress(
@@ -197,7 +204,7 @@ impl ChainCopier {
             let root = directory(&self.full).join(log.name.as_str());
             let present = to.list_below(&root).await?;
             let packs = present.keys().filter_map(|at| at.filename()?.parse().ok());
-            let packs = BTreeSet::<PackName>::from_iter(packs);
+            let packs: BTreeSet<PackName> = packs.collect();
             let is_packed =
                 |at: &Path| read_segment_id(at).is_some_and(|id| PackName::is_in_any(&packs, id));
             let (copied, missing): (Vec<_>, Vec<_>) = (from.list_below(&root).await?.into_values())
@@ -234,7 +241,7 @@ impl ChainCopier {
             let copy = SegmentCopier::open(self, &log)?.to;
             let mut segments = copy.all_segments().await?;
             segments.retain(|id| id.start < id.end);
-            let ends = BTreeSet::from_iter(segments.iter().map(|id| (id.timeline, id.end)));
+            let ends: BTreeSet<_> = segments.iter().map(|id| (id.timeline, id.end)).collect();
             segments.retain(|id| !ends.contains(&(id.timeline, id.start)));
             loose.extend(segments.iter().map(|id| (id.start, copy.segment_key(id))));
         }

@@ -237,20 +237,22 @@ impl<'a> SegmentCopier<'a> {
         bytes: Bytes,
         named: Vec<ObjectRef>,
     ) -> Result<ByteCount, Fault> {
-        let mut named = BTreeMap::from_iter(
-            named
-                .into_iter()
-                .map(|object| (object.name.clone(), object)),
-        );
+        let mut named: BTreeMap<_, _> = named
+            .into_iter()
+            .map(|object| (object.name.clone(), object))
+            .collect();
         named.retain(|name, _| {
             name.parse::<DataName>().is_ok() && !self.copied.lock().contains(name)
         });
-        let objects = Vec::from_iter(named.values().map(|object| ObjectToCopy {
-            store: self.log.store,
-            at: self.from.data_key(&object.name),
-            length: object.length,
-            digest: Some(object.digest),
-        }));
+        let objects: Vec<_> = named
+            .values()
+            .map(|object| ObjectToCopy {
+                store: self.log.store,
+                at: self.from.data_key(&object.name),
+                length: object.length,
+                digest: Some(object.digest),
+            })
+            .collect();
         let mut copied = self.chain.copy_objects(&objects).await?;
         self.copied.lock().extend(named.into_keys());
         copied += ByteCount(bytes.len() as u64);

@@ -43,7 +43,7 @@ impl DatabaseLog {
         depth: Depth,
     ) -> Result<HourCheck, Fault> {
         let objects = self.list_hour(hour).await?;
-        let mut segments = Vec::from_iter(self.list_contents(&objects).await?);
+        let mut segments: Vec<_> = self.list_contents(&objects).await?.into_iter().collect();
         segments.sort_by_cached_key(|(id, _)| id.to_string());
         Ok(HourCheck {
             log: self.clone(),

@@ -164,12 +164,14 @@ impl DatabaseLog {
             objects.segments.keys().filter(|id| pack.covers(id)).count() < pack.count
         };
         let packs = objects.packs.iter().filter(has_more);
-        let indexes = Vec::from_iter(packs.map(|(pack, length)| self.list_pack(*pack, *length)));
+        let indexes: Vec<_> = packs
+            .map(|(pack, length)| self.list_pack(*pack, *length))
+            .collect();
         let packed: Vec<_> = stream::iter(indexes)
             .buffered(CONCURRENCY)
             .try_concat()
             .await?;
-        let mut all = BTreeMap::from_iter(packed);
+        let mut all: BTreeMap<_, _> = packed.into_iter().collect();
         all.extend(&objects.segments);
         Ok(all)
     }
@@ -187,9 +189,10 @@ impl DatabaseLog {
             }
         });
         match reading.await.flatten() {
-            Ok(index) => Ok(Vec::from_iter(
-                index.iter().map(|entry| (entry.id, entry.length)),
-            )),
+            Ok(index) => Ok(index
+                .iter()
+                .map(|entry| (entry.id, entry.length))
+                .collect::<Vec<_>>()),
             Err(fault) if is_damage(&fault) => Ok(vec![(name.whole, length)]),
             Err(fault) => Err(fault),
         }
@@ -222,7 +225,9 @@ impl DatabaseLog {
     #[must_use]
     pub fn segments(&self, ids: &[SegmentId]) -> BoxStream<'static, Result<Segment, Fault>> {
         let hours = ids.chunk_by(is_same_hour);
-        let plans = Vec::from_iter(hours.map(|ids| self.clone().plan_reads(ids.to_vec())));
+        let plans: Vec<_> = hours
+            .map(|ids| self.clone().plan_reads(ids.to_vec()))
+            .collect();
         stream::iter(plans)
             .buffered(2)
             .map_ok(|reads| stream::iter(reads).map(Ok::<_, Fault>))
@@ -281,11 +286,10 @@ impl SegmentRead {
             Err(fault) if is_damage(&fault) => Vec::new(),
             read => read?.1,
         };
-        let mut packed = BTreeMap::from_iter(
-            packed
-                .into_iter()
-                .map(|segment| (segment.id, segment.bytes)),
-        );
+        let mut packed: BTreeMap<_, _> = packed
+            .into_iter()
+            .map(|segment| (segment.id, segment.bytes))
+            .collect();
         let read = move |id| {
             let log = log.clone();
             let stored = packed.remove(&id);

@@ -128,7 +128,7 @@ impl QuietLog {
             }
             Ok(())
         };
-        let puts = Vec::from_iter(self.read_newest().await?.into_iter().map(store));
+        let puts: Vec<_> = self.read_newest().await?.into_iter().map(store).collect();
         stream::iter(puts).buffered(CONCURRENCY).try_collect().await
     }
 
@@ -138,9 +138,9 @@ impl QuietLog {
         let mut listed = self.store.list_objects::<QuietPackName>(&hour).await?;
         listed.sort_unstable();
         let names = listed.into_iter().filter(|(_, length)| *length > 0);
-        Ok(Vec::from_iter(names.map(|(name, _)| {
-            (name, hour.clone().join(name.to_string()))
-        })))
+        Ok(names
+            .map(|(name, _)| (name, hour.clone().join(name.to_string())))
+            .collect())
     }
 
     /// Returns the keys of the last packs, newest first.

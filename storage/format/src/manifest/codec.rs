@@ -86,10 +86,13 @@ impl Manifest {
         })?;
         self.write_tiers(&mut encoder)?;
         if !self.options.is_empty() {
-            encoder.list(&Vec::from_iter(&self.options), |encoder, (name, value)| {
-                encoder.text(name).text(value);
-                Ok(())
-            })?;
+            encoder.list(
+                &self.options.iter().collect::<Vec<_>>(),
+                |encoder, (name, value)| {
+                    encoder.text(name).text(value);
+                    Ok(())
+                },
+            )?;
         }
         let digest = Digest::of(&encoder.0);
         encoder.digest(&digest);

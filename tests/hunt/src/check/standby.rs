@@ -101,12 +101,11 @@ impl Checker<'_> {
             "a standby is rebuilt",
             lines.matches(REBUILT).count(),
         );
-        let mut complaints = Vec::from_iter(
-            lines
-                .lines()
-                .filter(|line| line.contains(CORRECTED))
-                .map(str::to_owned),
-        );
+        let mut complaints: Vec<_> = lines
+            .lines()
+            .filter(|line| line.contains(CORRECTED))
+            .map(str::to_owned)
+            .collect();
         if let Err(cause) = &state {
             let hindrance = lines
                 .lines()

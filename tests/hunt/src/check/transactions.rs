@@ -85,8 +85,11 @@ impl Checker<'_> {
             time: before.time.clone(),
             ..*before
         };
-        let numbers =
-            Vec::from_iter(bug.iter().map(|transaction| transaction.number.as_str())).join(",");
+        let numbers = bug
+            .iter()
+            .map(|transaction| transaction.number.as_str())
+            .collect::<Vec<_>>()
+            .join(",");
         self.check_reader(Reader::Undo, after, &expected, |checker, excluded| {
             checker.undo(&numbers, excluded)
         })

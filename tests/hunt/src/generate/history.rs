@@ -99,7 +99,7 @@ impl History {
             history.run(author, 0, &Form::read(forms::TABLES[0]), None)?;
         }
         let prerequisites = history.ddl.iter().flat_map(forms::find_prerequisites);
-        for text in BTreeSet::from_iter(prerequisites) {
+        for text in prerequisites.collect::<BTreeSet<_>>() {
             history.run(author, 0, &Form::read(text), None)?;
         }
         history.fill(author)?;

@@ -477,7 +477,9 @@ impl Timeline {
     /// Adds transactions of a bug, which write to some groups. The others are written between them.
     fn write_beside_a_bug(&mut self) -> Result<()> {
         let count = self.histories.len();
-        let is_hit = Vec::from_iter((0..count).map(|_| self.random().random_ratio(2, 3)));
+        let is_hit: Vec<_> = (0..count)
+            .map(|_| self.random().random_ratio(2, 3))
+            .collect();
         for _ in 0..self.random().random_range(2..5) {
             for session in [BUG_SESSION, 0] {
                 self.play(Entry::Begin(session, Scope::Rows))?;

@@ -189,7 +189,7 @@ impl Values {
             let function = functions.choose(random).expect("there are functions");
             calls.extend(self.draw_call(function, random)?);
         }
-        let mut results = self.evaluate(&Vec::from_iter(calls), oid)?;
+        let mut results = self.evaluate(&calls.into_iter().collect::<Vec<_>>(), oid)?;
         results.shuffle(random);
         let mut kept = Vec::new();
         for storage in [Storage::Parsed, Storage::Other, Storage::Unreadable] {

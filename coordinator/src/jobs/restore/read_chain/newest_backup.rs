@@ -71,9 +71,10 @@ impl ChainFinder<'_> {
     /// Whether a chain's end has no part of the target, so that its last state makes nothing older.
     fn is_all_gone(&self, latest: &RestoreChain) -> bool {
         let parts = match &self.parsed.target {
-            Target::Tables(names) => {
-                Vec::from_iter(names.iter().map(|name| Target::Tables(vec![name.clone()])))
-            }
+            Target::Tables(names) => names
+                .iter()
+                .map(|name| Target::Tables(vec![name.clone()]))
+                .collect::<Vec<_>>(),
             other => vec![other.clone()],
         };
         let members = chosen_members(&self.parsed.members);
@@ -206,7 +207,7 @@ fn find_lost_database(then: &Manifest, now: &Manifest) -> Option<DatabaseName> {
             .find(|member| member.name == former.name)?;
         let (reached, had) = then.logs_of(former)?;
         let (position, has) = now.logs_of(present)?;
-        let has = BTreeSet::from_iter(has.into_iter().map(|(_, name)| name));
+        let has: BTreeSet<_> = has.into_iter().map(|(_, name)| name).collect();
         let (_, lost) = had.into_iter().find(|(_, name)| !has.contains(name))?;
         (position < reached).then(|| lost.to_owned())
     })
