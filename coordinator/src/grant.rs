@@ -45,7 +45,9 @@ pub(crate) fn task_grant(
             end: sealed_to_wire(end),
             frontier: sealed_to_wire(frontier),
             // Without a source, spans refer to layers, which the specification lists.
-            relation_record: (job.spec().source())
+            relation_record: job
+                .spec()
+                .source()
                 .and_then(|_| job.relation_of_task(task.id))
                 .map(to_json)
                 .unwrap_or_default(),

@@ -113,7 +113,10 @@ impl Collection {
         CollectionAccess {
             localities: self.location.localities(),
             connections: self.connections.clone(),
-            sealed: (self.sealed.as_ref()).map(|text| key.seal_secret(&address, text)),
+            sealed: self
+                .sealed
+                .as_ref()
+                .map(|text| key.seal_secret(&address, text)),
         }
     }
 }
@@ -194,7 +197,9 @@ impl Core {
         access: &CollectionAccess,
     ) -> Result<CollectionStore, Fault> {
         let key = &self.config.cluster_key;
-        let location = (self.replica).read(|ledger| location_of(ledger, key, address, access))?;
+        let location = self
+            .replica
+            .read(|ledger| location_of(ledger, key, address, access))?;
         self.bounded(
             format!("opening {address}"),
             CollectionStore::open_all(&self.stores, &location, &self.env),

@@ -110,7 +110,9 @@ impl LossCheck<'_> {
                 continue;
             };
             let is_gone = |tag: &String| member.databases.iter().all(|now| now.tag != *tag);
-            (earlier.member.databases)
+            earlier
+                .member
+                .databases
                 .retain(|old| !(moved.contains(&old.tag) && is_gone(&old.tag)));
             if !self.manifest.is_full() {
                 // An incremental has its chain's exclusions, whatever its job says.

@@ -58,8 +58,9 @@ pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDataba
             continue;
         };
         // The name may have been that of another server.
-        let is_current =
-            (ledger.source(&spec.source)).is_some_and(|source| source.registered_at <= end);
+        let is_current = ledger
+            .source(&spec.source)
+            .is_some_and(|source| source.registered_at <= end);
         let target = (&spec.source, spec.target.normal());
         if !is_current || spec.is_compaction() || backed_up.contains(&target) {
             continue;

@@ -78,7 +78,9 @@ impl ReadKeys {
             )));
         }
         // Another source may use the same key. Its backups must stay closed to this source's admin.
-        let lineage = (core.replica).read(|ledger| lineage_of_schedule(ledger, &schedule));
+        let lineage = core
+            .replica
+            .read(|ledger| lineage_of_schedule(ledger, &schedule));
         let listing = format!("listing {collection}");
         let is_own = if is_copy {
             let recorded = core.bounded(&listing, store.recorded_lineages()).await?;

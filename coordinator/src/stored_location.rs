@@ -83,7 +83,9 @@ pub(crate) fn for_worker(
     let resolve = |address: &str, access: &mut CollectionAccess| {
         if !access.connections.is_empty() {
             let location = location_of(ledger, key, address, access)?;
-            access.sealed = (location.expose()).map(|text| key.seal_secret(address, &text));
+            access.sealed = location
+                .expose()
+                .map(|text| key.seal_secret(address, &text));
             access.connections.clear();
         }
         Ok::<_, Fault>(())

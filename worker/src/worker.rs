@@ -37,7 +37,8 @@ impl Worker {
         config.check()?;
         let confine_paths = Arc::new(AtomicBool::new(false));
         let reported = Arc::clone(&confine_paths);
-        (env.paths).confine_while(move || reported.load(Ordering::SeqCst));
+        env.paths
+            .confine_while(move || reported.load(Ordering::SeqCst));
         let core = Arc::new(Core {
             confine_paths,
             incarnation: Incarnation(env.entropy.next_u64()),

@@ -28,7 +28,9 @@ pub(crate) fn compose(
         mail = mail.to(recipient.clone());
     }
     if message.status == Status::Resolved {
-        mail = (mail.in_reply_to(id(Status::Firing))).references(id(Status::Firing));
+        mail = mail
+            .in_reply_to(id(Status::Firing))
+            .references(id(Status::Firing));
     }
     mail.body(message.details()).map_err(|error| {
         let message = format!("the mail cannot be composed: {error}");

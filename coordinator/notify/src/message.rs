@@ -73,12 +73,17 @@ impl Message {
 
     /// When the problem ended, if this message reports that. A delayed firing message does not.
     pub(crate) fn resolved(&self) -> Option<Timestamp> {
-        (self.notification.resolved).filter(|_| self.status == Status::Resolved)
+        self.notification
+            .resolved
+            .filter(|_| self.status == Status::Resolved)
     }
 
     /// The affected source, or an empty text.
     pub(crate) fn source(&self) -> &str {
-        (self.notification.source.as_ref()).map_or("", |source| source.as_str())
+        self.notification
+            .source
+            .as_ref()
+            .map_or("", |source| source.as_str())
     }
 
     /// A headline without free text, such as `CRITICAL: overdue (source shop)`.

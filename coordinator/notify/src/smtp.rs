@@ -40,7 +40,11 @@ pub(crate) async fn send(
     account: &MailAccount,
     mail: &lettre::Message,
 ) -> Result<(), Fault> {
-    let host = (to.url.host_str().unwrap_or_default()).trim_matches(['[', ']']);
+    let host = to
+        .url
+        .host_str()
+        .unwrap_or_default()
+        .trim_matches(['[', ']']);
     let (mut socket, peer) = connect(env, host, account.port).await?;
     let client = client_id(env, mail).await;
     let mut greeting: &[u8] = &[];

@@ -80,7 +80,9 @@ fn signature(key: &hmac::Key, id: &str, seconds: u64, body: &str) -> String {
 /// Builds a payload for Slack. Users' text is escaped and stays in a code block, so it can neither
 /// mention anybody nor disguise a link.
 pub(crate) fn slack(message: &Message) -> Payload {
-    let details = (message.details().replace('&', "&amp;"))
+    let details = message
+        .details()
+        .replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")
         .replace('`', "'");

@@ -103,7 +103,10 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
         let mut pending = core.access.pending.lock();
         pending.used_tokens.extend(used_tokens);
         let newer = std::mem::take(&mut pending.entries);
-        (entries.into_iter().chain(newer)).for_each(|entry| pending.add(entry));
+        entries
+            .into_iter()
+            .chain(newer)
+            .for_each(|entry| pending.add(entry));
     }
     had_strangers
 }
@@ -191,7 +194,9 @@ pub(crate) fn list(
     }
     let since = match request.since.as_str() {
         "" => Timestamp::default(),
-        text => (text.parse()).map_err(|_| Fault::invalid("`since` is not a time in RFC 3339"))?,
+        text => text
+            .parse()
+            .map_err(|_| Fault::invalid("`since` is not a time in RFC 3339"))?,
     };
     let limit = match request.limit {
         0 => DEFAULT_LIMIT,

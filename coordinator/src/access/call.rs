@@ -61,7 +61,7 @@ pub(crate) fn name_caller<T>(request: &mut Request<T>) {
 /// Returns a test for the jobs that the caller may see. A list applies it before its limit.
 pub(crate) fn visible_jobs() -> impl Fn(&Job) -> bool {
     let call = current();
-    move |job| (call.as_ref()).is_none_or(|call| sees_job(&call.rights, job))
+    move |job| call.as_ref().is_none_or(|call| sees_job(&call.rights, job))
 }
 
 /// Checks the source that a restore writes to. It may be known only from the backup.

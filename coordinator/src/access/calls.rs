@@ -513,7 +513,8 @@ impl ControlApi for Guard {
     async fn list_users(&self) -> Result<v1::ListUsersResponse, Fault> {
         let rule = Rule::read("ListUsers", AnyRole);
         let (mut list, rights) = self.run_for(rule, self.inner.list_users()).await?;
-        (list.users).retain(|user| rights.is_admin() || rights.is_user(&user.name));
+        list.users
+            .retain(|user| rights.is_admin() || rights.is_user(&user.name));
         Ok(list)
     }
 
@@ -533,7 +534,8 @@ impl ControlApi for Guard {
     ) -> Result<v1::ListGrantsResponse, Fault> {
         let rule = Rule::read("ListGrants", Nothing);
         let (mut list, rights) = self.run_for(rule, self.inner.list_grants(request)).await?;
-        (list.grants).retain(|grant| rights.is_admin() || rights.is_user(&grant.user));
+        list.grants
+            .retain(|grant| rights.is_admin() || rights.is_user(&grant.user));
         Ok(list)
     }
 
@@ -617,7 +619,9 @@ impl ControlApi for Guard {
             status
                 .foreign_slots
                 .retain(|slot| rights.sees(&slot.source));
-            (status.notification_channels).retain(|channel| rights.sees(&channel.source));
+            status
+                .notification_channels
+                .retain(|channel| rights.sees(&channel.source));
             (status.jobs_running, status.jobs_paused) = self.count_jobs(&rights);
         }
         Ok(status)

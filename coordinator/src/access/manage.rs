@@ -82,7 +82,9 @@ pub(crate) fn list_stores(core: &Core) -> v1::ListAllowedStoresResponse {
         prefix: store.prefix.clone(),
         source: wire_text(store.source.as_ref()),
     };
-    let stores = (core.replica).read(|ledger| ledger.allowed_stores().map(view).collect());
+    let stores = core
+        .replica
+        .read(|ledger| ledger.allowed_stores().map(view).collect());
     v1::ListAllowedStoresResponse { stores }
 }
 
@@ -171,7 +173,7 @@ async fn issue(
 
 pub(crate) fn list_tokens(core: &Core) -> v1::ListTokensResponse {
     let now = core.env.clock.now();
-    let mut tokens: Vec<v1::Token> = (core.replica).read(|ledger| {
+    let mut tokens: Vec<v1::Token> = core.replica.read(|ledger| {
         ledger
             .tokens()
             .map(|token| token_view(token, now))
@@ -184,7 +186,9 @@ pub(crate) fn list_tokens(core: &Core) -> v1::ListTokensResponse {
 pub(crate) async fn revoke_token(core: &Core, name: &str) -> Result<(), Fault> {
     let name = match (name, subject()) {
         ("", Subject::Token(digest)) => {
-            let name = (core.replica).read(|ledger| Some(ledger.token(&digest)?.name.clone()));
+            let name = core
+                .replica
+                .read(|ledger| Some(ledger.token(&digest)?.name.clone()));
             name.ok_or_else(not_accepted)?
         }
         (name, _) if name.is_empty() || name.starts_with(TOKEN_PREFIX) => {

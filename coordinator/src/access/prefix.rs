@@ -163,7 +163,9 @@ pub(super) fn check(
     for uri in uris {
         let place = ComparableUri::read(uri);
         let is_in = |allowed: &[ComparableUri]| {
-            (place.as_ref()).is_some_and(|place| allowed.iter().any(|prefix| prefix.covers(place)))
+            place
+                .as_ref()
+                .is_some_and(|place| allowed.iter().any(|prefix| prefix.covers(place)))
         };
         if !(is_in(&allowed) || is_bare_address(uri) && is_in(&addresses)) {
             let needed = format!("an admin to allow {} for the source", redact_uri(uri));

@@ -29,9 +29,9 @@ pub(super) async fn list(core: &Core) -> Vec<v1::RefusedPath> {
     let node = core.config.raft.node.0;
     let checking = core.env.blocking(move || {
         let is_refused = |named_path: &NamedPath| {
-            (env.paths
-                .check_confined(&*env.disk, &named_path.path, named_path.usage))
-            .is_err()
+            env.paths
+                .check_confined(&*env.disk, &named_path.path, named_path.usage)
+                .is_err()
         };
         let refused = named.into_iter().filter(is_refused);
         let views = refused.map(|named_path| v1::RefusedPath {

@@ -28,7 +28,8 @@ pub(super) fn restoring(rule: Rule, request: &v1::SubmitRestoreRequest) -> Rule 
 }
 
 pub(super) fn showing(rule: Rule, request: &v1::ShowBackupRequest) -> Rule {
-    (rule.stores(&request.collection, &request.more_collections)).keys(&request.encryption)
+    rule.stores(&request.collection, &request.more_collections)
+        .keys(&request.encryption)
 }
 
 /// Addresses stay out of the audit log: one may hold a password by mistake.

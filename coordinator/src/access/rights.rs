@@ -63,9 +63,10 @@ impl Subject {
             Self::Anonymous | Self::Trusted => Principal::Anonymous,
             Self::Root => Principal::Root,
             Self::Certificate(user) | Self::Password(user, _) => Principal::User(user.clone()),
-            Self::Token(digest) => {
-                (ledger.token(digest).map(TokenRecord::principal)).unwrap_or_default()
-            }
+            Self::Token(digest) => ledger
+                .token(digest)
+                .map(TokenRecord::principal)
+                .unwrap_or_default(),
         }
     }
 }

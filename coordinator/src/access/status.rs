@@ -82,6 +82,8 @@ pub(crate) async fn of_cluster(core: &Core) -> v1::SecurityStatusResponse {
         }
     }
     let seen = |client: &v1::AnonymousClient| client.last_seen.parse::<Timestamp>().ok();
-    (status.anonymous_clients).sort_by_key(|client| std::cmp::Reverse(seen(client)));
+    status
+        .anonymous_clients
+        .sort_by_key(|client| std::cmp::Reverse(seen(client)));
     status
 }

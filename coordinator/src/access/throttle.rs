@@ -127,7 +127,9 @@ mod tests {
     /// How many of 1000 simultaneous wrong guesses get an answer.
     fn flood(throttle: &mut Throttle, who: impl Fn(u32) -> (String, String)) -> usize {
         let answers = (0..1000).map(who);
-        (answers.filter_map(|(user, host)| throttle.take_turn(&user, &host, false, NOW))).count()
+        answers
+            .filter_map(|(user, host)| throttle.take_turn(&user, &host, false, NOW))
+            .count()
     }
 
     #[test]

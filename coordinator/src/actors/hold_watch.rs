@@ -261,7 +261,8 @@ async fn check_member_slots(
         return;
     };
     let mut slots = report.holds;
-    (core.replica).read(|ledger| slots.retain(|slot| is_foreign(ledger, &slot.name)));
+    core.replica
+        .read(|ledger| slots.retain(|slot| is_foreign(ledger, &slot.name)));
     term.hold_statuses.note_foreign(source, member.name, slots);
 }
 

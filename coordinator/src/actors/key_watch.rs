@@ -60,7 +60,9 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
             .iter()
             .all(|process| process.file.is_none() || Some(&process.file) == own)
         && tasks.is_empty()
-        && (before.as_ref()).is_some_and(|before| is_alike(before) && before.needs.is_empty());
+        && before
+            .as_ref()
+            .is_some_and(|before| is_alike(before) && before.needs.is_empty());
     if is_settled {
         let needs = Vec::new();
         term.set_cluster_keys(v1::ClusterKeys { processes, needs });
@@ -91,8 +93,9 @@ async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
 fn processes(core: &Core, term: &LeaderTerm) -> (Vec<v1::ProcessKeys>, Vec<v1::TaskKey>) {
     let mut processes = coordinator_keys(core);
     let mut tasks = Vec::new();
-    let workers: Vec<_> =
-        (core.replica).read(|ledger| ledger.workers().map(|worker| worker.id.clone()).collect());
+    let workers: Vec<_> = core
+        .replica
+        .read(|ledger| ledger.workers().map(|worker| worker.id.clone()).collect());
     for worker in workers {
         let (file, own_tasks) = term.sessions.keys_of(&worker);
         tasks.extend(own_tasks);

@@ -72,7 +72,9 @@ fn unrecorded(ledger: &Ledger, job: &Job, term: &LeaderTerm, now: Timestamp) -> 
             silent >= OUTAGE_REPORT_INTERVAL || known.waited + silent >= limit
         })
     };
-    let due = (errors.chain(starved)).filter(|(member, party, _)| is_due(*member, *party));
+    let due = errors
+        .chain(starved)
+        .filter(|(member, party, _)| is_due(*member, *party));
     due.map(|(member, party, fault)| Action::JobWaits {
         job: job.id(),
         member,

@@ -111,12 +111,16 @@ async fn ask_of_restore(
 ) -> Result<Vec<v1::CheckedMember>, Fault> {
     // Resolve external connections, because workers do not know them.
     let key = &core.config.cluster_key;
-    let worker_spec =
-        (core.replica).read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;
+    let worker_spec = core
+        .replica
+        .read(|ledger| for_worker(ledger, key, &JobSpec::Restore(spec.clone())))?;
     let JobSpec::Restore(worker_spec) = worker_spec else {
         return Err(Fault::internal("expected the specification of a restore"));
     };
-    let questions = (spec.members.iter().zip(0..))
+    let questions = spec
+        .members
+        .iter()
+        .zip(0..)
         .map(|(member, index)| {
             (
                 member.member.clone(),

@@ -205,7 +205,8 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         cluster_keys: present
             .as_ref()
             .and_then(|present| key_watch::read_report(core, &present.term)),
-        foreign_slots: (present.as_ref())
+        foreign_slots: present
+            .as_ref()
             .map(|present| present.term.hold_statuses.foreign())
             .unwrap_or_default(),
     })

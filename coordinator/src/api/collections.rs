@@ -46,7 +46,8 @@ pub(super) async fn list(
         let pins = store.pins().await?;
         let mut lineages = store.recorded_lineages().await?;
         lineages.extend(find_taken_up(core, &store).await?);
-        let listed: Vec<ListedChain<'_>> = (chains.iter())
+        let listed: Vec<ListedChain<'_>> = chains
+            .iter()
             .map(|chain| ListedChain {
                 full: &chain.full,
                 start: chain.start.wall,
@@ -56,7 +57,9 @@ pub(super) async fn list(
             })
             .collect();
         let address = collection.to_string();
-        let forecasts = (core.replica).read(|ledger| forecast(ledger, &address, &listed));
+        let forecasts = core
+            .replica
+            .read(|ledger| forecast(ledger, &address, &listed));
         let view = |(chain, forecast): (&ChainSummary, Forecast)| v1::Chain {
             start: show(chain.start),
             end: show(chain.end),
@@ -64,7 +67,8 @@ pub(super) async fn list(
             encrypted: chain.is_sealed,
             latest: latest.as_ref() == Some(&chain.full),
             subdir: chain.full.clone(),
-            expires: (forecast.expires)
+            expires: forecast
+                .expires
                 .map(|at| at.to_string())
                 .unwrap_or_default(),
             kept: forecast.kept,
@@ -232,7 +236,11 @@ pub(super) async fn show_chain(
     let store = open.store;
     let chain = core.bounded(&what, store.load_chosen(&chosen)).await?;
     let mut problems: Vec<String> = match chosen.last {
-        Some(_) => (chain.broken().iter().map(|(_, fault)| fault.to_string())).collect(),
+        Some(_) => chain
+            .broken()
+            .iter()
+            .map(|(_, fault)| fault.to_string())
+            .collect(),
         None => {
             let lost = core.bounded(&what, store.lost_layers(&chain)).await?;
             lost.iter().map(|layer| layer.fault.to_string()).collect()
@@ -262,7 +270,7 @@ pub(super) async fn show_chain(
         let mut view = layer_view(core, &store, layer, check, &mut files).await?;
         if request.list_files {
             room -= files.views.len();
-            files_left_out += (view.objects).saturating_sub(files.views.len() as u64);
+            files_left_out += view.objects.saturating_sub(files.views.len() as u64);
         }
         view.files = files.views;
         view.is_read = read.iter().any(|read| read.digest == layer.digest);
@@ -321,7 +329,10 @@ pub(super) async fn show_chain(
         places
     };
     let retention = match chain.layers().next().filter(|_| request.retention) {
-        Some(full) => (core.bounded(&what, read_retention(&store, &full.manifest))).await?,
+        Some(full) => {
+            core.bounded(&what, read_retention(&store, &full.manifest))
+                .await?
+        }
         None => None,
     };
     Ok(v1::ShowBackupResponse {

@@ -263,7 +263,10 @@ impl ControlApi for Coordinator {
         self.freshen().await?;
         let key = &self.core.config.cluster_key;
         let now = self.core.env.clock.now();
-        Ok((self.core.replica).read(|ledger| protection::sources(ledger, key, now)))
+        Ok(self
+            .core
+            .replica
+            .read(|ledger| protection::sources(ledger, key, now)))
     }
 
     async fn check_source(

@@ -43,7 +43,8 @@ pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
         .collect();
     job.followed()
         .map(|(member, name, database)| v1::FollowedDatabase {
-            member: (members.get(member as usize))
+            member: members
+                .get(member as usize)
                 .map(|member| member.name.to_string())
                 .unwrap_or_default(),
             worker: workers.get(&member).cloned().unwrap_or_default(),

@@ -101,7 +101,9 @@ fn check_schedules(ledger: &Ledger, id: HoldId) -> Result<(), Fault> {
             && !schedule.waits_for_full
             && template.source == hold.source
             && template.collection == chain.collection
-            && (target.as_ref()).is_none_or(|target| *target == template.target.normal())
+            && target
+                .as_ref()
+                .is_none_or(|target| *target == template.target.normal())
     };
     match ledger.schedules().find(needs_it) {
         None => Ok(()),

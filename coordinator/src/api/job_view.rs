@@ -97,7 +97,8 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         applied_index: ledger.applied().index,
         notes: texts(job, job.problems().named.iter().chain(job.notes())),
         notes_left_out: job.notes_left_out(),
-        hold_standings: (hold.zip(context.term))
+        hold_standings: hold
+            .zip(context.term)
             .map(|(hold, term)| term.hold_statuses.of(hold.id))
             .unwrap_or_default(),
         schedule: job.scheduled().map_or(0, |run| run.schedule.0),
@@ -144,10 +145,14 @@ pub(super) fn restored(spec: &RestoreSpec) -> Vec<v1::RestoredObject> {
     }
     match &spec.target {
         Target::Source => Vec::new(),
-        Target::Databases(names) => (names.iter().take(RESTORED))
+        Target::Databases(names) => names
+            .iter()
+            .take(RESTORED)
             .map(|name| object(name.clone(), spec.renamed.get(name).unwrap_or(name).clone()))
             .collect(),
-        Target::Tables(names) => (names.iter().take(RESTORED))
+        Target::Tables(names) => names
+            .iter()
+            .take(RESTORED)
             .map(|name| object(name.to_string(), spec.new_name(name).to_string()))
             .collect(),
     }

@@ -49,7 +49,8 @@ pub(super) async fn log_windows(
             }
         }
     }
-    let listings: Vec<_> = (logs.iter())
+    let listings: Vec<_> = logs
+        .iter()
         .map(|(log, starts)| of_database(store, *log, starts))
         .collect();
     let listings = stream::iter(listings).buffered(AT_ONCE);
@@ -100,7 +101,8 @@ async fn of_database(
         let window = v1::LogWindow {
             member: start.member.to_string(),
             database: start.database.to_owned(),
-            complete_until: (point.filter(|time| after < *time && *time <= end))
+            complete_until: point
+                .filter(|time| after < *time && *time <= end)
                 .map(|time| time.to_string())
                 .unwrap_or_default(),
             ..view(after, end.max(after), gaps)

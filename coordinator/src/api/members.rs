@@ -19,7 +19,9 @@ pub(super) async fn init(
     let cluster = cluster::init_cluster(core, &members).await?;
     if request.secure {
         let context = "the cluster is initialised, but does not require authentication yet";
-        (switch::set(core, 1).await).map_err(|fault| fault.context(context))?;
+        switch::set(core, 1)
+            .await
+            .map_err(|fault| fault.context(context))?;
     }
     Ok(v1::InitClusterResponse {
         cluster_id: cluster.to_string(),

@@ -55,7 +55,9 @@ pub(crate) async fn watch_peers(core: Arc<Core>) {
         .is_some()
     {
         let file = core.config.cluster_key.file();
-        (core.replica.node()).report_key_file(file.revision(), file.trusted_ids());
+        core.replica
+            .node()
+            .report_key_file(file.revision(), file.trusted_ids());
         let mut members = core.replica.nodes();
         members.retain(|member| member.node != core.config.raft.node);
         core.peers.retain(&members);

@@ -52,7 +52,8 @@ pub(super) fn sources(
             collection: layer.collection.clone(),
             incomplete_job: incomplete.map_or(0, |job| job.id().0),
             damaged_job: damaged.get(&chain).map_or(0, |job| job.0),
-            log: (followers.get(&(&layer.source, layer.target.normal())))
+            log: followers
+                .get(&(&layer.source, layer.target.normal()))
                 .and_then(|job| collected_log(job, layer, now)),
             comparisons: view_comparisons(ledger, layer),
         }
@@ -129,9 +130,14 @@ fn followers(ledger: &Ledger) -> BTreeMap<(&SourceName, String), &Job> {
         let spec: &JobSpec = job.spec();
         // The log expires with its chain.
         if let JobSpec::Follow(spec) = spec
-            && !(ledger.catalogue().chain(&spec.collection, &spec.path.full)).is_empty()
+            && !ledger
+                .catalogue()
+                .chain(&spec.collection, &spec.path.full)
+                .is_empty()
         {
-            let known = (found.entry((&spec.source, spec.target.normal()))).or_insert(job);
+            let known = found
+                .entry((&spec.source, spec.target.normal()))
+                .or_insert(job);
             if reached(job) >= reached(known) {
                 *known = job;
             }

@@ -134,7 +134,10 @@ mod tests {
         let slots = ["holdfast_a_b_77_5", "holdfast_a_b_78_5", "theirs", "x_77_5"];
         let named = name_holders(report(&slots), holder);
         let named: Value = serde_json::from_str(&named).expect("JSON");
-        let remedies: Vec<&str> = (named["findings"].as_array().into_iter().flatten())
+        let remedies: Vec<&str> = named["findings"]
+            .as_array()
+            .into_iter()
+            .flatten()
             .filter_map(|finding| finding["remedy"].as_str())
             .collect();
         assert_eq!(remedies, ["held", "drop it", "drop it", "drop it"]);

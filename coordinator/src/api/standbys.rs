@@ -75,7 +75,10 @@ pub(super) fn standby_view(
         status,
         reader: own.options.reader.clone().unwrap_or_default(),
         origin: own.origin().to_owned(),
-        origin_member: (own.spec.members.first())
+        origin_member: own
+            .spec
+            .members
+            .first()
             .map(|member| member.from.to_string())
             .unwrap_or_default(),
         no_owner: !own.spec.options.owners,

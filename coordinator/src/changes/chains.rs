@@ -175,7 +175,10 @@ impl<'a> ChainSearch<'a> {
         member: &ChainMember,
         count: usize,
     ) -> Result<Vec<ChainMember>, Fault> {
-        let following = (self.summaries.iter()).filter(|chain| member.start < chain.start.wall);
+        let following = self
+            .summaries
+            .iter()
+            .filter(|chain| member.start < chain.start.wall);
         let mut found = Vec::new();
         for chain in following.take(count).cloned().collect::<Vec<_>>() {
             match Box::pin(self.open(&chain)).await {

@@ -29,7 +29,11 @@ pub(crate) fn transaction(member: &MemberName, listed: &ListedTransaction) -> v1
         .map(|(object, change)| v1::ObjectChange {
             object: object.clone(),
             change: change.as_str().to_owned(),
-            alterations: (summary.alterations.get(object).into_iter().flatten())
+            alterations: summary
+                .alterations
+                .get(object)
+                .into_iter()
+                .flatten()
                 .map(ToString::to_string)
                 .collect(),
         });

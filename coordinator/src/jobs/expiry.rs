@@ -343,7 +343,9 @@ async fn inspect_chains(
             let is_remains = remains.contains_key(full);
             let locked_until = match lock_days {
                 0 => None,
-                days => (store.completed_at(full).await?)
+                days => store
+                    .completed_at(full)
+                    .await?
                     .map(|at| at.plus(Millis(days.saturating_mul(DAY))))
                     .filter(|until| *until > now),
             };
@@ -358,7 +360,7 @@ async fn inspect_chains(
                     periods: Periods::of(chain.start.wall, &order.zone),
                     pin: pins.get(full).cloned(),
                     can_shed: order.rule.calendar.sheds && store.can_shed(full).await?,
-                    lineage: (new_lineage.or(head.lineage)).or(recorded.get(full).copied()),
+                    lineage: new_lineage.or(head.lineage).or(recorded.get(full).copied()),
                     is_restorable: head.is_restorable && !is_remains,
                     is_remains,
                     is_marked: false,

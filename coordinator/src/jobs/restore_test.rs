@@ -134,9 +134,15 @@ pub(crate) fn view(
     let shown = |time: Option<Timestamp>| time.map(|time| time.to_string()).unwrap_or_default();
     Some(v1::RestoreTest {
         recurrence: test.cron.clone(),
-        into_source: (test.into.as_ref().map(ToString::to_string)).unwrap_or_default(),
+        into_source: test
+            .into
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         next_run: shown(next_run),
-        running: (ledger.running_restore_test(schedule.id)).map_or(0, |job| job.id().0),
+        running: ledger
+            .running_restore_test(schedule.id)
+            .map_or(0, |job| job.id().0),
         overdue_since: shown(overdue_since),
         last: test.last.as_ref().map(result_view),
         last_pass: test.last_pass.as_ref().map(result_view),

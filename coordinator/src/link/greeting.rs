@@ -119,7 +119,10 @@ fn shares_key(key: &ClusterKey, hello: &v1::Hello) -> bool {
     let trusts =
         |trusted: &[String], other: &[String]| other.first().is_some_and(|id| trusted.contains(id));
     (hello.key_check.is_empty() || hello.key_check == key.check_value())
-        && (hello.key_file.iter()).all(|file| trusts(&own, &file.keys) && trusts(&file.keys, &own))
+        && hello
+            .key_file
+            .iter()
+            .all(|file| trusts(&own, &file.keys) && trusts(&file.keys, &own))
 }
 
 /// Ensures that no other process is registered under the worker's id. Expires the other process if

@@ -202,7 +202,8 @@ async fn handle_worker_message(
     match message.body {
         Some(Up::Heartbeat(heartbeat)) => {
             term.sessions.note_activities(worker, heartbeat.activities);
-            (term.sessions).note_keys(worker, heartbeat.key_file, heartbeat.task_keys);
+            term.sessions
+                .note_keys(worker, heartbeat.key_file, heartbeat.task_keys);
             // Without a quorum, stay silent instead of failing. The worker's own clock decides when
             // it has waited too long.
             if core.replica.leads_for_sure() {

@@ -31,8 +31,9 @@ pub(crate) async fn put(
     let change = NotifyChange::PutChannel { channel, replace };
     core.replica.make(Action::Notify(change)).await?;
     Ok(core.replica.read(|ledger| {
-        let stored =
-            (ledger.channel(&name)).filter(|channel| channel.definition == expected.definition);
+        let stored = ledger
+            .channel(&name)
+            .filter(|channel| channel.definition == expected.definition);
         channel_view(stored.unwrap_or(&expected))
     }))
 }
@@ -95,7 +96,10 @@ pub(crate) fn list(ledger: &Ledger) -> v1::ListChannelsResponse {
         remedy: notification.remedy.clone(),
         since: notification.since.to_string(),
         resolved: text(notification.resolved),
-        pending_channels: (pending.get(&notification.id).into_iter().flatten())
+        pending_channels: pending
+            .get(&notification.id)
+            .into_iter()
+            .flatten()
             .map(ToString::to_string)
             .collect(),
     });

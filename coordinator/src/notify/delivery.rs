@@ -62,7 +62,10 @@ pub(super) async fn send(
         return Err(Fault::unsupported(message));
     };
     let seal_name = ChannelDefinition::seal_name(&channel.name);
-    let settings = (core.config.cluster_key).open_secret(&seal_name, &channel.sealed)?;
+    let settings = core
+        .config
+        .cluster_key
+        .open_secret(&seal_name, &channel.sealed)?;
     let destination = Destination::new(channel.kind, &ChannelSettings::decode(&settings)?)?;
     transport.send(&destination, messages).await
 }
@@ -192,7 +195,7 @@ impl Pacing {
                 .iter()
                 .map(|queued| queued.notification)
                 .collect();
-            let firing = (ledger.open_notifications()).filter(|notification| {
+            let firing = ledger.open_notifications().filter(|notification| {
                 channel.definition.covers(notification) && !unsent.contains(&notification.id)
             });
             let mut messages: Vec<_> = firing
@@ -203,7 +206,7 @@ impl Pacing {
                 .open_notifications()
                 .map(|notification| &notification.key)
                 .collect();
-            (self.resolved).retain(|(until, message)| {
+            self.resolved.retain(|(until, message)| {
                 now < *until && !open.contains(&message.notification.key)
             });
             messages.extend(self.resolved.iter().map(|(_, message)| message.clone()));

@@ -75,12 +75,13 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
     }
     let now = core.env.clock.now();
     let mut alerts = health.alerts(now);
-    let open: Vec<Notification> =
-        (core.replica).read(|ledger| ledger.open_notifications().cloned().collect());
+    let open: Vec<Notification> = core
+        .replica
+        .read(|ledger| ledger.open_notifications().cloned().collect());
 
     // An alert that has become critical since it was sent as a warning is sent again.
     let is_warning = |key: &str| {
-        (open.iter()).any(|notification| {
+        open.iter().any(|notification| {
             notification.key == key && notification.level == Level::Warning.to_string()
         })
     };
@@ -99,14 +100,16 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         let failing = ledger
             .schedules()
             .filter(|schedule| schedule.failures_in_a_row > 0);
-        (failing.map(|schedule| Event::Failed.schedule_key(schedule.id.0))).collect()
+        failing
+            .map(|schedule| Event::Failed.schedule_key(schedule.id.0))
+            .collect()
     });
     let current: BTreeSet<_> = alerts
         .iter()
         .map(|alert| &alert.key)
         .chain(&failing)
         .collect();
-    let (lasting, ended): (Vec<_>, Vec<_>) = (open.iter()).partition(|notification| {
+    let (lasting, ended): (Vec<_>, Vec<_>) = open.iter().partition(|notification| {
         current.contains(&notification.key)
             || health.may_persist(
                 notification.key.trim_end_matches(CRITICAL),

@@ -83,7 +83,10 @@ struct TaskQueue<'a> {
 impl TaskQueue<'_> {
     /// Returns whether a worker may take a task now.
     fn admits(&self, worker: &WorkerView, execution: &Locality) -> bool {
-        let backs_off = (self.failing.get(&worker.id)).is_some_and(|failing| failing.backs_off);
+        let backs_off = self
+            .failing
+            .get(&worker.id)
+            .is_some_and(|failing| failing.backs_off);
         worker.busy < worker.slots && !backs_off && may_run(&worker.locality, self.place, execution)
     }
 

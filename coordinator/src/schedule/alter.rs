@@ -121,7 +121,8 @@ pub(crate) async fn alter(
     if let Some(changes) = request.options {
         let options = changes.apply_to(full.template.job_options.clone())?;
         let source = &full.template.source;
-        (core.replica).read(|ledger| submit::check_options_of(ledger, source, &options))?;
+        core.replica
+            .read(|ledger| submit::check_options_of(ledger, source, &options))?;
         change.job_options = Some(options);
     }
     // Refuse before the first change, not between two.

@@ -85,7 +85,9 @@ impl<'a> ChainEnds<'a> {
                 source.name
             ));
         }
-        let is_held = (self.held).contains(&(&template.source, template.collection.as_str()));
+        let is_held = self
+            .held
+            .contains(&(&template.source, template.collection.as_str()));
         (!is_held).then(|| {
             format!(
                 "source {} no longer retains the history needed to continue the chain",

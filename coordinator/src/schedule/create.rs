@@ -105,7 +105,9 @@ pub(crate) async fn create(
         into: Some(&into),
         zone: &zone,
     };
-    let test = (core.replica).read(|ledger| test.change(ledger, &template.source, None, now))?;
+    let test = core
+        .replica
+        .read(|ledger| test.change(ledger, &template.source, None, now))?;
     if dry_run {
         return Ok(v1::CreateScheduleResponse {
             schedules: planned(&label, &pace, first, test),

@@ -118,7 +118,11 @@ impl<'a> Viewer<'a> {
                 .and_then(|last| last.job)
                 .map_or(0, |job| job.0),
             running,
-            locality_stores: (template.access.localities.iter().zip(others))
+            locality_stores: template
+                .access
+                .localities
+                .iter()
+                .zip(others)
                 .map(|(store, place)| (store.tier.to_string(), place))
                 .collect(),
             keys: template.keys.as_ref().map(|keys| v1::ScheduleKeys {

@@ -103,7 +103,9 @@ fn the_older_chain_goes_whole_and_the_newest_stays() {
         })
         .await;
         assert_eq!(looked.job, 0);
-        let shown: Vec<_> = (looked.chains.iter())
+        let shown: Vec<_> = looked
+            .chains
+            .iter()
             .map(|chain| (chain.subdir.as_str(), chain.layers, chain.expires))
             .collect();
         assert_eq!(shown, [(old.as_str(), 2, true), (new.as_str(), 1, false)]);

@@ -129,7 +129,9 @@ fn a_chain_ends_where_its_servers_are_and_keeps_their_log() {
                 .map(|end| end.wall),
             Ok(at)
         );
-        let tables: Vec<(&str, u64)> = (base.layers[0].tables.iter())
+        let tables: Vec<(&str, u64)> = base.layers[0]
+            .tables
+            .iter()
             .map(|table| (table.table.as_str(), table.rows))
             .collect();
         assert_eq!(tables, [("", 1), ("public.accounts", 1)]);
@@ -208,7 +210,9 @@ async fn restores(scene: &Scene, worker: &FakeWorker, end: &str, newest: &str) {
     let spec = told();
     let old = "bank.public.accounts";
     let new = "copy.old.accounts";
-    let pairs: Vec<_> = (spec.tables.iter())
+    let pairs: Vec<_> = spec
+        .tables
+        .iter()
         .map(|(old, new)| (old.to_string(), new.to_string()))
         .collect();
     assert_eq!(pairs, [(old.to_owned(), new.to_owned())]);
@@ -296,7 +300,9 @@ fn a_chain_of_servers_is_compacted_and_goes_on() {
         let after = shown(&scene).await;
         assert_eq!(after.restorable, before.restorable);
         assert_eq!(after.problems, Vec::<String>::new());
-        let kinds: Vec<_> = (after.layers.iter())
+        let kinds: Vec<_> = after
+            .layers
+            .iter()
             .map(|layer| layer.backup_type.as_str())
             .collect();
         assert_eq!(kinds, ["full", "incremental", "compacted", "incremental"]);
@@ -354,7 +360,9 @@ fn servers_end_one_after_another_and_only_their_common_history_is_restored() {
         let Some(JobSpec::Restore(spec)) = worker.seen.borrow().specs.last().cloned() else {
             panic!("no restore");
         };
-        let members: Vec<_> = (spec.members.iter())
+        let members: Vec<_> = spec
+            .members
+            .iter()
             .map(|member| format!("{}>{}", member.from, member.member.name))
             .collect();
         assert_eq!(members, ["s2>x"]);

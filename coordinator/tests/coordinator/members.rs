@@ -55,7 +55,10 @@ fn each_member_is_checked_by_a_worker_of_its_locality() {
         assert_eq!(us.seen.borrow().looked_at, ["m2"]);
 
         let some = scene.api.check_source(check(&["m4", "m1"])).await;
-        let names: Vec<String> = (some.expect("an answer").members.into_iter())
+        let names: Vec<String> = some
+            .expect("an answer")
+            .members
+            .into_iter()
             .map(|member| member.name)
             .collect();
         assert_eq!(names, ["m1", "m4"]);

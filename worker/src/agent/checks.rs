@@ -197,7 +197,9 @@ fn encode(mut report: MemberCheck, max_bytes: usize) -> Bytes {
     if whole.len() <= max_bytes {
         return whole;
     }
-    let lengths: Vec<usize> = (report.findings.iter())
+    let lengths: Vec<usize> = report
+        .findings
+        .iter()
         .map(|finding| to_json(finding).len() + 1)
         .collect();
     let mut remaining = max_bytes.saturating_sub(whole.len().saturating_sub(lengths.iter().sum()));

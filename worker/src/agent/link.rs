@@ -221,7 +221,9 @@ impl LeaderLink {
                 })) => {
                     // A coordinator that turns the worker away may have an outdated ledger.
                     if !matches!(body, Body::NotLeader(_) | Body::Dismissed(_)) {
-                        (self.shared.confine_paths).store(confine_paths, Ordering::SeqCst);
+                        self.shared
+                            .confine_paths
+                            .store(confine_paths, Ordering::SeqCst);
                     }
                     return Ok(body);
                 }

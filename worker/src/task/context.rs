@@ -258,7 +258,7 @@ impl TaskContext {
     /// Opens the job's collection for reading. It must exist.
     pub(crate) async fn collection(&self) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
-        let store = (self.shared).open_existing(spec.collection(), spec.access());
+        let store = self.shared.open_existing(spec.collection(), spec.access());
         self.framed(store.await?)
     }
 
@@ -272,7 +272,9 @@ impl TaskContext {
     pub(crate) async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
         let place = &self.member(member)?.locality;
-        let store = (self.shared).open_collection(spec.collection(), spec.access());
+        let store = self
+            .shared
+            .open_collection(spec.collection(), spec.access());
         self.framed(store.await?.for_locality(place)?)
     }
 

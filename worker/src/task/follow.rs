@@ -249,7 +249,8 @@ impl MemberFollower<'_> {
         };
         let doing = "following the log";
         let last = self.context.read(doing, MANIFEST_DEADLINE, looking).await?;
-        (self.requests).send_if_modified(|known| std::mem::replace(known, last) != last);
+        self.requests
+            .send_if_modified(|known| std::mem::replace(known, last) != last);
         Ok(())
     }
 
@@ -284,7 +285,10 @@ impl MemberFollower<'_> {
         let (start, logs) = manifest.logs_of(own).unwrap_or_default();
         let databases = logs.into_iter().map(|(id, name)| (id, name.to_owned()));
         let databases = databases.collect();
-        let relations = (own.relations.iter().map(|held| &held.relation))
+        let relations = own
+            .relations
+            .iter()
+            .map(|held| &held.relation)
             .filter(|relation| !manifest.kind.is_logged() && relation.dropped_at.is_none());
         let relations = relations.cloned().collect();
         let end = manifest.end;
@@ -317,7 +321,7 @@ impl MemberFollower<'_> {
         let Ack::Accepted { newest_layer } = self.context.submit(&reporter, body).await? else {
             return Err(Halt::Dropped);
         };
-        (self.newest_layer)
+        self.newest_layer
             .send_if_modified(|current| std::mem::replace(current, newest_layer) != newest_layer);
         Ok(())
     }

@@ -258,7 +258,9 @@ impl JobLayers {
         id: RelationId,
     ) -> Result<(&MemberPlan, &RestoreRelation), Fault> {
         let plan = self.member(member)?;
-        let place = (plan.relations).binary_search_by_key(&id, |held| held.relation.id);
+        let place = plan
+            .relations
+            .binary_search_by_key(&id, |held| held.relation.id);
         let relation = place.ok().and_then(|place| plan.relations.get(place));
         relation.map(|relation| (plan, relation)).ok_or_else(|| {
             Fault::not_found(format!(

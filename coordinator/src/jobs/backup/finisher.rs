@@ -144,7 +144,9 @@ async fn part_of(core: &Core, job: JobId, part: u32) -> Result<(), EffectError> 
     let found = running_backup(core, job, |job, spec| {
         let (number, entries) = job.sealed_part()?;
         (number == part).then(|| SealedPart {
-            store: (entries.first()).map_or(0, |first| job.spec().store_of(first.member)),
+            store: entries
+                .first()
+                .map_or(0, |first| job.spec().store_of(first.member)),
             destination: JobDestination::of(spec),
             path: spec.path.clone(),
             name: PartName {

@@ -142,7 +142,9 @@ impl LayerCopies<'_> {
             .next()
             .map(|failure| failure.reason.clone());
         CopyStatus {
-            behind_since: (self.schedule.layers(ledger))
+            behind_since: self
+                .schedule
+                .layers(ledger)
                 .filter(|layer| !self.settled.contains(&layer.path))
                 .map(|layer| layer.committed_at)
                 .min(),
@@ -274,7 +276,8 @@ impl LayerCopies<'_> {
                 }
                 Err(fault) if fault.is_retryable() => return Err(fault),
                 Err(fault) => {
-                    (core.replica).read(|ledger| self.note_failure(ledger, &full, fault.message));
+                    core.replica
+                        .read(|ledger| self.note_failure(ledger, &full, fault.message));
                 }
             }
         }
@@ -297,11 +300,14 @@ impl LayerCopies<'_> {
         if copier.was_removed().await? {
             return Ok(None);
         }
-        let lineage = (core.replica).read(|ledger| lineage_of_schedule(ledger, &schedule.record));
+        let lineage = core
+            .replica
+            .read(|ledger| lineage_of_schedule(ledger, &schedule.record));
         copy.record_lineage(full, lineage).await?;
         let mut layers = copier.find_incomplete_layers().await?;
-        let is_followed =
-            (core.replica).read(|ledger| schedule.list_followed_chains(ledger).contains(full));
+        let is_followed = core
+            .replica
+            .read(|ledger| schedule.list_followed_chains(ledger).contains(full));
         // Otherwise the log is kept current without jobs.
         let copies_logs = layers
             .first()

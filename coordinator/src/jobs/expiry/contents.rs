@@ -95,7 +95,8 @@ impl ObjectNames {
             for member in &layer.manifest.members {
                 let relations = member.relations.iter().map(|held| &held.relation);
                 let present = relations.filter(|relation| relation.dropped_at.is_none());
-                (names.at_end)
+                names
+                    .at_end
                     .extend(present.map(|relation| describe_object(&relation.name, &member.name)));
             }
             names.in_any_layer.extend(names.at_end.iter().cloned());

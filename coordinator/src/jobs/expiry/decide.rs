@@ -289,7 +289,8 @@ fn find_obstacle(chain: &ChainFacts, now: Timestamp) -> Option<KeepReason> {
     if let Some(what) = &chain.obstacle {
         return Some(KeepReason::Obstacle(what.clone()));
     }
-    (chain.locked_until)
+    chain
+        .locked_until
         .filter(|until| *until > now)
         .map(KeepReason::Locked)
 }

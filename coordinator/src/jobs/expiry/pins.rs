@@ -98,7 +98,9 @@ fn change_pin(old_pin: Option<&str>, reason: Option<&str>, confirms_loss: bool) 
 fn find_copied_schedules(core: &Core, collection: &Collection) -> Vec<CopiedSchedule> {
     let address = collection.to_string();
     core.replica.read(|ledger| {
-        let own = (ledger.schedules()).filter(|schedule| schedule.template.collection == address);
+        let own = ledger
+            .schedules()
+            .filter(|schedule| schedule.template.collection == address);
         own.filter_map(CopiedSchedule::of).collect()
     })
 }

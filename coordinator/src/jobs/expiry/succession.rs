@@ -34,7 +34,9 @@ pub(crate) async fn record_retention(core: &Core, schedule: &ScheduleRecord) -> 
         Err(fault) if fault.code == ErrorCode::NotFound => return Ok(()),
         other => other?,
     };
-    let lineage = (core.replica).read(|ledger| lineage_of_schedule(ledger, schedule));
+    let lineage = core
+        .replica
+        .read(|ledger| lineage_of_schedule(ledger, schedule));
     let current = || {
         core.replica.read(|ledger| {
             let schedule = ledger.schedule(schedule.id)?;

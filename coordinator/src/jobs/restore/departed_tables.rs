@@ -33,7 +33,9 @@ pub(super) fn find_departed_tables(
         return Ok(Vec::new());
     };
     let exclude = parsed.job_options.exclude.read()?;
-    let restored: BTreeSet<&TableName> = (plan.members.iter())
+    let restored: BTreeSet<&TableName> = plan
+        .members
+        .iter()
         .flat_map(|member| &member.relations)
         .map(|held| &held.relation.name)
         .collect();
@@ -41,7 +43,10 @@ pub(super) fn find_departed_tables(
         let mut patterns = names.iter().filter(|name| name.is_pattern());
         patterns.any(|pattern| pattern.covers(table)) && !exclude.covers(table)
     };
-    let departed = (previous.manifest.members.iter())
+    let departed = previous
+        .manifest
+        .members
+        .iter()
         .flat_map(|member| &member.relations)
         .map(|held| &held.relation)
         .filter(|relation| relation.dropped_at.is_none() && !relation.name.is_database())

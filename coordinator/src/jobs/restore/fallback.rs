@@ -48,7 +48,9 @@ pub(super) async fn find_fallback(
             && !log_point.is_upper_bound
             && parsed.time_request() != TimeRequest::Name,
     };
-    let searches: Vec<_> = (log_point.segments.iter())
+    let searches: Vec<_> = log_point
+        .segments
+        .iter()
         .map(|(member, database, segment)| search.search_database(member, *database, *segment))
         .collect();
     let searching = stream::iter(searches)
@@ -62,9 +64,13 @@ pub(super) async fn find_fallback(
         .map(|database| database.recovery_point)
         .max();
     let points =
-        (log_point.segments.iter().zip(databases)).filter_map(|((member, database, _), found)| {
-            Some((member.clone(), *database, found?.segment?))
-        });
+        log_point
+            .segments
+            .iter()
+            .zip(databases)
+            .filter_map(|((member, database, _), found)| {
+                Some((member.clone(), *database, found?.segment?))
+            });
     Ok(recovery_point.map(|recovery_point| Fallback {
         points: points.collect(),
         recovery_point,

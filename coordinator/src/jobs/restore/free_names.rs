@@ -56,7 +56,10 @@ pub(super) async fn free_names(
     if occupied.is_empty() {
         return None;
     }
-    let names = (spec.members.iter()).map(|member| new_names(spec, newest, exclude, &member.from));
+    let names = spec
+        .members
+        .iter()
+        .map(|member| new_names(spec, newest, exclude, &member.from));
     let are_alike = names.collect::<BTreeSet<_>>().len() == 1;
     if occupied.len() < taken.len() && are_alike && !has_chosen_members {
         return Some(leave_out_members(spec, &occupied));

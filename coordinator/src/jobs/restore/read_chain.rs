@@ -90,7 +90,9 @@ impl ChainFinder<'_> {
     async fn open(&self, chosen: &ChainSelection) -> Result<RestoreChain, Fault> {
         let core = self.core;
         let parsed = self.parsed;
-        let opening = (parsed.keys).open(core, &parsed.collection, &self.store, &chosen.full);
+        let opening = parsed
+            .keys
+            .open(core, &parsed.collection, &self.store, &chosen.full);
         let open = opening.await?;
         let what = format!("reading the chain {} in {}", chosen.full, parsed.collection);
         let chain = core.bounded(what, open.store.load_chosen(chosen)).await?;
@@ -296,7 +298,9 @@ impl ChainFinder<'_> {
 /// Refuses a time that none of the chains covers. For an LSN, returns the newest chain instead.
 fn refuse(read: Vec<RestoreChain>, position: Position) -> Result<RestoreChain, Fault> {
     let mut read = read.into_iter();
-    let newest = (read.next()).ok_or_else(|| Fault::internal("a restore has read no chain"))?;
+    let newest = read
+        .next()
+        .ok_or_else(|| Fault::internal("a restore has read no chain"))?;
     let Position::Hlc(at) = position else {
         return Ok(newest);
     };
@@ -393,7 +397,10 @@ impl RestoreChain {
         if base.is_full() || !(was_unfinished || may_lack_log) {
             return Ok(self);
         }
-        let older = (self.chain.all_layers()).filter(|layer| layer.manifest.end < base.end);
+        let older = self
+            .chain
+            .all_layers()
+            .filter(|layer| layer.manifest.end < base.end);
         let chain = Chain::assemble(older.cloned().collect())?;
         let runs = list_for(&self.store, &chain, parsed, &self.request).await?;
         let Ok(point) = chain.choose_point(&self.request, &runs) else {
@@ -472,16 +479,19 @@ impl RestoreChain {
     /// Returns whether the target lies in one database of one member.
     fn is_one_database(&self, parsed: &RestoreRequest) -> bool {
         let is_one_member = match chosen_members(&parsed.members).len() {
-            0 => (self.chain.last()).is_some_and(|layer| layer.manifest.members.len() == 1),
+            0 => self
+                .chain
+                .last()
+                .is_some_and(|layer| layer.manifest.members.len() == 1),
             count => count == 1,
         };
         is_one_member
             && match &parsed.target {
                 Target::Source => false,
                 Target::Databases(names) => names.len() == 1,
-                Target::Tables(names) => {
-                    (names.windows(2)).all(|pair| pair[0].database == pair[1].database)
-                }
+                Target::Tables(names) => names
+                    .windows(2)
+                    .all(|pair| pair[0].database == pair[1].database),
             }
     }
 

@@ -86,7 +86,9 @@ pub(crate) async fn submit_scratch_restore(
 
 fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {
     let relations = plan.members.iter().flat_map(|member| &member.relations);
-    (relations.map(|held| held.relation.name.database.clone())).collect()
+    relations
+        .map(|held| held.relation.name.database.clone())
+        .collect()
 }
 
 /// Turns an ordinary restore into that of a restore test.

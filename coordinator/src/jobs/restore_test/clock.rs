@@ -45,7 +45,9 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
     let now = core.env.clock.now();
     let all: Vec<DueTest> = core.replica.read(|ledger| {
         let tests = ledger.restore_tests();
-        (tests.filter_map(|test| DueTest::of(ledger, test, now))).collect()
+        tests
+            .filter_map(|test| DueTest::of(ledger, test, now))
+            .collect()
     });
     let mut attempts = TestAttempts::new();
     for due in all {
@@ -105,7 +107,10 @@ impl DueTest {
         Some(Self {
             test: test.clone(),
             template: Arc::clone(&full.template),
-            layer: (ledger.layer_to_test(full).filter(|_| !is_submitted)).cloned(),
+            layer: ledger
+                .layer_to_test(full)
+                .filter(|_| !is_submitted)
+                .cloned(),
             older_worker: worker_of_first_release(ledger).cloned(),
         })
     }

@@ -509,7 +509,8 @@ fn missing(target: &Target) -> Bytes {
         Target::Databases(names) => names.clone(),
         Target::Tables(names) => names.iter().map(ToString::to_string).collect(),
     };
-    let missing: Vec<String> = (names.into_iter())
+    let missing: Vec<String> = names
+        .into_iter()
         .filter(|name| name.starts_with("nosuch"))
         .collect();
     to_json(&missing)

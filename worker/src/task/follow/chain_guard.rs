@@ -48,10 +48,10 @@ impl<'a> ChainGuard<'a> {
                 follower.pause(self.interval).await?;
                 let base = Arc::clone(&layers.borrow());
                 let checking = follower.store.check_followable(&base.path);
-                (follower
+                follower
                     .context
-                    .read("following the log", STORE_DEADLINE, checking))
-                .await?;
+                    .read("following the log", STORE_DEADLINE, checking)
+                    .await?;
                 let intervals = (checks / AGE_PER_MARK).clamp(1, FollowCadence::CHECKS_PER_MARK);
                 if checks >= renewal && self.renew_mark(intervals).await? {
                     renewal = checks.saturating_add(intervals);

@@ -259,12 +259,16 @@ impl<'a> DatabaseFollower<'a> {
                     return Ok(());
                 }
                 let rebasing = follower.rebase(&self.base.reader);
-                (context.read(&self.doing, MANIFEST_DEADLINE, rebasing)).await?;
+                context
+                    .read(&self.doing, MANIFEST_DEADLINE, rebasing)
+                    .await?;
             }
             let began = clock.monotonic();
             points.inspect(|points| points.begin_round());
             let collecting = follower.collect(&mut writer);
-            let round = (context.read(&self.doing, LOGGED_DEADLINE, collecting)).await?;
+            let round = context
+                .read(&self.doing, LOGGED_DEADLINE, collecting)
+                .await?;
             let adopt = |points: &Points| points.adopt(&round, |point| follower.is_still_at(point));
             let update = points.map_or(PointUpdate::None, adopt);
             let may_wait = self.is_quiet(&round) && !round.is_costly && update == PointUpdate::None;
@@ -279,7 +283,9 @@ impl<'a> DatabaseFollower<'a> {
             let is_stalled =
                 attend_during(context, &mut *follower, self.queue.wait_for_store()).await?;
             if let Some(end) = self.queue.take_releasable() {
-                (context.read(&self.doing, LOGGED_DEADLINE, follower.confirm(end))).await?;
+                context
+                    .read(&self.doing, LOGGED_DEADLINE, follower.confirm(end))
+                    .await?;
                 self.backoff = FIRST_BACKOFF;
             }
             if !round.is_behind {
@@ -333,8 +339,9 @@ impl<'a> DatabaseFollower<'a> {
             };
             Ok((log, timeline, last, points))
         };
-        let (log, timeline, last, points) =
-            (context.read(&self.doing, MANIFEST_DEADLINE, listing)).await?;
+        let (log, timeline, last, points) = context
+            .read(&self.doing, MANIFEST_DEADLINE, listing)
+            .await?;
         let start = last.map_or(base.start, |last| last.end);
         let until = last.map_or(base.until, |last| last.until.max(base.until));
         let target = member.spec.target.clone();
@@ -349,7 +356,9 @@ impl<'a> DatabaseFollower<'a> {
                     idle_after: context.shared.config.idle_after,
                 };
                 let connecting = source.follow(&request, &base.reader);
-                (context.read(&self.doing, SOURCE_SCAN_DEADLINE, connecting)).await?
+                context
+                    .read(&self.doing, SOURCE_SCAN_DEADLINE, connecting)
+                    .await?
             }
             FollowedSource::Versions(source) => {
                 let bases = (Arc::clone(base), self.layers.clone());

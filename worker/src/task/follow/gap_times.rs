@@ -35,7 +35,9 @@ impl GapTimes {
 
     /// Returns the gaps of a round that is about to be stored.
     pub(super) fn gaps(&self, round: &LogRound) -> Vec<LogGap> {
-        let dropped: BTreeMap<&String, Timestamp> = (round.dropped.iter())
+        let dropped: BTreeMap<&String, Timestamp> = round
+            .dropped
+            .iter()
             .map(|(name, until)| (name, *until))
             .collect();
         let gap = |(object, reason): &(String, String)| {

@@ -343,7 +343,9 @@ impl PointSink for PointWriter<'_> {
         let object = self.data.put_for_source(bytes).await?;
         self.spooled += object.length.0;
         let name = encode_name(self.database, &object);
-        (self.points.state).send_modify(|state| state.stored.objects.push(object));
+        self.points
+            .state
+            .send_modify(|state| state.stored.objects.push(object));
         Ok(name)
     }
 }
@@ -369,7 +371,9 @@ mod tests {
             request: 3,
             is_unchanged: true,
         };
-        (points.state).send_modify(|state| state.waiting = Some(waiting));
+        points
+            .state
+            .send_modify(|state| state.waiting = Some(waiting));
         let adopt = |end, second| {
             let round = LogRound {
                 end,
@@ -388,7 +392,9 @@ mod tests {
     #[test]
     fn a_hindrance_counts_once_a_point_is_overdue() {
         let points = Points::new(Millis(10_000), None);
-        (points.state).send_modify(|state| state.hindrance = Some("locked".to_owned()));
+        points
+            .state
+            .send_modify(|state| state.hindrance = Some("locked".to_owned()));
         assert_eq!(points.hindrance(at(20), at(30)), None);
         assert_eq!(points.hindrance(at(20), at(31)).as_deref(), Some("locked"));
     }

@@ -122,7 +122,8 @@ impl<'a> UploadQueue<'a> {
 
     /// Waits until all objects are stored and committed.
     pub(super) async fn wait_until_empty(&self) -> Result<(), Halt> {
-        (self.wait_for(|state| state.objects.is_empty().then_some(()))).await
+        self.wait_for(|state| state.objects.is_empty().then_some(()))
+            .await
     }
 
     /// Waits until the queue is empty or the store is stalled. Returns whether it is stalled.
@@ -187,13 +188,15 @@ impl<'a> UploadQueue<'a> {
 
     /// Records why the reader adds no objects, until it adds the next.
     pub(super) fn block(&self, reason: String) {
-        (self.state).send_modify(|state| state.blocked_by = Some(reason));
+        self.state
+            .send_modify(|state| state.blocked_by = Some(reason));
     }
 
     /// Returns a position up to which the member may now discard its log, once.
     pub(super) fn take_releasable(&self) -> Option<u64> {
         let mut end = None;
-        (self.state).send_modify(|state| end = state.releasable.take());
+        self.state
+            .send_modify(|state| end = state.releasable.take());
         end
     }
 
@@ -205,7 +208,8 @@ impl<'a> UploadQueue<'a> {
     /// Records whether the store is stalled. Returns whether it was.
     pub(super) fn set_stalled(&self, is_stalled: bool) -> bool {
         let was_stalled = self.is_stalled();
-        (self.state).send_modify(|state| state.is_stalled = is_stalled);
+        self.state
+            .send_modify(|state| state.is_stalled = is_stalled);
         was_stalled
     }
 

@@ -46,10 +46,14 @@ pub(crate) fn gaps(base: &[Relation], later: &[Relation], at: Position) -> Vec<(
         .map(|relation| relation.id)
         .collect();
     let dropped = base.iter().filter(|relation| !now.contains(&relation.id));
-    let created = (later.iter().filter(exists)).filter(|relation| !then.contains(&relation.id));
+    let created = later
+        .iter()
+        .filter(exists)
+        .filter(|relation| !then.contains(&relation.id));
     let dropped = dropped.map(|relation| (relation, "dropped since the last backup"));
     let created = created.map(|relation| (relation, "created since the last backup"));
-    (dropped.chain(created))
+    dropped
+        .chain(created)
         .map(|(relation, reason)| (relation.name.to_string(), reason.to_owned()))
         .collect()
 }
@@ -106,7 +110,12 @@ impl<'a> CollectedRows<'a> {
     pub(in crate::task) async fn check(&self) -> Result<(), Fault> {
         let (description, _) = self.log.description(ALL_DATABASES.0, self.last).await?;
         let mut later = decode_relations(&description)?;
-        let patterns = || (self.layers.log_point.iter()).flat_map(|point| &point.patterns);
+        let patterns = || {
+            self.layers
+                .log_point
+                .iter()
+                .flat_map(|point| &point.patterns)
+        };
         later.retain(|relation| {
             self.spec.target.covers(&relation.name)
                 || patterns().any(|name| name.covers(&relation.name))

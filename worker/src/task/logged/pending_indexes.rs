@@ -34,11 +34,14 @@ impl PendingIndexes {
     pub(super) fn add_file(&mut self, key: TupleKey, file: &ObjectRef, blocks: Vec<BlockKeys>) {
         self.rows += file.rows.0;
         self.blocks += blocks.len();
-        let index = (self.tables.entry(key)).or_insert_with_key(|key| PendingIndex {
-            writer: KeyIndexWriter::new(key.columns.clone()),
-            last: file.clone(),
-            bytes: 0,
-        });
+        let index = self
+            .tables
+            .entry(key)
+            .or_insert_with_key(|key| PendingIndex {
+                writer: KeyIndexWriter::new(key.columns.clone()),
+                last: file.clone(),
+                bytes: 0,
+            });
         index.writer.add_file(file.digest, blocks);
         index.bytes += file.logical.0;
         index.last.clone_from(file);

@@ -29,7 +29,9 @@ pub(crate) async fn run(
     let plan = layers.member(&restored.from)?;
     if let Some(log) = CollectedRows::of(context, spec, &layers, plan)? {
         let checking = Box::pin(log.check());
-        (context.read("checking the collected log", MANIFEST_DEADLINE, checking)).await?;
+        context
+            .read("checking the collected log", MANIFEST_DEADLINE, checking)
+            .await?;
     }
     let tables: Vec<RestoreTable> = plan
         .relations

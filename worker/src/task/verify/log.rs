@@ -33,7 +33,11 @@ fn logs(layers: &JobLayers) -> Vec<LogOwner<'_>> {
     for manifest in manifests() {
         for (index, member) in (0u16..).zip(&manifest.members) {
             let (_, databases) = manifest.logs_of(member).unwrap_or_default();
-            logs.extend((databases.into_iter()).map(|(id, _)| ((index, id), &manifest.path)));
+            logs.extend(
+                databases
+                    .into_iter()
+                    .map(|(id, _)| ((index, id), &manifest.path)),
+            );
         }
     }
     logs.into_iter().collect()
