@@ -69,8 +69,9 @@ pub(crate) async fn list_changes(
     };
     let mut search = ChainSearch::begin(core, &parsed).await?;
     let mut buckets = vec![ChangeBucket::default(); filter.buckets as usize];
-    let (mut found, mut notes, mut kept_until): (Vec<(MemberName, ListedTransaction)>, _, _) =
-        (Vec::new(), Vec::new(), None);
+    let mut found: Vec<(MemberName, ListedTransaction)> = Vec::new();
+    let mut notes = Vec::new();
+    let mut kept_until = None;
     while let Some(mut members) = search.next_chain().await? {
         if !filter.rows.condition.is_empty() {
             for member in &mut members {
@@ -173,7 +174,7 @@ pub(crate) async fn show_row(
         }
     }
     notes.extend(search.finish()?);
-    if let Some(fault) = missing.filter(|_| !has_table) {
+    if !has_table && let Some(fault) = missing {
         return Err(fault);
     }
     notes.dedup();

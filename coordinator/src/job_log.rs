@@ -91,7 +91,9 @@ impl JobLog {
     pub(crate) fn begin(core: &Core) -> Self {
         let now = core.env.clock.now();
         let ended = core.replica.read(|ledger| ended_since(ledger, now));
-        ended.iter().for_each(JobEnd::log_outcome);
+        for end in &ended {
+            end.log_outcome();
+        }
         Self::default()
     }
 
@@ -101,21 +103,21 @@ impl JobLog {
         let mut ended = Vec::new();
         let mut paused = Vec::new();
         core.replica.read(|ledger| {
-            self.0.retain(|id, followed| {
-                let Some(job) = ledger.job(*id) else {
-                    return false;
+            for (id, mut followed) in std::mem::take(&mut self.0) {
+                let Some(job) = ledger.job(id) else {
+                    continue;
                 };
                 if job.state().is_terminal() {
                     ended.push(JobEnd::of(job));
-                    return false;
+                    continue;
                 }
                 let is_paused = job.state() == JobState::Paused;
                 if is_paused && !followed.is_paused {
-                    paused.push((*id, job.reason().unwrap_or_default().to_owned()));
+                    paused.push((id, job.reason().unwrap_or_default().to_owned()));
                 }
                 followed.is_paused = is_paused;
-                true
-            });
+                self.0.insert(id, followed);
+            }
             for job in ledger.open_jobs() {
                 if !job.state().is_terminal() {
                     self.0.entry(job.id()).or_insert_with(|| TrackedJob {
@@ -128,7 +130,9 @@ impl JobLog {
         for (job, reason) in paused {
             tracing::info!(reason, "job {job} paused");
         }
-        ended.iter().for_each(JobEnd::log_outcome);
+        for end in &ended {
+            end.log_outcome();
+        }
     }
 
     /// Logs the jobs that have stalled, and those that continue again. These two lines summarise

@@ -57,7 +57,7 @@ fn count_member(
         databases.push(DatabaseCensus {
             tag: Census::tag(&database.name.database),
             id: database.id.0,
-            rows: summary.rows.filter(|_| is_whole),
+            rows: if is_whole { summary.rows } else { None },
         });
     }
     let (system_id, major) = server?;

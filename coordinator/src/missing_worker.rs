@@ -79,7 +79,9 @@ fn surplus(ledger: &Ledger) -> Option<WorkerId> {
         let workers = ledger.workers();
         workers.filter_map(|worker| Some((worker.missing_since()?, &worker.id)))
     };
-    let is_full = missing().count() >= MAX_MISSING_WORKERS;
-    let (_, oldest) = missing().min().filter(|_| is_full)?;
+    if missing().count() < MAX_MISSING_WORKERS {
+        return None;
+    }
+    let (_, oldest) = missing().min()?;
     Some(oldest.clone())
 }

@@ -81,7 +81,10 @@ impl Replica {
         Command {
             at: self.env.clock.now(),
             action,
-            call: call::unrecorded_entry().filter(|_| self.is_upgraded()),
+            call: match call::unrecorded_entry() {
+                Some(entry) if self.is_upgraded() => Some(entry),
+                _ => None,
+            },
         }
     }
 
@@ -190,14 +193,20 @@ impl Replica {
             return Err(runs_earlier_release(node));
         }
         let mut applied = self.applied();
-        let raised = async { while !self.is_upgraded() && applied.changed().await.is_ok() {} };
+        let raised = async {
+            while !self.is_upgraded() {
+                if applied.changed().await.is_err() {
+                    break;
+                }
+            }
+        };
         drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
-        self.is_upgraded().then_some(()).ok_or_else(|| {
-            let message = "not every coordinator has confirmed that it supports this change";
-            Fault::precondition(message).hint(
-                "check with `holdfast status` that all coordinators are up and run this release",
-            )
-        })
+        if self.is_upgraded() {
+            return Ok(());
+        }
+        let message = "not every coordinator has confirmed that it supports this change";
+        Err(Fault::precondition(message)
+            .hint("check with `holdfast status` that all coordinators are up and run this release"))
     }
 
     /// Returns whether this node leads and a quorum has just confirmed it.

@@ -286,11 +286,12 @@ impl CoordinatorHandle {
             self.core.current_term.clear();
         }
         self.core.closing.cancel();
-        if let Some(mut server) = self.server.take()
-            && tokio::time::timeout(GRACE, &mut server).await.is_err()
-        {
-            // Watch streams last as long as their readers.
-            server.abort();
+        if let Some(mut server) = self.server.take() {
+            let stopped = tokio::time::timeout(GRACE, &mut server).await;
+            if stopped.is_err() {
+                // Watch streams last as long as their readers.
+                server.abort();
+            }
         }
     }
 

@@ -132,9 +132,10 @@ impl Sessions {
     pub(crate) fn cut(&self, worker: &WorkerId, incarnation: Incarnation) {
         let mut workers = self.lock();
         let open = workers.open.get(worker);
-        if open.is_some_and(|open| open.incarnation == incarnation)
-            && let Some(session) = workers.open.remove(worker)
-        {
+        if open.is_none_or(|open| open.incarnation != incarnation) {
+            return;
+        }
+        if let Some(session) = workers.open.remove(worker) {
             session.closed.cancel();
         }
     }

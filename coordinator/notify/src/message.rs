@@ -73,9 +73,11 @@ impl Message {
 
     /// When the problem ended, if this message reports that. A delayed firing message does not.
     pub(crate) fn resolved(&self) -> Option<Timestamp> {
-        self.notification
-            .resolved
-            .filter(|_| self.status == Status::Resolved)
+        if self.status == Status::Resolved {
+            self.notification.resolved
+        } else {
+            None
+        }
     }
 
     /// The affected source, or an empty text.

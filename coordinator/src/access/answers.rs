@@ -40,13 +40,14 @@ impl Guard {
                 owner => rights.owns(owner),
             })
         });
-        is_own.then_some(()).ok_or_else(|| {
-            Fault::new(
-                ErrorCode::AlreadyExists,
-                "another caller has used this request key",
-            )
-            .hint("choose another one")
-        })
+        if is_own {
+            return Ok(());
+        }
+        Err(Fault::new(
+            ErrorCode::AlreadyExists,
+            "another caller has used this request key",
+        )
+        .hint("choose another one"))
     }
 
     /// Runs a change that no command carries, and proposes its audit entry before it answers.

@@ -103,10 +103,9 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
         let mut pending = core.access.pending.lock();
         pending.used_tokens.extend(used_tokens);
         let newer = std::mem::take(&mut pending.entries);
-        entries
-            .into_iter()
-            .chain(newer)
-            .for_each(|entry| pending.add(entry));
+        for entry in entries.into_iter().chain(newer) {
+            pending.add(entry);
+        }
     }
     had_strangers
 }
@@ -216,10 +215,10 @@ pub(crate) fn list(
     });
     let has_more = entries.len() > limit;
     entries.truncate(limit);
-    let next = entries
-        .last()
-        .filter(|_| has_more)
-        .map_or(0, |last| last.id);
+    let next = match entries.last() {
+        Some(last) if has_more => last.id,
+        _ => 0,
+    };
     Ok(v1::ListAuditResponse { entries, next })
 }
 

@@ -75,11 +75,19 @@ pub(super) async fn follow(core: Arc<Core>) {
     let mut marked = required_before.load(Ordering::Relaxed);
     let mut must_turn_on = core.config.secure;
     loop {
-        if required_before.load(Ordering::Relaxed) && core.replica.linearizable().await.is_ok() {
-            required_before.store(false, Ordering::Relaxed);
+        if required_before.load(Ordering::Relaxed) {
+            let caught_up = core.replica.linearizable().await;
+            if caught_up.is_ok() {
+                required_before.store(false, Ordering::Relaxed);
+            }
         }
         if must_turn_on && core.replica.is_upgraded() {
-            must_turn_on = !core.replica.read(is_on) && propose(&core, 1).await.is_err();
+            if core.replica.read(is_on) {
+                must_turn_on = false;
+            } else {
+                let proposed = propose(&core, 1).await;
+                must_turn_on = proposed.is_err();
+            }
         }
         let required = required_before.load(Ordering::Relaxed) || core.replica.read(is_on);
         if required != marked {

@@ -187,10 +187,10 @@ impl Handler<Flush> for CommitterActor {
 fn take_batch(queue: &mut VecDeque<Submit>) -> Vec<Submit> {
     let mut batch = Vec::new();
     let mut bytes = 0;
-    while batch.len() < MAX_BATCH
-        && bytes < MAX_BATCH_BYTES
-        && let Some(next) = queue.pop_front()
-    {
+    while batch.len() < MAX_BATCH && bytes < MAX_BATCH_BYTES {
+        let Some(next) = queue.pop_front() else {
+            break;
+        };
         bytes += next.incoming.bytes;
         batch.push(next);
     }

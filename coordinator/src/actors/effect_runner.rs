@@ -168,7 +168,9 @@ impl<P: EffectHandler> RunnerActor<P> {
                     tracing::debug!(%fault, failures, effect = what, ?key, "effect failed, trying again");
                 }
                 // A job that was paused or cancelled in the meantime is no longer waiting.
-                if let Some(job) = P::job(key).filter(|_| self.queue.is_pending(key)) {
+                if let Some(job) = P::job(key)
+                    && self.queue.is_pending(key)
+                {
                     let now = self.core.env.clock.now();
                     self.term.notes.record_error(job, what, now, fault);
                 }

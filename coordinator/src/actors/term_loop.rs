@@ -23,7 +23,9 @@ impl TermLoop {
         term: &Arc<LeaderTerm>,
         run: impl Fn(Arc<Core>, Arc<LeaderTerm>) -> F + 'static,
     ) -> Self {
-        let (core, term, over) = (Arc::clone(core), Arc::clone(term), term.over.clone());
+        let core = Arc::clone(core);
+        let term = Arc::clone(term);
+        let over = term.over.clone();
         let factory = move || {
             let over = term.over.clone();
             let work = run(Arc::clone(&core), Arc::clone(&term)).boxed_local();

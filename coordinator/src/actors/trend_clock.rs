@@ -25,10 +25,13 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
                     .collect();
                 (!days.is_empty()).then_some(Action::RecordTrends { days })
             });
-            if let Some(action) = action.filter(|action| core.replica.decodes(action.level()))
-                && let Err(fault) = core.replica.make(action).await
+            if let Some(action) = action
+                && core.replica.decodes(action.level())
             {
-                tracing::debug!(%fault, "the daily figures are not recorded yet");
+                let recorded = core.replica.make(action).await;
+                if let Err(fault) = recorded {
+                    tracing::debug!(%fault, "the daily figures are not recorded yet");
+                }
             }
         }
     })

@@ -96,7 +96,10 @@ impl Coordinator {
         );
         if let Some(answer) = forwarding.await {
             // The leader's command carries the audit entry.
-            return answer.inspect(|_| call::note_recorded());
+            if answer.is_ok() {
+                call::note_recorded();
+            }
+            return answer;
         }
         let own = Continuation::of(self.core(), request.scope.as_ref())?;
         Box::pin(submit_undo(self.core(), request, own)).await

@@ -154,7 +154,10 @@ fn find(
             .hint("list the sources with `holdfast source list`")
     })?;
     if !requested.is_empty() {
-        members.retain(|member| requested.remove(&member.name));
+        members.retain(|member| requested.contains(&member.name));
+        for member in &members {
+            requested.remove(&member.name);
+        }
     }
     match requested.first() {
         None => Ok((kind, members)),

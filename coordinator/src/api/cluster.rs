@@ -236,24 +236,20 @@ fn worker_view(worker: &WorkerRecord, connected: bool) -> v1::Worker {
 pub(super) async fn remove_worker(core: &Core, worker: &str) -> Result<(), Fault> {
     let worker: WorkerId = worker.parse()?;
     core.replica.linearizable().await?;
-    let known = core.replica.read(|ledger| {
-        let record = ledger.worker(&worker);
-        record.map(WorkerRecord::missing_since)
-    });
-    match known {
-        None => Err(Fault::not_found(format!("there is no worker {worker}"))
-            .hint("list the workers with `holdfast worker list`")),
-        Some(None) => Err(
+    let Some(record) = core.replica.read(|ledger| ledger.worker(&worker).cloned()) else {
+        return Err(Fault::not_found(format!("there is no worker {worker}"))
+            .hint("list the workers with `holdfast worker list`"));
+    };
+    if record.missing_since().is_none() {
+        return Err(
             Fault::precondition(format!("worker {worker} is not missing")).hint(
                 "stop it first; a killed worker counts as missing once its lease has expired",
             ),
-        ),
-        Some(Some(_)) => {
-            core.replica.make(removal(worker.clone())).await?;
-            tracing::info!("worker {worker} removed");
-            Ok(())
-        }
+        );
     }
+    core.replica.make(removal(worker.clone())).await?;
+    tracing::info!("worker {worker} removed");
+    Ok(())
 }
 
 /// Merges the leader's status with this node's own fields.

@@ -188,11 +188,9 @@ async fn backups(
         } else {
             None
         };
-        let manifest = |is_wanted: bool| {
-            layer
-                .as_ref()
-                .filter(|_| is_wanted)
-                .map(|layer| &layer.manifest)
+        let manifest = |is_wanted: bool| match &layer {
+            Some(layer) if is_wanted => Some(&layer.manifest),
+            _ => None,
         };
         let since = manifest(with_revisions).and_then(Manifest::history_after);
         Ok::<_, Fault>(v1::Backup {
@@ -291,15 +289,17 @@ pub(super) async fn show_chain(
             other => other?,
         };
         let latest = chain.choose_point(&PointRequest::Latest, &runs)?;
-        let until = latest.at.time().filter(|_| !latest.segments.is_empty());
+        let until = if latest.segments.is_empty() {
+            None
+        } else {
+            latest.at.time()
+        };
         let after = newest.ended_by().wall;
-        restorable.extend(until.map(|until| {
-            if after < until {
-                format!("({after}, {until}]")
-            } else {
-                until.to_string()
-            }
-        }));
+        match until {
+            Some(until) if after < until => restorable.push(format!("({after}, {until}]")),
+            Some(until) => restorable.push(until.to_string()),
+            None => {}
+        }
         problems.extend(describe_unreachable_log(&runs, until.unwrap_or(after)));
     }
     let mut windows = Vec::new();
@@ -328,12 +328,12 @@ pub(super) async fn show_chain(
         places.extend(open.map(|(start, end)| format!("[{}, {}]", Lsn::at(start), Lsn::at(end))));
         places
     };
-    let retention = match chain.layers().next().filter(|_| request.retention) {
-        Some(full) => {
+    let retention = match chain.layers().next() {
+        Some(full) if request.retention => {
             core.bounded(&what, read_retention(&store, &full.manifest))
                 .await?
         }
-        None => None,
+        _ => None,
     };
     Ok(v1::ShowBackupResponse {
         retention,

@@ -27,10 +27,10 @@ pub(super) fn hold_view(
         standings: statuses
             .map(|status| status.of(hold.id))
             .unwrap_or_default(),
-        missing_on: statuses
-            .filter(|_| hold.releasing.is_none())
-            .map(|status| status.missing_on(hold.id))
-            .unwrap_or_default(),
+        missing_on: match statuses {
+            Some(statuses) if hold.releasing.is_none() => statuses.missing_on(hold.id),
+            _ => Vec::new(),
+        },
         left_on: String::new(),
     }
 }

@@ -119,16 +119,16 @@ pub(super) fn waiting_lines(ledger: &Ledger, job: &Job, context: ViewContext<'_>
 fn parties(job: &Job) -> Vec<&Outage> {
     let mut outages: Vec<&Outage> = job.outages().iter().collect();
     outages.sort_by_key(|outage| outage.since);
-    let mut context = Vec::new();
-    outages.retain(|outage| {
-        let who = outage.who(job);
-        let is_new = !context.contains(&who);
-        if is_new {
-            context.push(who);
+    let mut seen = Vec::new();
+    let mut longest = Vec::new();
+    for outage in outages {
+        let party = outage.who(job);
+        if !seen.contains(&party) {
+            seen.push(party);
+            longest.push(outage);
         }
-        is_new
-    });
-    outages
+    }
+    longest
 }
 
 /// Describes a member that has no worker.

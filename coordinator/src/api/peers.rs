@@ -35,7 +35,11 @@ pub(crate) fn coordinator_keys(core: &Core) -> Vec<v1::ProcessKeys> {
     let others = core.replica.nodes().into_iter();
     let others = others.filter(|member| member.node != own).map(|member| {
         let peer = core.peers.get(member.node);
-        let file = peer.report.key_file.filter(|_| peer.silent_since.is_none());
+        let file = if peer.silent_since.is_none() {
+            peer.report.key_file
+        } else {
+            None
+        };
         (member.node, file)
     });
     let all = std::iter::once((own, Some((file.revision(), file.trusted_ids())))).chain(others);

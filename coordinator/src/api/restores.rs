@@ -37,7 +37,10 @@ impl Coordinator {
                 .await;
             if let Some(answer) = asked {
                 // The leader's command carries the audit entry.
-                return answer.inspect(|_| call::note_recorded());
+                if answer.is_ok() {
+                    call::note_recorded();
+                }
+                return answer;
             }
         }
         submit_restore(self.core(), request).await

@@ -28,7 +28,10 @@ impl Coordinator {
             );
             if let Some(answer) = forwarding.await {
                 // The leader's command carries the audit entry.
-                return answer.inspect(|_| call::note_recorded());
+                if answer.is_ok() {
+                    call::note_recorded();
+                }
+                return answer;
             }
         }
         Box::pin(standby::promote(self.core(), request)).await

@@ -67,11 +67,13 @@ impl ChainMember {
         check_right(&name)?;
         let (_, source) = core.replica.read(|ledger| identify(ledger, &name))?;
         let is_only = self.is_only_member && source.members.len() == 1;
-        let mut members = source
-            .members
-            .into_iter()
-            .filter(|_| source.kind == self.spec.kind);
-        let Some(member) = members.find(|member| is_only || member.name == *self.name()) else {
+        let counterpart = if source.kind == self.spec.kind {
+            let mut members = source.members.into_iter();
+            members.find(|member| is_only || member.name == *self.name())
+        } else {
+            None
+        };
+        let Some(member) = counterpart else {
             let message = format!(
                 "source {name} has no {} member named {}",
                 self.spec.kind,

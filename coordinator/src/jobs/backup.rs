@@ -104,10 +104,13 @@ fn take_schedule_options(parsed: &mut BackupRequest) -> Result<(), Fault> {
         );
     }
     let no_chain = std::mem::take(&mut parsed.job_options.no_chain);
-    if no_chain && parsed.start_chain.replace(false) == Some(true) {
-        return Err(
-            Fault::invalid("start_chain contradicts no_chain").hint("leave one of them out")
-        );
+    if no_chain {
+        if parsed.start_chain == Some(true) {
+            return Err(
+                Fault::invalid("start_chain contradicts no_chain").hint("leave one of them out")
+            );
+        }
+        parsed.start_chain = Some(false);
     }
     Ok(())
 }

@@ -34,11 +34,10 @@ pub(crate) struct CopiedSchedule {
 
 impl CopiedSchedule {
     pub(crate) fn of(record: &ScheduleRecord) -> Option<Self> {
-        let copy = record
-            .template
-            .copy
-            .as_deref()
-            .filter(|_| record.layer == ScheduledLayer::Full)?;
+        if record.layer != ScheduledLayer::Full {
+            return None;
+        }
+        let copy = record.template.copy.as_deref()?;
         Some(Self {
             record: record.clone(),
             copy: copy.clone(),

@@ -350,9 +350,13 @@ async fn inspect_chains(
                     .filter(|until| *until > now),
             };
             let log_until = store.log_until(full).await?;
-            // The cluster that wrote a chain that was taken up is lost, and with it its jobs.
-            let foreign = foreign_claim(known, store.unfinished(full).await?)
-                .filter(|_| new_lineage.is_none());
+            let unfinished = store.unfinished(full).await?;
+            // A chain that was taken up comes from a lost cluster, whose jobs no longer run.
+            let foreign = if new_lineage.is_some() {
+                None
+            } else {
+                foreign_claim(known, unfinished)
+            };
             Ok::<_, Fault>(StoredChain {
                 facts: ChainFacts {
                     end: chain.end.wall,

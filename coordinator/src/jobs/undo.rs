@@ -58,16 +58,17 @@ impl ResolvedUndo {
         } else if undo.part == UndoPart::Whole {
             let mut found = find_transactions(search).await?;
             narrow_to(&mut undo, &found.listed);
-            transaction = found.listed.pop().filter(|_| undo.commit.is_some());
+            if undo.commit.is_some() {
+                transaction = found.listed.pop();
+            }
             found.chains
         } else {
             let message = "named transactions cannot be combined with filters or dropped columns";
             return Err(Fault::invalid(message).hint("give a period instead of the transactions"));
         };
         // The later chains show which rows were moved or replaced since.
-        if let Some(newest) = chains
-            .first()
-            .filter(|_| core.replica.decodes(FILTER_LEVEL))
+        if let Some(newest) = chains.first()
+            && core.replica.decodes(FILTER_LEVEL)
         {
             let room = MAX_CHAINS.saturating_sub(chains.len());
             let following = search.open_following(newest, room).await?;

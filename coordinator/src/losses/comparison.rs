@@ -56,10 +56,9 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
     let rows_before = sum_rows(&before.databases);
     let rows_after = sum_rows(&after.databases);
     let has_shrunk = |rows_before: Option<u64>, rows_after: Option<u64>| {
-        let both = rows_before
-            .zip(rows_after)
-            .filter(|_| before.exclusions == after.exclusions);
-        both.is_some_and(|(before, after)| has_lost_most_rows(before, after))
+        let both = rows_before.zip(rows_after);
+        before.exclusions == after.exclusions
+            && both.is_some_and(|(before, after)| has_lost_most_rows(before, after))
     };
     let is_repair = |rows_before, rows_after| has_shrunk(rows_after, rows_before);
     let is_other_server = before.server != after.server;
@@ -72,15 +71,12 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
         && rows_before != Some(0)
         && !is_repair(rows_before, rows_after)
     {
-        let only = before
-            .databases
-            .first()
-            .filter(|_| before.databases.len() == 1);
+        let databases = match before.databases.as_slice() {
+            [only] => vec![only.tag.clone()],
+            _ => Vec::new(),
+        };
         return Some(Loss {
-            databases: only
-                .map(|database| database.tag.clone())
-                .into_iter()
-                .collect(),
+            databases,
             is_replacement: true,
             rows_before,
             rows_after,

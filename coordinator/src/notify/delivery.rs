@@ -70,32 +70,48 @@ pub(super) async fn send(
     transport.send(&destination, messages).await
 }
 
+/// Whether a channel has something to send.
+enum ChannelState {
+    Dropped,
+    Idle,
+    Due(Box<Delivery>),
+}
+
 /// Serves a channel until it is dropped, and returns its name.
 async fn serve(core: Arc<Core>, name: ChannelName) -> ChannelName {
     let mut pacing = Pacing::default();
     loop {
         let now = core.env.clock.monotonic();
-        let next = core.replica.read(|ledger| {
-            let channel = ledger.channel(&name)?;
-            Some(pacing.next(ledger, channel, now))
+        let state = core.replica.read(|ledger| match ledger.channel(&name) {
+            Some(channel) => match pacing.next(ledger, channel, now) {
+                Some(delivery) => ChannelState::Due(Box::new(delivery)),
+                None => ChannelState::Idle,
+            },
+            None => ChannelState::Dropped,
         });
-        match next {
-            None => return name,
-            Some(Some(delivery))
-                if delivery.is_beat()
-                    && !heartbeat::may_beat(&core, delivery.channel.definition.source.as_ref())
-                        .await =>
-            {
+        let delivery = match state {
+            ChannelState::Dropped => return name,
+            ChannelState::Idle => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            ChannelState::Due(delivery) => *delivery,
+        };
+        if delivery.is_beat() {
+            let source = delivery.channel.definition.source.as_ref();
+            if !heartbeat::may_beat(&core, source).await {
                 tokio::time::sleep(heartbeat::RETRY_INTERVAL).await;
+                continue;
             }
-            // A leader without a quorum may have a successor, which sends the same message.
-            Some(Some(delivery)) if core.replica.linearizable().await.is_ok() => {
-                let result = send(&core, &delivery.channel.definition, &delivery.messages).await;
-                pacing.note(&delivery, &result, core.env.clock.monotonic());
-                record(&core, delivery, result).await;
-            }
-            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
+        // A leader without a quorum may have a successor, which sends the same message.
+        if core.replica.linearizable().await.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        let result = send(&core, &delivery.channel.definition, &delivery.messages).await;
+        pacing.note(&delivery, &result, core.env.clock.monotonic());
+        record(&core, delivery, result).await;
     }
 }
 
@@ -217,12 +233,16 @@ impl Pacing {
         }
         // The messages of one problem never overtake each other.
         let mut keys = BTreeSet::new();
-        let ready = channel.queue.iter().filter_map(|queued| {
-            let notification = ledger.notification(queued.notification)?;
-            keys.insert(&notification.key)
-                .then_some((*queued, notification))
-        });
-        let ready: Vec<_> = ready.collect();
+        let mut ready = Vec::new();
+        for queued in &channel.queue {
+            let Some(notification) = ledger.notification(queued.notification) else {
+                continue;
+            };
+            let is_first = keys.insert(&notification.key);
+            if is_first {
+                ready.push((*queued, notification));
+            }
+        }
         let (queued, notification) = ready[self.rejections.checked_rem(ready.len())?];
         let status = if queued.resolved {
             Status::Resolved

@@ -37,11 +37,11 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             let has_channels = core
                 .replica
                 .read(|ledger| ledger.channels().next().is_some());
-            if has_channels
-                && core.replica.is_upgraded()
-                && let Err(fault) = round(&core, &api, began.saturating_sub(term.began)).await
-            {
-                tracing::debug!(%fault, "notifications are not updated yet");
+            if has_channels && core.replica.is_upgraded() {
+                let updated = round(&core, &api, began.saturating_sub(term.began)).await;
+                if let Err(fault) = updated {
+                    tracing::debug!(%fault, "notifications are not updated yet");
+                }
             }
             let took = core.env.clock.monotonic().saturating_sub(began);
             tokio::time::sleep((took * PAUSE_FACTOR).clamp(PAUSE, MAX_PAUSE)).await;
@@ -121,13 +121,17 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         .iter()
         .map(|notification| &notification.key)
         .collect();
-    let new = alerts.iter().filter(|&alert| keys.insert(&alert.key));
-    let new = new.filter(|alert| {
+    let mut opened = Vec::new();
+    for alert in &alerts {
+        if opened.len() == capacity.min(MAX_OPENED) {
+            break;
+        }
+        let is_new = keys.insert(&alert.key);
         let lag = now.since(alert.problem.since.unwrap_or(now));
-        !awaits_report(alert.event, lag.into(), term_age)
-    });
-    let new = new.take(capacity.min(MAX_OPENED));
-    let opened: Vec<_> = new.map(|alert| notification(core, alert, now)).collect();
+        if is_new && !awaits_report(alert.event, lag.into(), term_age) {
+            opened.push(notification(core, alert, now));
+        }
+    }
     if opened.is_empty() && ended.is_empty() {
         return Ok(());
     }

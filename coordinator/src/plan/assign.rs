@@ -173,9 +173,10 @@ pub fn assign(jobs: &[JobDemand], workers: &[WorkerView], limit: usize) -> Vec<A
         .collect();
     let mut turns: BTreeSet<(u32, JobId)> = jobs.iter().map(|job| (job.running, job.job)).collect();
     let mut assignments = Vec::new();
-    while assignments.len() < limit
-        && let Some((running, job)) = turns.pop_first()
-    {
+    while assignments.len() < limit {
+        let Some((running, job)) = turns.pop_first() else {
+            break;
+        };
         let served = queues
             .get_mut(&job)
             .and_then(|queue| queue.serve(&mut workers));

@@ -155,9 +155,11 @@ pub(crate) async fn alter(
         && let Some(record) = core
             .replica
             .read(|ledger| ledger.schedule(schedule).cloned())
-        && let Err(fault) = record_retention(core, &record).await
     {
-        tracing::warn!(%schedule, %fault, "cannot record the retention");
+        let recorded = record_retention(core, &record).await;
+        if let Err(fault) = recorded {
+            tracing::warn!(%schedule, %fault, "cannot record the retention");
+        }
     }
     let pair = core
         .replica

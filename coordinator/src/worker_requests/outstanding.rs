@@ -54,7 +54,10 @@ impl<A> Questions<A> {
             .waiting
             .get(&id)
             .is_some_and(|(asked, _)| asked == worker);
-        if is_asked && let Some((_, waiting)) = state.waiting.remove(&id) {
+        if !is_asked {
+            return;
+        }
+        if let Some((_, waiting)) = state.waiting.remove(&id) {
             // The requester has just given up.
             let _ = waiting.send(answer);
         }

@@ -26,7 +26,11 @@ impl FaultPlan for Deletes {
     fn next(&self, operation: StoreOp, _: &str) -> Injection {
         let fault = *self.0.lock();
         Injection {
-            fault: fault.filter(|_| operation == StoreOp::Delete),
+            fault: if operation == StoreOp::Delete {
+                fault
+            } else {
+                None
+            },
             ..Injection::NONE
         }
     }

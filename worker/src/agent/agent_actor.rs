@@ -315,7 +315,9 @@ impl Agent {
             Some(until) => until,
             None => {
                 info!(leases = self.held.len(), "shutting down");
-                self.held.values().for_each(|held| held.task.stop());
+                for held in self.held.values() {
+                    held.task.stop();
+                }
                 if self.leases.deadline().is_none() {
                     // No leader would take the leases of the lone followers back.
                     self.drop_all();

@@ -180,7 +180,10 @@ impl Reading {
             tokio::select! {
                 biased;
                 () = sender.closed() => {}
-                end = computing => drop(sender.send(end).await),
+                end = computing => {
+                    // The send fails only if nobody reads the part any more.
+                    let _ = sender.send(end).await;
+                }
             }
         });
         Self {

@@ -1,6 +1,5 @@
 //! Chooses the next coordinator to try.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::bounds::{FIRST_RECONNECT_BACKOFF, MAX_RECONNECT_BACKOFF, REDIRECTS};
@@ -51,12 +50,13 @@ impl LeaderFinder {
     }
 
     fn addresses(&self) -> Vec<&String> {
-        let mut seen = BTreeSet::new();
-        self.configured
-            .iter()
-            .chain(&self.learned)
-            .filter(|address| seen.insert(*address))
-            .collect()
+        let mut addresses = Vec::new();
+        for address in self.configured.iter().chain(&self.learned) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        addresses
     }
 
     /// Returns the next step. `random` adds jitter to a pause.
@@ -131,6 +131,8 @@ fn pause(rounds: u32, random: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn finder(names: &[&str]) -> LeaderFinder {

@@ -124,14 +124,17 @@ impl Agent {
         for lease in older {
             self.drop_lease(lease, None);
         }
-        let leaving = self.shared.lifecycle.leaving.is_cancelled();
-        let permit = Arc::clone(&self.tasks).try_acquire_owned();
-        let Some(permit) = permit
-            .ok()
-            .filter(|_| !leaving && self.shared.begun.begin(lease))
-        else {
+        if self.shared.lifecycle.leaving.is_cancelled() {
+            return self.release_unheld(lease);
+        }
+        let Ok(permit) = Arc::clone(&self.tasks).try_acquire_owned() else {
             return self.release_unheld(lease);
         };
+        let is_first_attempt = self.shared.begun.begin(lease);
+        if !is_first_attempt {
+            drop(permit);
+            return self.release_unheld(lease);
+        }
         let grant = match Grant::try_from(wire) {
             Ok(grant) => grant,
             Err(fault) => return self.refuse(lease, fault),

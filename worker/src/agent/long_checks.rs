@@ -109,7 +109,10 @@ impl LongChecks {
                 biased;
                 () = stop.cancelled() => {}
                 () = working => {}
-                () = waiting => drop(sender.send_replace(Some(Err(Fault::unavailable("nobody waited for the answer"))))),
+                () = waiting => {
+                    let fault = Fault::unavailable("nobody waited for the answer");
+                    sender.send_replace(Some(Err(fault)));
+                }
             }
         });
         checks.insert(id, check.clone());

@@ -5,7 +5,7 @@
 //! the layers in order, and reports each chain that it cannot complete.
 
 use bytes::Bytes;
-use holdfast_collection::{ChainCopier, CollectionStore, LogScan, ObjectToCopy, is_damage};
+use holdfast_collection::{ChainCopier, CollectionStore, LogScan, is_damage};
 use holdfast_proto::{SpanWork, Work};
 use holdfast_source::Notes;
 use holdfast_types::{ByteCount, CopySpec, ErrorCode, Fault, KeyRange, Party, RelationId};
@@ -155,12 +155,12 @@ async fn plan(
             batches.span(relation, &range, weight).await?;
         }
     }
-    for (full, relation) in spec
-        .chains
-        .iter()
-        .filter(|_| spec.copies_logs)
-        .zip(relations)
-    {
+    let chains_with_logs = if spec.copies_logs {
+        spec.chains.as_slice()
+    } else {
+        &[]
+    };
+    for (full, relation) in chains_with_logs.iter().zip(relations) {
         let listing = skip_damage(async {
             let copier = both.copier(full).await?;
             let mut logs = Vec::new();
@@ -228,13 +228,13 @@ async fn copy_objects(
     loop {
         context.activity.committed(0);
         let mut bytes = 0;
-        let fits = |object: &&ObjectToCopy| {
-            let has_room = bytes < GROUP_BYTES;
-            bytes += object.length().0;
-            has_room
-        };
+        let mut count = 0;
+        while count < rest.len().min(GROUP_OBJECTS) && bytes < GROUP_BYTES {
+            bytes += rest[count].length().0;
+            count += 1;
+        }
         let group;
-        (group, rest) = rest.split_at(rest.iter().take(GROUP_OBJECTS).take_while(fits).count());
+        (group, rest) = rest.split_at(count);
         let copied = context
             .write(
                 &doing,

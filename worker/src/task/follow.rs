@@ -222,7 +222,9 @@ impl MemberFollower<'_> {
                 self.layer_after(name, Some(known)).await
             };
             match looking.await {
-                Ok(Some(layer)) => drop(sender.send_replace(Arc::new(layer))),
+                Ok(Some(layer)) => {
+                    sender.send_replace(Arc::new(layer));
+                }
                 Ok(None) => {}
                 // Ending the task would discard its spool. The uploaders report the outage.
                 Err(Halt::Failed(fault)) if !self.must_end(&fault) => {

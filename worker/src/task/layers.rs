@@ -77,18 +77,17 @@ impl LayerCache {
     async fn of_job(&self, context: &TaskContext) -> Result<Arc<JobLayers>, Fault> {
         let job = context.lease().task.job;
         let mut cached = self.0.lock().await;
-        if let Some(at) = cached.jobs.iter().position(|(held, _)| *held == job)
-            && let Some(found) = cached.jobs.remove(at)
-        {
-            let layers = Arc::clone(&found.1);
-            cached.jobs.push_back(found);
+        if let Some(at) = cached.jobs.iter().position(|(held, _)| *held == job) {
+            let layers = Arc::clone(&cached.jobs[at].1);
+            move_to_back(&mut cached.jobs, at);
             return Ok(layers);
         }
         let layers = Arc::new(JobLayers::load(context).await?);
         cached.jobs.push_back((job, Arc::clone(&layers)));
         if cached.jobs.len() > CACHED_JOBS
-            && let Some((evicted, _)) = cached.jobs.pop_front()
+            && let Some(&(evicted, _)) = cached.jobs.front()
         {
+            cached.jobs.pop_front();
             cached.entries.retain(|(key, _)| key.job != evicted);
         }
         Ok(layers)
@@ -110,11 +109,9 @@ impl LayerCache {
             relation: relation.relation.id,
         };
         let mut cached = self.0.lock().await;
-        if let Some(at) = cached.entries.iter().position(|(held, _)| *held == key)
-            && let Some(found) = cached.entries.remove(at)
-        {
-            let entries = Arc::clone(&found.1);
-            cached.entries.push_back(found);
+        if let Some(at) = cached.entries.iter().position(|(held, _)| *held == key) {
+            let entries = Arc::clone(&cached.entries[at].1);
+            move_to_back(&mut cached.entries, at);
             return Ok(entries);
         }
         let all = layers
@@ -129,9 +126,10 @@ impl LayerCache {
         let entries = Arc::new(entries);
         cached.entries.push_back((key, Arc::clone(&entries)));
         let mut total: usize = cached.entries.iter().map(|(_, held)| count(held)).sum();
-        while total > CACHED_ENTRIES
-            && let Some((_, evicted)) = cached.entries.pop_front()
-        {
+        while total > CACHED_ENTRIES {
+            let Some((_, evicted)) = cached.entries.pop_front() else {
+                break;
+            };
             total -= count(&evicted);
         }
         Ok(entries)
@@ -307,6 +305,13 @@ impl JobLayers {
 fn chain_mismatch_error() -> Fault {
     Fault::corrupted("the restore's layers no longer form the chain that it was planned on")
         .hint("list the chain's layers with `holdfast backups show`, and start the restore again")
+}
+
+/// Marks an entry of a cache as the most recently used.
+fn move_to_back<T>(cache: &mut VecDeque<T>, at: usize) {
+    if let Some(entry) = cache.remove(at) {
+        cache.push_back(entry);
+    }
 }
 
 /// Loads a layer's manifest, and checks that it is still the one that the job was planned on.

@@ -95,7 +95,9 @@ mod tests {
         assert_eq!(packed.summary.rows.0, 30_001);
         assert_eq!(packed.summary.logical.0, logical);
         let mut file = BytesMut::new();
-        packed.chunks.iter().for_each(|chunk| file.extend(chunk));
+        for chunk in &packed.chunks {
+            file.extend(chunk);
+        }
         assert_eq!(file.len() as u64, packed.summary.length.0);
         let checked = SpanFileReader::check(&file.freeze()).expect("sound");
         assert_eq!(checked.digest, packed.summary.digest);

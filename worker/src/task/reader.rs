@@ -105,7 +105,11 @@ impl Stage for Reader {
             if self.rest.peek().is_some() || builder.is_full() {
                 return Ok(finish(builder, false));
             }
-            if self.ended || !self.fetch().await? {
+            if self.ended {
+                return Ok(finish(builder, true));
+            }
+            let has_batch = self.fetch().await?;
+            if !has_batch {
                 return Ok(finish(builder, true));
             }
         }

@@ -150,7 +150,9 @@ fn a_restore_gives_the_rows_of_its_instant() {
                     "{} as of {instant}",
                     relation.name
                 );
-                expected.iter().for_each(|(key, value)| sum.add(key, value));
+                for (key, value) in expected.iter() {
+                    sum.add(key, value);
+                }
             }
             assert_eq!(sum.rows.0, rows, "each row is loaded once");
             assert_eq!(

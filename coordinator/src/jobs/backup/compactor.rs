@@ -69,7 +69,10 @@ fn ended_runs(ledger: &Ledger) -> impl Iterator<Item = SuccessfulRun> {
     let incrementals = incrementals.filter(|record| record.layer == ScheduledLayer::Incremental);
     incrementals.filter_map(|record| {
         let last = record.last.as_ref()?;
-        let job = last.job.filter(|_| last.result == Some(Ok(())))?;
+        if last.result != Some(Ok(())) {
+            return None;
+        }
+        let job = last.job?;
         let full = ledger.job(job)?.spec().chains().next()?.to_owned();
         Some(SuccessfulRun {
             record: record.clone(),

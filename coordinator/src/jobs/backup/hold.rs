@@ -21,7 +21,10 @@ pub(super) fn hold_of(
             let mut holds = ledger.holds().filter(|hold| hold.releasing.is_none());
             let own = holds
                 .find(|hold| hold.source == source.name && hold.is_of_chain(&collection, full));
-            own.map(|hold| hold.id).filter(|_| layer.parent.is_some())
+            match own {
+                Some(hold) if layer.parent.is_some() => Some(hold.id),
+                _ => None,
+            }
         });
         return Ok(match (followed, parsed.job_options.recovery_point) {
             (Some(hold), _) => HoldUse::Chain(hold),

@@ -146,8 +146,11 @@ pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
         let relation = &held.relation;
         relation.dropped_at.is_none() && relation.name.is_database() != is_of_tables
     });
+    if is_held {
+        return None;
+    }
     let mut missing = members().flat_map(|member| manifest.missing_on(member));
-    let (name, why) = missing.next().filter(|_| !is_held)?;
+    let (name, why) = missing.next()?;
     let message = format!("none of the requested objects could be read: {name}: {why}");
     Some(Fault::precondition(message))
 }
@@ -156,7 +159,11 @@ pub(crate) fn nothing_held(manifest: &Manifest) -> Option<Fault> {
 /// to members with their own position counters, which no clock determines.
 pub(crate) fn needs_parent(spec: &BackupSpec) -> Option<&ParentLayer> {
     let own_count = spec.kind.position_kind() != PositionKind::Hlc;
-    spec.parent.as_ref().filter(|_| own_count)
+    if own_count {
+        spec.parent.as_ref()
+    } else {
+        None
+    }
 }
 
 /// Returns the start of a member's part of an incremental.

@@ -38,7 +38,9 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             }
             tokio::select! {
                 biased;
-                Some(changed) = running.next() => drop(known.remove(&changed)),
+                Some(changed) = running.next() => {
+                    known.remove(&changed);
+                }
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }

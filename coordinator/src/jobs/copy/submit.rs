@@ -131,7 +131,7 @@ async fn choose_chains(store: &CollectionStore, names: &[String]) -> Result<Vec<
     }
     let wants_newest =
         names.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case("LATEST"));
-    if let Some(newest) = chains.iter().max().filter(|_| wants_newest) {
+    if wants_newest && let Some(newest) = chains.iter().max() {
         let lost = store.lost_chains_after(newest).await?;
         chains.extend(lost.into_iter().map(|layer| layer.path.full));
     }

@@ -51,9 +51,9 @@ pub(crate) fn forecast(
             .or(chain.lineage)
     };
     let mut lineages: BTreeMap<Option<Digest>, Vec<ListedChain<'_>>> = BTreeMap::new();
-    chains
-        .iter()
-        .for_each(|chain| lineages.entry(lineage(chain)).or_default().push(*chain));
+    for chain in chains {
+        lineages.entry(lineage(chain)).or_default().push(*chain);
+    }
     let mut forecasts = BTreeMap::new();
     for (lineage, same) in &lineages {
         let rule = lineage.and_then(|lineage| find_rule(ledger, collection, lineage));

@@ -15,7 +15,11 @@ pub(crate) async fn pin(
     core: &Core,
     request: v1::PinBackupRequest,
 ) -> Result<v1::PinBackupResponse, Fault> {
-    let reason = Some(request.reason.trim()).filter(|_| !request.unpin && !request.confirm_loss);
+    let reason = if request.unpin || request.confirm_loss {
+        None
+    } else {
+        Some(request.reason.trim())
+    };
     if reason.is_some_and(|text| {
         text.is_empty() || text.len() > MAX_REASON_BYTES || printable(text) != text
     }) {

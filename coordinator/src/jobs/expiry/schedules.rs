@@ -184,9 +184,10 @@ pub(super) fn keep_of_copy(ledger: &Ledger, schedule: &CopiedSchedule) -> Result
             None if other.template.collection == *address => ledger.common_keep(other)?,
             None => continue,
         };
-        all = Some(all.and(keep))
-            .filter(|_| !keep.is_forever())
-            .ok_or(other.id)?;
+        if keep.is_forever() {
+            return Err(other.id);
+        }
+        all = all.and(keep);
     }
     Ok(all)
 }

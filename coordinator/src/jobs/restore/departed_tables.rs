@@ -29,9 +29,12 @@ pub(super) fn find_departed_tables(
         let mut layers = chain.all_layers();
         layers.find(|layer| layer.manifest.path == *path)
     });
-    let Some(previous) = previous.filter(|_| is_inside(plan.at, newest)) else {
+    let Some(previous) = previous else {
         return Ok(Vec::new());
     };
+    if !is_inside(plan.at, newest) {
+        return Ok(Vec::new());
+    }
     let exclude = parsed.job_options.exclude.read()?;
     let restored: BTreeSet<&TableName> = plan
         .members

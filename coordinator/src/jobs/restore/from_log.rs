@@ -16,7 +16,10 @@ pub(super) async fn list_for(
     parsed: &RestoreRequest,
     request: &PointRequest,
 ) -> Result<Vec<DatabaseRun>, Fault> {
-    let Some(base) = chain.log_base(request).filter(|_| parsed.reads_log) else {
+    if !parsed.reads_log {
+        return Ok(Vec::new());
+    }
+    let Some(base) = chain.log_base(request) else {
         return Ok(Vec::new());
     };
     match request {

@@ -51,10 +51,11 @@ pub(super) fn read_choices(texts: &[String]) -> Result<Vec<MemberMapping>, Fault
         if !from.insert(&choice.from) {
             return twice(&choice.from);
         }
-        if let Some(name) = &choice.onto
-            && !onto.insert(name)
-        {
-            return twice(name);
+        if let Some(name) = &choice.onto {
+            let is_new = onto.insert(name);
+            if !is_new {
+                return twice(name);
+            }
         }
     }
     Ok(choices)

@@ -200,13 +200,13 @@ impl ChainFinder<'_> {
             .take_while(|summary| !begins_before(summary, position));
         let skipped = later.count().saturating_sub(1);
         for summary in older.iter().skip(skipped).take(MOST_CHAINS) {
-            let may_have_it = begins_before(summary, position) && ends_after(summary, position);
+            let may_cover = begins_before(summary, position) && ends_after(summary, position);
             let found = match self.try_open(&summary.full).await? {
                 Ok(found) if read.iter().all(|chain| chain.is_of_same_source(&found)) => found,
                 Ok(_) => continue,
                 Err(fault) => {
                     let context = "cannot read a chain that may cover the requested time";
-                    closed = closed.or(may_have_it.then(|| fault.context(context)));
+                    closed = closed.or(may_cover.then(|| fault.context(context)));
                     continue;
                 }
             };
@@ -338,7 +338,11 @@ impl RestoreChain {
     /// Returns the time that is restored, if it lies in the collected log.
     fn time_in_log(&self) -> Option<Timestamp> {
         let point = self.choose_point().ok()?;
-        point.at.time().filter(|_| !point.segments.is_empty())
+        if point.segments.is_empty() {
+            None
+        } else {
+            point.at.time()
+        }
     }
 
     /// Returns whether no older chain can serve the request better. That includes a request that no
@@ -458,7 +462,10 @@ impl RestoreChain {
     /// Continues the last state with the collected log, which has a dropped table's last changes.
     async fn with_last_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
         // Several databases would each get their own time.
-        let (&PointRequest::Time(end), true) = (&self.request, self.is_one_database(parsed)) else {
+        if !self.is_one_database(parsed) {
+            return Ok(self);
+        }
+        let PointRequest::Time(end) = self.request else {
             return Ok(self);
         };
         let last_log = self.log_after(parsed, end).await?;

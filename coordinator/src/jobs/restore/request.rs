@@ -69,10 +69,10 @@ pub(super) fn read(
         collection,
         subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
         target: read_target(request.target)?,
-        as_of: non_empty(request.as_of)
-            .filter(|_| point.is_none())
-            .map(|text| text.parse())
-            .transpose()?,
+        as_of: match non_empty(request.as_of) {
+            Some(text) if point.is_none() => Some(text.parse()?),
+            _ => None,
+        },
         point,
         into_source: non_empty(request.into_source)
             .map(|text| text.parse())

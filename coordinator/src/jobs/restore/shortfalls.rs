@@ -27,9 +27,14 @@ pub(super) async fn find_shortfalls(
 ) -> Result<Vec<String>, Fault> {
     let asks_for_newest =
         parsed.time_request() == TimeRequest::Latest && parsed.subdir.parse::<BackupId>().is_err();
+    if !asks_for_newest {
+        return Ok(Vec::new());
+    }
+    let Position::Hlc(reached) = at else {
+        return Ok(Vec::new());
+    };
     let newest = found.later_chain.as_deref().unwrap_or(found);
-    let (Position::Hlc(reached), Some(layer), true) = (at, newest.chain.last(), asks_for_newest)
-    else {
+    let Some(layer) = newest.chain.last() else {
         return Ok(Vec::new());
     };
     let listing = async {

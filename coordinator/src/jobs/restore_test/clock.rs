@@ -107,10 +107,11 @@ impl DueTest {
         Some(Self {
             test: test.clone(),
             template: Arc::clone(&full.template),
-            layer: ledger
-                .layer_to_test(full)
-                .filter(|_| !is_submitted)
-                .cloned(),
+            layer: if is_submitted {
+                None
+            } else {
+                ledger.layer_to_test(full).cloned()
+            },
             older_worker: worker_of_first_release(ledger).cloned(),
         })
     }

@@ -216,7 +216,7 @@ fn every_call_admits_exactly_its_roles() {
                 let refusal = refusal.filter(|code| [DENIED, STRANGER].contains(&Some(*code)));
                 assert_eq!(
                     refusal,
-                    DENIED.filter(|_| !admits),
+                    if admits { None } else { DENIED },
                     "{name} by {role}@{scope}"
                 );
                 denials += u64::from(!admits);

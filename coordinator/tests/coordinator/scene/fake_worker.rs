@@ -73,7 +73,9 @@ pub(crate) struct FakeWorker {
 impl Drop for FakeWorker {
     /// Breaks the stream without notice, as `kill -9` would.
     fn drop(&mut self) {
-        self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
+        for task in &self.tasks {
+            task.abort();
+        }
     }
 }
 

@@ -65,8 +65,10 @@ async fn describe(source: &Arc<dyn Source>, spec: &BackupSpec) -> Result<Vec<Rel
         }
         other => other?,
     };
-    let history = spec.parent.as_ref().filter(|_| spec.history);
-    let after = history.map(|parent| Position::from(parent.end));
+    let after = match &spec.parent {
+        Some(parent) if spec.history => Some(Position::from(parent.end)),
+        _ => None,
+    };
     if let Some(after) = after {
         relations.extend(source.dropped(&spec.target, after, end).await?);
     }

@@ -53,8 +53,11 @@ impl<'a> ChainGuard<'a> {
                     .read("following the log", STORE_DEADLINE, checking)
                     .await?;
                 let intervals = (checks / AGE_PER_MARK).clamp(1, FollowCadence::CHECKS_PER_MARK);
-                if checks >= renewal && self.renew_mark(intervals).await? {
-                    renewal = checks.saturating_add(intervals);
+                if checks >= renewal {
+                    let is_renewed = self.renew_mark(intervals).await?;
+                    if is_renewed {
+                        renewal = checks.saturating_add(intervals);
+                    }
                 }
                 Ok(())
             };

@@ -264,7 +264,9 @@ impl<'a> DatabaseFollower<'a> {
                     .await?;
             }
             let began = clock.monotonic();
-            points.inspect(|points| points.begin_round());
+            if let Some(points) = points {
+                points.begin_round();
+            }
             let collecting = follower.collect(&mut writer);
             let round = context
                 .read(&self.doing, LOGGED_DEADLINE, collecting)
@@ -333,9 +335,9 @@ impl<'a> DatabaseFollower<'a> {
             let log = member.store.log(&base.path, base.member, self.id).await?;
             let log = log.on_timeline(timeline).without_quiet();
             let last = log.run_from(base.start, None).await?.pop();
-            let points = match last.filter(|_| member.spec.kind.is_logged()) {
-                Some(last) => read_points(&log, last).await?,
-                None => None,
+            let points = match last {
+                Some(last) if member.spec.kind.is_logged() => read_points(&log, last).await?,
+                _ => None,
             };
             Ok((log, timeline, last, points))
         };
@@ -463,7 +465,7 @@ impl<'a> DatabaseFollower<'a> {
         };
         let of_points = points.map(Points::take_for_segment);
         let (segment, object) = writer.finish(round, stored, of_points).await?;
-        let points = points.filter(|_| !round.lacks_database);
+        let points = if round.lacks_database { None } else { points };
         let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
         self.gap_times.record(round, &gaps, segment.until);
@@ -480,7 +482,7 @@ impl<'a> DatabaseFollower<'a> {
             end: segment.end,
             until: segment.until,
             complete_until: points.and_then(Points::newest).map(|point| point.time),
-            hindrance: hindrance.filter(|_| !gaps.is_empty()),
+            hindrance: if gaps.is_empty() { None } else { hindrance },
             gaps_total: gaps.len() as u64,
             gaps,
             needs_layer: round.needs_layer,

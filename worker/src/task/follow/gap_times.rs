@@ -30,7 +30,9 @@ impl GapTimes {
     pub(super) fn rebase(&mut self, layer: Timestamp) {
         self.layer = layer;
         // After a schema change, the layer may know an object under another name.
-        self.others = self.others.filter(|_| !self.has_changed_schema);
+        if self.has_changed_schema {
+            self.others = None;
+        }
     }
 
     /// Returns the gaps of a round that is about to be stored.

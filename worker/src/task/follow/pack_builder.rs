@@ -50,10 +50,15 @@ impl PackBuilder {
                 || count >= MIN_SEGMENTS && span >= self.span;
             if is_full || follows_quiet || !is_small || !continues_pack(&last.id, &next.id) {
                 let is_worth = is_full || count >= MIN_SEGMENTS && span >= self.span / 2;
-                pack = Some(std::mem::take(&mut self.segments)).filter(|_| is_worth);
+                let segments = std::mem::take(&mut self.segments);
+                if is_worth {
+                    pack = Some(segments);
+                }
             }
         }
-        self.segments.extend(is_small.then_some(next));
+        if is_small {
+            self.segments.push(next);
+        }
         pack
     }
 }

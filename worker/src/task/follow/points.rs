@@ -133,7 +133,8 @@ impl Points {
             state.is_hurried = round.is_hurried && !round.gaps.is_empty();
             let is_spoilt =
                 |waiting: &mut WaitingPoint| Some(waiting.point.time) <= round.spoilt_until;
-            state.is_discarded |= state.waiting.take_if(is_spoilt).is_some();
+            let spoilt = state.waiting.take_if(is_spoilt);
+            state.is_discarded |= spoilt.is_some();
             let is_reached = |waiting: &mut WaitingPoint| {
                 waiting.point.end <= round.end && waiting.point.time <= round.until
             };
@@ -181,7 +182,11 @@ impl Points {
         let newest = state.stored.newest.as_ref();
         let last = newest.map_or(layer, |point| point.time.max(layer));
         let is_overdue = now.since(last) > state.stored.recovery_point;
-        state.hindrance.clone().filter(|_| is_overdue)
+        if is_overdue {
+            state.hindrance.clone()
+        } else {
+            None
+        }
     }
 
     /// Gives each gap the statement that would close it, if one is known.

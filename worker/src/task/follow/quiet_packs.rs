@@ -59,8 +59,9 @@ impl QuietPacks {
             report,
             state: OfferState::Offered,
         };
-        self.0
-            .send_modify(|offers| drop(offers.insert(offer.segment.database, offer)));
+        self.0.send_modify(|offers| {
+            offers.insert(offer.segment.database, offer);
+        });
     }
 
     /// Ends a database's reports from here. Its segment stays in the packs.

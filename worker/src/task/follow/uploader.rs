@@ -59,10 +59,13 @@ pub(super) async fn run<'a>(
             id,
             bytes: bytes.clone(),
         });
-        // It goes first, so that an hour is complete when the next begins.
-        if let Some(pack) =
-            segment.and_then(|segment| packs.add(segment, member.quiet.has(database)))
-        {
+        let finished_pack = match segment {
+            Some(segment) => packs.add(segment, member.quiet.has(database)),
+            None => None,
+        };
+        // The pack is uploaded before the new segment, so that one hour of the log is complete when
+        // the next hour begins.
+        if let Some(pack) = finished_pack {
             let (upload, bytes) = log.prepare_pack(pack).await?;
             uploader.upload(&upload, bytes).await?;
             note(context, 0, upload.length());

@@ -253,8 +253,11 @@ impl LayerReader for JobLayerReader {
     }
 
     fn log(&self) -> Option<Arc<dyn LogReader>> {
-        self.whole_log()
-            .filter(|_| self.layers.log_point.is_some() || self.run.is_some())
+        if self.layers.log_point.is_some() || self.run.is_some() {
+            self.whole_log()
+        } else {
+            None
+        }
     }
 
     fn whole_log(&self) -> Option<Arc<dyn LogReader>> {
@@ -468,8 +471,11 @@ pub(crate) async fn backup_of(
             let doing = "reading the catalogs of the parent layer";
             let reading = layer_reader.catalogs(0);
             let parent = context.read(doing, MANIFEST_DEADLINE, reading).await?;
-            let log = layer_reader.member_log();
-            let log = log.filter(|_| spec.job_options.uses_log);
+            let log = if spec.job_options.uses_log {
+                layer_reader.member_log()
+            } else {
+                None
+            };
             let log = log.map(|log| Arc::new(log) as Arc<dyn LogReader>);
             let parent_layer: Arc<dyn LayerReader> = Arc::new(layer_reader);
             (parent, Some(parent_layer), log)

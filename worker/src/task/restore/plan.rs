@@ -104,9 +104,9 @@ async fn cut(
                 }
             }
         }
-        cutters
-            .values_mut()
-            .for_each(|(_, cutter)| cutter.end_layer());
+        for (_, cutter) in cutters.values_mut() {
+            cutter.end_layer();
+        }
     }
     Ok(cutters
         .into_iter()

@@ -163,7 +163,9 @@ impl<'a> ChainWatch<'a> {
         let segments = log
             .run_from(start, Some(limit).filter(|limit| *limit < Timestamp::MAX))
             .await?;
-        if let Some(last) = segments.last().filter(|_| self.interval.is_none()) {
+        if self.interval.is_none()
+            && let Some(last) = segments.last()
+        {
             let points = log.segment(last).await?.points;
             self.interval =
                 points.map(|points| FollowCadence::of(points.recovery_point).between_points());

@@ -89,7 +89,10 @@ impl ChainFinder<'_> {
 
     async fn locate_target(&self, newest: &RestoreChain) -> Result<NewestBackup, Fault> {
         let parsed = self.parsed;
-        let Some(last) = newest.last_manifest().filter(|_| !parsed.names_chain()) else {
+        if parsed.names_chain() {
+            return Ok(NewestBackup::InNewestChain);
+        }
+        let Some(last) = newest.last_manifest() else {
             return Ok(NewestBackup::InNewestChain);
         };
         let members = chosen_members(&parsed.members);
@@ -150,12 +153,11 @@ impl ChainFinder<'_> {
 
     /// Whether a chain's log would continue the target's last state beyond a time.
     async fn is_followed_past(&self, chain: &RestoreChain, time: Hlc) -> Result<bool, Fault> {
-        match chain
-            .last_manifest()
-            .filter(|_| chain.is_one_database(self.parsed))
-        {
-            Some(last) => Ok(self.find_log_end(&last.path.full).await? > Some(time.wall)),
-            None => Ok(false),
+        match chain.last_manifest() {
+            Some(last) if chain.is_one_database(self.parsed) => {
+                Ok(self.find_log_end(&last.path.full).await? > Some(time.wall))
+            }
+            _ => Ok(false),
         }
     }
 
