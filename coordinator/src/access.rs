@@ -1,9 +1,9 @@
-//! Who a caller is, what it may do, and the record of what it did.
+//! Authenticates callers, checks their rights, and records their calls in the audit log.
 //!
-//! [`login`] turns a proof into a [`CallerOrigin`]. [`Guard`] is the `ControlApi` of one session. It
-//! has a [`rule::ExpiryRule`] for every call (see [`calls`]), and checks it against the ledger each time.
-//! While an admitted call runs, [`call`] lets its commands and its questions to the leader name
-//! the caller.
+//! [`login`] turns a caller's credentials into a [`CallerOrigin`]. [`Guard`] is the `ControlApi` of
+//! one session. The guard has a [`rule::Rule`] for every call (see [`calls`]), and checks the rule
+//! against the ledger each time. While an admitted call runs, [`call`] adds the caller's name to
+//! ledger commands and to requests to the leader.
 
 mod anonymous_clients;
 mod answers;

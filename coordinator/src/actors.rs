@@ -1,5 +1,5 @@
-//! The leader and the actors that run during its term. Each is an actix actor under supervision;
-//! what it knows is volatile, so a panic costs no more than being asked again.
+//! The leader and the actors that run during its term. Each is a supervised actix actor. An actor's
+//! state is volatile, so after a panic its work only has to be requested again.
 //!
 //! | actor | does |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | dispatcher | leases ready tasks to workers |
 //! | committer | batches workers' reports into raft entries and acknowledges them |
 //! | lease keeper | ends the leases of workers that fell silent |
-//! | outage watch | has the ledger know of outages that no worker reports |
-//! | hold watch | has holds on members whose history is a log looked after |
+//! | outage watch | records the outages that no worker reports |
+//! | hold watch | monitors the holds on log-based members |
 //! | key watch | seals secrets again when the cluster key has changed |
 //! | schedule clock | submits the backups that are due |
 //! | starter, hold releaser | perform one kind of effect each ([`effect_runner`]) |

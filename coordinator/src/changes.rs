@@ -58,7 +58,7 @@ pub(crate) async fn list_changes(
         },
         min_rows: request.min_rows,
         is_by_size: request.largest,
-        // One more shows whether the list is cut.
+        // One extra transaction shows whether the list is truncated.
         limit: limit + 1,
         buckets: if request.buckets == 0 {
             0
@@ -145,7 +145,8 @@ pub(crate) async fn show_row(
     let mut has_table = false;
     while let Some(members) = search.next_chain().await? {
         for mut member in members {
-            // The server of the backup is only a help, so it is no error if it cannot be used.
+            // The history can be read without the backup's server. So a failure counts only if the
+            // request names a source.
             match member.connect_to(core, &request.source, call::check_restore_into) {
                 Err(fault) if !request.source.is_empty() => return Err(fault),
                 _ => {}

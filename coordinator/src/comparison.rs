@@ -1,6 +1,7 @@
-//! Compares a request that would add something with what the cluster has under that name.
+//! Compares a request to add an object with the cluster's existing object of the same name.
 //!
-//! Only a coordinator can do that exactly. It reads the request as the real call would, and it can open the secrets.
+//! Only a coordinator can compare exactly, because it reads the request as the real call would, and
+//! can decrypt the secrets.
 
 use holdfast_ledger::ChannelDefinition;
 use holdfast_node::{password_matches, verifier_of};
@@ -15,7 +16,7 @@ use crate::core::Core;
 use crate::notify::channels::read_channel;
 use crate::{schedule, submit};
 
-/// The settings of one thing, each in its only spelling. A missing setting counts as empty.
+/// The settings of one object, each in its canonical spelling. A missing setting counts as empty.
 #[derive(Default)]
 pub(crate) struct Settings {
     shown: BTreeMap<String, String>,

@@ -103,7 +103,8 @@ pub struct CoordinatorConfig {
     /// How much longer than the lease duration a worker must be silent before it expires. This
     /// covers message latency and the drift between two monotonic clocks over one lease.
     pub lease_margin: Duration,
-    /// Whether followers go on while no coordinator answers. That is of no use if they share its process.
+    /// Whether followers go on while no coordinator answers. This is useless if the followers run
+    /// in the coordinator's process.
     pub allows_lone_followers: bool,
     /// The timeout for one call to a collection.
     pub io_timeout: Duration,

@@ -1,6 +1,7 @@
 //! Exports: states of databases that a client reads chunk by chunk from a worker.
 //!
-//! An export writes nothing, so it is no job. It lives in the leader's memory and in that of one worker.
+//! An export writes nothing, so it is not a job. Its state is only in the memory of the leader and
+//! of one worker.
 
 use holdfast_proto::{ExportOrder, WorkerRequest, v1};
 use holdfast_types::{AsOf, Digest, ErrorCode, ExportPart, Fault, JobSpec, RestoreSpec, Target};
@@ -31,7 +32,7 @@ pub(crate) async fn open(
         Target::Tables(names) => names.first().map(|table| &table.database),
         Target::Source => None,
     };
-    // Whoever knows this name may read the export.
+    // The export's name is random, because whoever knows the name may read the export.
     let mut secret = [0; 32];
     core.env.entropy.fill(&mut secret);
     let id = Digest::of(&secret);
@@ -92,7 +93,7 @@ pub(crate) async fn read(
     };
     let member = &spec.members.first().ok_or_else(is_closed)?.member;
     let request = WorkerRequest::Export(Box::new(order));
-    // A chunk is never empty, because it has its fraction.
+    // An encoded chunk is never empty, because it always has the field `fraction`.
     let report = ask_worker(core, &term, &member.locality, request, "export").await?;
     v1::ExportChunk::decode(report)
         .map_err(|_| Fault::internal("cannot read a worker's chunk of an export"))

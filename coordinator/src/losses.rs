@@ -61,7 +61,8 @@ fn count_member(
         });
     }
     let (system_id, major) = server?;
-    // Without a cluster, a source is named after its server, and so changes with it.
+    // Without a cluster, a source is named after its server, so the name changes when the server is
+    // replaced.
     let source = if manifest.source.is_of_server() {
         String::new()
     } else {

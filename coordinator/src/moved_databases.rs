@@ -12,7 +12,7 @@ type DatabaseKey<'a> = (&'a SourceName, String, String);
 pub(crate) fn list_met(job: &Job) -> Vec<(String, MovedDatabase)> {
     let notes = job.problems().named.iter().chain(job.notes());
     let notes = notes.map(|note| (note.member, note.text.as_str()));
-    // An error names no member, so it counts only for a single one.
+    // A job's error names no member, so the error counts only if the job has a single member.
     let error = job.fault().map(|fault| (None, fault.message.as_str()));
     let moves = notes.chain(error).filter_map(|(index, text)| {
         let moved = MovedDatabase::find_in(text)?;
@@ -57,7 +57,7 @@ pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDataba
         let (JobSpec::Backup(spec), Some(end)) = (job.spec().as_ref(), job.finished_at()) else {
             continue;
         };
-        // The name may have been that of another server.
+        // Before the source was registered, its name may have belonged to another server.
         let is_current = ledger
             .source(&spec.source)
             .is_some_and(|source| source.registered_at <= end);

@@ -1,4 +1,4 @@
-//! What this coordinator knows about the others.
+//! The state of the other coordinators, as this coordinator last saw it.
 
 use holdfast_raft::{ClusterNode, NodeReport};
 use holdfast_types::{NodeId, Timestamp};
@@ -19,9 +19,9 @@ pub(crate) struct PeerRecord {
     /// The same time on the monotonic clock.
     pub(crate) heard: Duration,
     pub(crate) has_answered: bool,
-    /// The time since which it has been silent, if it is.
+    /// The time since which the coordinator has been silent. `None` if it responds.
     pub(crate) silent_since: Option<Timestamp>,
-    /// Its last report.
+    /// The coordinator's last report.
     pub(crate) report: NodeReport,
 }
 

@@ -1,7 +1,7 @@
 //! Ends the plaintext traffic that a rolling upgrade from release 0.1.0 needs.
 //!
-//! That release has no TLS. A coordinator therefore talks to other processes without it until the
-//! ledger shows that none of them runs that release. From then on it refuses, also after a restart.
+//! Release 0.1.0 has no TLS. A coordinator therefore allows plaintext until the ledger shows that
+//! no process runs that release. From then on it refuses plaintext, also after a restart.
 
 use holdfast_env::Env;
 use holdfast_ledger::Ledger;
@@ -43,7 +43,8 @@ pub(crate) async fn recall(config: &CoordinatorConfig, env: &Env) {
 
 /// Waits until every process has TLS, and then refuses plaintext.
 pub(crate) async fn end_after_upgrade(core: Arc<Core>) {
-    // Without TLS anybody could pose as a coordinator, so requiring authentication ends it too.
+    // Without TLS anybody could pose as a coordinator, so requiring authentication also ends
+    // plaintext traffic.
     while !core
         .replica
         .read(|ledger| all_have_tls(ledger) || switch::is_on(ledger))

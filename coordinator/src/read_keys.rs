@@ -110,7 +110,8 @@ impl ReadKeys {
             former.extend(former_rings(core, &partner)?);
         }
         let (open, _) = Box::pin(open_by_any(core, store, full, &current, &former)).await?;
-        // Anybody who can write to the store can add a record, but not a manifest with these keys.
+        // Check the source in the manifest too. Anybody who can write to the store can forge a
+        // record, but not a manifest that these keys open.
         if !is_own {
             let path = LayerPath::full(full);
             let layer = core.bounded(&listing, open.store.load_layer(&path)).await?;

@@ -39,7 +39,7 @@ pub(crate) struct ProposeLatency {
 pub(crate) struct Replica {
     node: RaftNode,
     env: Env,
-    /// A leader stops acting as one if no quorum has confirmed it for this long.
+    /// A leader stops leading if no quorum has confirmed it for this long.
     confirmed_within: Duration,
     latency: Mutex<Histogram<u64>>,
     /// The number of failed proposals since the last successful one.

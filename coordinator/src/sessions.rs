@@ -48,7 +48,7 @@ struct WorkerSession {
     incarnation: Incarnation,
     outbox: Outbox,
     closed: CancellationToken,
-    /// From its last heartbeat: its key file, and its tasks that seal with a former key.
+    /// The worker's key file and its tasks that seal with a former key, as of its last heartbeat.
     keys: (Option<v1::KeyFile>, Vec<v1::TaskKey>),
 }
 

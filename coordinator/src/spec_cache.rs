@@ -16,8 +16,8 @@ const MAX_SPECS: usize = 256;
 /// An encoded specification, and its inputs.
 type CachedSpec = (Bytes, SpecInputs);
 
-/// When the connections in a specification were changed last, the members of its source, and its
-/// seals.
+/// The inputs of a specification: the times at which its connections last changed, the members of
+/// its source, and its sealed values.
 type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals);
 
 /// The current cluster key, the sealed URIs and the sealed data keys. A new key changes them.

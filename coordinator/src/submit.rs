@@ -1,4 +1,4 @@
-//! What the submissions of all [kinds of job](crate::jobs) share. Every check that needs no worker
+//! Shared code for submitting all [kinds of job](crate::jobs). Every check that needs no worker
 //! happens before the job exists.
 
 mod schedulable;

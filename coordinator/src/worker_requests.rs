@@ -1,4 +1,4 @@
-//! Asks workers: about a member near them, or for work on a collection.
+//! Sends requests to workers: checks of a nearby member, or work on a collection.
 
 pub(crate) mod member_checks;
 pub(crate) mod outstanding;
@@ -136,8 +136,9 @@ pub(crate) async fn ask_until_answered<T: DeserializeOwned>(
     }
 }
 
-/// Returns a member without an address, for orders that need only a collection. It has the locality of
-/// the registered one, because only a cluster that has the source has workers there.
+/// Returns a member without an address, for orders that need only a collection. The locality comes
+/// from the registered member, because only a cluster that has the source has workers in that
+/// locality.
 pub(crate) fn unconnected_member(
     core: &Core,
     source: &SourceName,

@@ -13,7 +13,7 @@ const MAX_SLOTS: u32 = 256;
 /// A worker's startup configuration.
 #[derive(Debug, Clone)]
 pub struct WorkerConfig {
-    /// Its name, unique in the cluster.
+    /// The worker's name, unique in the cluster.
     pub id: WorkerId,
     /// The worker's locality.
     pub locality: Locality,

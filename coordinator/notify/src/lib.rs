@@ -92,7 +92,7 @@ impl NetworkTransport {
 #[async_trait]
 impl Transport for NetworkTransport {
     async fn send(&self, to: &Destination, messages: &[Message]) -> Result<(), Fault> {
-        // Somebody waits for a test, and wants to know how the receiver responds now.
+        // A user waits for a test message, and wants to know how the receiver responds now.
         let is_test = messages
             .iter()
             .all(|message| message.status == Status::Test);

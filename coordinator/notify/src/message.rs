@@ -30,7 +30,7 @@ impl Status {
 pub struct Message {
     /// The cluster that sends it.
     pub cluster: ClusterId,
-    /// What it reports.
+    /// The status that the message reports.
     pub status: Status,
     /// The problem.
     pub notification: Notification,
@@ -71,7 +71,8 @@ impl Message {
         format!("{cluster}-{id}-{}", status.as_str())
     }
 
-    /// When the problem ended, if this message reports that. A delayed firing message does not.
+    /// Returns when the problem ended, if this message reports the end. A delayed firing message
+    /// does not.
     pub(crate) fn resolved(&self) -> Option<Timestamp> {
         if self.status == Status::Resolved {
             self.notification.resolved

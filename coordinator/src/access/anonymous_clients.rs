@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use super::CallerOrigin;
 
-/// Clients listed per coordinator. One more replaces the one that was seen longest ago.
+/// The maximum number of clients that a coordinator lists. A further client replaces the least
+/// recently seen.
 const MAX_CLIENTS: usize = 1024;
 
 #[derive(Debug, Default)]

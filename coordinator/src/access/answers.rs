@@ -1,4 +1,4 @@
-//! What the guard does with the answers of admitted calls.
+//! The guard's checks and audit entries that follow an admitted call.
 
 use futures::future::BoxFuture;
 use holdfast_ledger::Principal;
@@ -50,7 +50,8 @@ impl Guard {
         .hint("choose another one"))
     }
 
-    /// Runs a change that no command carries, and proposes its audit entry before it answers.
+    /// Runs a change that has no ledger command to carry its audit entry, and proposes the entry
+    /// before answering.
     pub(super) async fn outside_ledger<T: Send>(
         &self,
         rule: Rule,

@@ -1,7 +1,8 @@
-//! The way into the audit log for calls that no command carries, and the ways out of it.
+//! Writes the audit entries that no ledger command carries, and reads the audit log.
 //!
-//! Refused and failed calls wait here, and equal ones are summed up. A coordinator proposes them
-//! at most once a second, and those of strangers less often, so a flood costs Raft little.
+//! The entries of refused and failed calls wait here, and equal entries are merged. A coordinator
+//! proposes them at most once a second, and less often for unauthenticated callers, so a flood of
+//! calls costs Raft little.
 
 use holdfast_client::TOKEN_PREFIX;
 use holdfast_ledger::{AccessChange, Action, AuditEntry, AuditResult};
@@ -20,7 +21,7 @@ const FLUSH_EVERY: Duration = Duration::from_secs(1);
 const STRANGER_ROUNDS: u32 = 5;
 /// How long a caller waits for pending entries to reach the ledger.
 const FLUSH_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a coordinator that stops waits for that.
+/// How long a stopping coordinator waits for pending entries to reach the ledger.
 const CLOSE_PATIENCE: Duration = Duration::from_millis(300);
 /// The time between two checks for entries that the sink has not seen.
 const SINK_EVERY: Duration = Duration::from_millis(250);
@@ -64,7 +65,7 @@ pub(super) fn without_tokens(text: &str) -> String {
     })
 }
 
-/// Notes the use of a token, unless the ledger has a recent one.
+/// Notes the use of a token, unless the ledger has recorded a recent use.
 pub(super) fn note_use(core: &Core, subject: &Subject) {
     let Subject::Token(digest) = subject else {
         return;
@@ -110,10 +111,10 @@ async fn flush(core: &Core, with_strangers: bool) -> bool {
     had_strangers
 }
 
-/// Proposes everything that is pending, and waits a short time for that.
+/// Proposes all pending entries, and waits a short time for their commit.
 pub(super) async fn flush_now(core: &Arc<Core>) {
     let core = Arc::clone(core);
-    // A task of its own, so that a cancelled caller loses no entries.
+    // The flush runs in a separate task, so that no entries are lost if the caller is cancelled.
     let flushing = tokio::spawn(async move {
         let closing = core.closing.clone();
         closing.run_until_cancelled(flush(&core, true)).await
@@ -180,7 +181,7 @@ pub(super) async fn feed_sink(core: Arc<Core>) {
     }
 }
 
-/// One page of the audit log.
+/// Returns one page of the audit log.
 pub(crate) fn list(
     core: &Core,
     request: &v1::ListAuditRequest,

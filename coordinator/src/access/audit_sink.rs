@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 /// Receives every entry of the cluster's audit log as one line of JSON, without a newline.
 ///
-/// It runs off the event loop and may block. After a restart it continues where it stopped, so a
-/// crash may repeat a few entries; they have the same `id`.
+/// The sink runs off the event loop and may block. After a restart, the output continues where it
+/// stopped. A crash may repeat a few entries, with the same `id`.
 #[derive(Clone)]
 pub struct AuditSink(pub(super) Arc<dyn Fn(&str) + Send + Sync>);
 

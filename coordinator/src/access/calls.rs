@@ -1,4 +1,4 @@
-//! The rule of every call. A call without one here does not compile, or is refused.
+//! The access rule of every call. A call without a rule here does not compile, or is refused.
 //! `docs/reference/SECURITY.md` shows the rules as a table.
 
 use async_trait::async_trait;
@@ -97,7 +97,7 @@ impl ControlApi for Guard {
         &self,
         request: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
-        // A condition shows which values the rows have.
+        // A search by condition reveals the values of rows, so it needs the right to restore them.
         let roles = if request.condition.is_empty() {
             EITHER
         } else {
@@ -202,7 +202,7 @@ impl ControlApi for Guard {
         self.submit(rule, self.inner.submit_copy(request)).await
     }
 
-    // It changes nothing, but is audited like a restore.
+    // An export changes nothing, but is audited like a restore.
     async fn open_export(
         &self,
         request: v1::OpenExportRequest,
@@ -413,7 +413,8 @@ impl ControlApi for Guard {
         let (answer, rights) = self
             .run_for(rule, self.inner.create_schedule(request))
             .await?;
-        // Otherwise the caller would believe in backups that nobody takes.
+        // The label may belong to a schedule that the caller cannot see. If the call then
+        // succeeded, the caller would rely on backups that nobody takes.
         let is_hidden = self.core().replica.read(|ledger| {
             let mut namesakes = ledger
                 .schedules()
@@ -664,7 +665,7 @@ impl ControlApi for Guard {
     }
 
     async fn compare(&self, request: v1::CompareRequest) -> Result<v1::Comparison, Fault> {
-        // The answer confirms a guessed secret.
+        // Only an admin may compare, because the answer would confirm a guessed secret.
         let rule = Rule::read("Compare", ClusterAdmin);
         self.run(rule, self.inner.compare(request)).await
     }

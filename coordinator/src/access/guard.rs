@@ -16,8 +16,8 @@ use super::{CallerOrigin, audit};
 use crate::api::Coordinator;
 use crate::core::Core;
 
-/// The oldest state that rights are read from. It bounds how long a revoked right still works on
-/// a coordinator that lags behind or is cut off.
+/// The maximum age of the state that rights are read from. This bounds how long a revoked right
+/// still works on a coordinator that lags behind or is cut off.
 const MAX_STATE_AGE: Duration = Duration::from_secs(3);
 
 /// The `ControlApi` of one caller. Clones share the session.
@@ -87,7 +87,7 @@ impl Guard {
                         .note(&session, rule.action, now);
                 }
             }
-            // The SQL port has a span of its own.
+            // The SQL port opens its own tracing span.
             let span = if rule.is_change && session.interface == "grpc" {
                 let user = Some(rights.principal.to_string()).filter(|name| !name.is_empty());
                 tracing::info_span!("request", by = %session.address, user)
@@ -187,7 +187,7 @@ impl Drop for AuditRecorder<'_> {
             Ok(()) if self.call.is_recorded.load(Ordering::Relaxed) => return,
             Ok(()) => entry.clone(),
             Err(code) if is_refusal(code) => return,
-            // Only the code: a message may quote the caller's input.
+            // Only the error's code is recorded, because its message may quote the caller's input.
             Err(code) => AuditEntry {
                 result: AuditResult::Failed,
                 error: code.as_str().to_owned(),

@@ -1,4 +1,4 @@
-//! From a proof to a session.
+//! Checks a caller's credentials, and starts a session.
 
 use async_trait::async_trait;
 use holdfast_client::{ControlApi, Credential, Credentials, Interface, Logins, Origin, Proof};
@@ -197,7 +197,7 @@ async fn conclude(
     let Some(wait) = wait else {
         return Err(refuse_password(core, session, user, too_many()));
     };
-    // Recorded before the wait, which the client may cut short.
+    // The failure is recorded before the wait, because the client may disconnect during the wait.
     let result = subject.ok_or_else(|| refuse_password(core, session, user, not_accepted()));
     let wait = wait
         + if result.is_ok() {

@@ -112,7 +112,8 @@ pub(crate) async fn create_token(
 }
 
 pub(crate) async fn login(core: &Core, request: v1::LoginRequest) -> Result<v1::NewToken, Fault> {
-    // A token that could buy another one would never expire.
+    // A login needs a password. If a token could be exchanged for a new token, access would never
+    // expire.
     let Subject::Password(user, since) = subject() else {
         let message = "logging in needs a user's name and password";
         return Err(Fault::invalid(message));
@@ -227,7 +228,8 @@ pub(crate) fn who_am_i(core: &Core) -> v1::Caller {
     }
 }
 
-/// What the caller has proved. Whoever calls in process without the guard holds the cluster key.
+/// Returns the identity that the caller has proved. A caller in this process that bypasses the
+/// guard holds the cluster key.
 fn subject() -> Subject {
     call::current().map_or(Subject::Root, |call| call.session.subject.clone())
 }

@@ -4,7 +4,7 @@ use holdfast_ledger::{AuditEntry, AuditResult};
 use holdfast_types::Digest;
 use std::collections::BTreeSet;
 
-/// What waits for the next proposal.
+/// The audit entries and uses of tokens that wait for the next proposal.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     pub(super) entries: Vec<AuditEntry>,

@@ -17,7 +17,8 @@ use super::rights::Rights;
 use crate::core::Core;
 use crate::location::Collection;
 
-/// Credentials that a caller may add. Google's `CREDENTIALS` can name endpoints, so it is not one.
+/// Credentials that a caller may add. Google's `CREDENTIALS` is left out, because it can name
+/// endpoints.
 const CREDENTIALS: [&str; 10] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",
@@ -32,7 +33,8 @@ const CREDENTIALS: [&str; 10] = [
 ];
 /// Parameters that only say which members' data a store takes.
 const LOCALITIES: [&str; 2] = ["HOLDFAST_LOCALITY", "COCKROACH_LOCALITY"];
-/// A parameter with one of these in its name may be secret, so no prefix has it.
+/// A parameter whose name contains any of these words may be secret, so a prefix never has such a
+/// parameter.
 const SECRET_WORDS: [&str; 6] = ["KEY", "SECRET", "TOKEN", "CREDENTIAL", "PASS", "PIN-VALUE"];
 /// The schemes of KMS keys, apart from `gs:///`.
 const KMS_SCHEMES: [&str; 7] = [

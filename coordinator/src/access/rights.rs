@@ -5,20 +5,21 @@ use holdfast_types::{Digest, ErrorCode, Fault, Role, RoleGrant, SourceName, Time
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What a caller has proved. It says nothing about roles: those are looked up for each call.
+/// The identity that a caller has proved. Roles are not included, because they are looked up for
+/// each call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Subject {
     /// Nothing.
     Anonymous,
     /// Nothing, but the front end trusts the connection.
     Trusted,
-    /// It holds the cluster key.
+    /// The caller holds the cluster key.
     Root,
-    /// It holds this user's client certificate.
+    /// The caller holds this user's client certificate.
     Certificate(UserName),
-    /// It knows the password that this user got at this time.
+    /// The caller knows the password that this user got at this time.
     Password(UserName, Timestamp),
-    /// It knows the secret with this digest.
+    /// The caller knows the token with this digest.
     Token(Digest),
 }
 
@@ -32,7 +33,7 @@ pub(crate) struct CallerOrigin {
     pub(super) interface: String,
 }
 
-/// What a session may do now.
+/// The current rights of a session.
 #[derive(Debug, Clone)]
 pub(super) struct Rights {
     pub(super) principal: Principal,
@@ -124,7 +125,8 @@ impl Rights {
     }
 }
 
-/// The one answer to wrong credentials. It does not say whether the user or token exists.
+/// Returns the error for all wrong credentials. The error does not reveal whether the user or token
+/// exists.
 pub(super) fn not_accepted() -> Fault {
     Fault::new(ErrorCode::Unauthenticated, "authentication failed")
         .hint("the credentials are wrong or no longer valid: log in again, or use another token")

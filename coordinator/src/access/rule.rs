@@ -1,4 +1,4 @@
-//! What a call needs, and how that is checked.
+//! Describes and checks the rights that a call needs.
 
 use holdfast_ledger::{AuditEntry, Job, Ledger};
 use holdfast_proto::v1;
@@ -107,7 +107,8 @@ impl Rule {
         let rule = calendar
             .rules()
             .fold(self, |rule, (name, periods)| rule.with(name, periods));
-        // An expiry has its own need.
+        // The rule of an expiry already names the right that it needs, so only a schedule's rule is
+        // tightened here.
         let is_of_schedule = !matches!(rule.need, NeededRight::Stores(_));
         rule.with("shed", calendar.sheds)
             .removing_backups(wire.is_some() && is_of_schedule)

@@ -1,4 +1,4 @@
-//! Keeps one client address from using up what all callers share.
+//! Limits how much of a shared resource one client address can use.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ pub(crate) struct HostShares {
     hosts: Mutex<BTreeMap<String, Weak<()>>>,
 }
 
-/// Counts against its address until it is dropped.
+/// One unit of the resource, which counts against a client's address until this value is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Share {
     _counted: Arc<()>,

@@ -1,4 +1,4 @@
-//! What one coordinator keeps about callers besides the ledger.
+//! A coordinator's state about callers, apart from the ledger.
 
 use holdfast_env::LogLimit;
 use parking_lot::Mutex;
@@ -14,13 +14,13 @@ use super::throttle::Throttle;
 /// Logins that may wait for the leader, a password hash or their turn at once.
 const MAX_SLOW_LOGINS: usize = 256;
 
-/// The part of them that one address may have.
+/// The maximum number of such logins from one address.
 const MAX_SLOW_LOGINS_OF_HOST: usize = 64;
 
 /// Passwords that are hashed at once.
 const MAX_HASHES: usize = 2;
 
-/// What one coordinator keeps about callers besides the ledger. All of it is bounded.
+/// A coordinator's state about callers, apart from the ledger. Every part has a bounded size.
 #[derive(Debug)]
 pub(crate) struct Access {
     /// Whether the control port can be reached from other machines.

@@ -1,4 +1,4 @@
-//! What an admin should know before and after requiring authentication.
+//! Builds the status that an admin checks before and after requiring authentication.
 
 use futures::future::join_all;
 use holdfast_proto::v1;

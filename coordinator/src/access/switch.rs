@@ -1,4 +1,4 @@
-//! The setting `require_authentication`, and what a coordinator does about it.
+//! Applies the setting `require_authentication` on a coordinator.
 
 use holdfast_env::Env;
 use holdfast_ledger::{Action, Ledger, Setting};

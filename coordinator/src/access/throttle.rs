@@ -19,9 +19,9 @@ const FIRST_TURN: Duration = Duration::from_millis(500);
 const LONGEST_TURN: Duration = Duration::from_secs(4);
 /// An attempt whose turn is further away is refused.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-/// Failures are forgotten after this long without another one.
+/// Failures are forgotten after this long without a new failure.
 const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
-/// Records kept. One more replaces the least recently used.
+/// The maximum number of records. A further record replaces the least recently used.
 const MAX_RECORDS: usize = 8_192;
 
 /// A host, and the digest of a user's name if the record is about one user.

@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// Why an attempt at an effect did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EffectError {
-    /// It is too early, but nothing is wrong. The effect is retried silently.
+    /// The effect cannot run yet, but nothing is wrong. The effect is retried silently.
     Later,
     /// The attempt failed, but a retry may succeed.
     Retry(Fault),

@@ -33,7 +33,7 @@ type WorkerProcess = (WorkerId, Incarnation);
 /// A follower that reports an error, and the workers that could take it.
 struct FailingFollower {
     task: TaskView,
-    /// As a worker gets it.
+    /// The job's specification, in the form that is sent to a worker.
     spec: BackupSpec,
     member: MemberRecord,
     holder: WorkerProcess,

@@ -47,14 +47,16 @@ pub(crate) fn read_report(core: &Core, term: &LeaderTerm) -> Option<v1::ClusterK
 
 /// Updates the term's report, and seals some secrets again. Returns the time that the scan took.
 async fn round(core: &Core, term: &LeaderTerm) -> Result<Duration, Fault> {
-    // The processes come first: whatever they sealed before they said this is in the ledger then.
+    // Read the processes' reports before the ledger. The ledger then has every secret that a
+    // process sealed before its report.
     let (processes, tasks) = processes(core, term);
     let key = core.config.cluster_key.clone();
     let own = processes.first().map(|process| &process.file);
     let is_alike =
         |report: &v1::ClusterKeys| report.processes.first().map(|process| &process.file) == own;
     let before = term.cluster_keys();
-    // Once a cluster with one key is found in order, nothing can come to need another.
+    // If the cluster has a single key and a scan has found no need for another key, no such need
+    // can arise later. Further scans are then skipped.
     let is_settled = key.file().keys().len() == 1
         && processes
             .iter()
@@ -105,13 +107,14 @@ fn processes(core: &Core, term: &LeaderTerm) -> (Vec<v1::ProcessKeys>, Vec<v1::T
     (processes, tasks)
 }
 
-/// Returns what depends on keys other than the current one, and some secrets in old and new seal.
+/// Returns the needs for keys other than the current key. Also returns a batch of secrets, each
+/// sealed with its old key and with the current key.
 fn scan(
     ledger: &Ledger,
     key: &ClusterKey,
     tasks: Vec<v1::TaskKey>,
 ) -> (Vec<v1::KeyNeed>, Vec<(SealedBytes, SealedBytes)>) {
-    // By the id of the key, which is empty for one that this process lacks.
+    // The map is indexed by key id. An empty id stands for any key that this process lacks.
     let mut needs: BTreeMap<String, (u64, BTreeSet<u64>)> = BTreeMap::new();
     let current = key.id();
     let other_key = |purpose: &SealPurpose, sealed: &SealedBytes| {

@@ -18,7 +18,7 @@ use crate::sessions::SessionId;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the last grant of a lease was made from, and the stream that carried it.
+/// The inputs of a lease's last grant, and the stream that carried the grant.
 #[derive(PartialEq, Eq)]
 struct SentGrant {
     epoch: Epoch,
@@ -68,7 +68,8 @@ fn send_changed_grants(
             if earlier.get(&task.id) != Some(&current)
                 && let Some(grant) = task_grant(ledger, &term.specs, &core.config, &task)
             {
-                // If the stream is gone, the next one has another id.
+                // A failed send is harmless. The next stream has another id, so the grant is sent
+                // again.
                 let _ = term
                     .sessions
                     .send(&lease.worker, lease.incarnation, Body::Grant(grant));

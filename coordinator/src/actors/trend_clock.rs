@@ -1,4 +1,5 @@
-//! The trend clock records the daily figures of sources. It proposes nothing while they stay alike.
+//! The trend clock records the daily figures of sources. Nothing is proposed while the figures are
+//! unchanged.
 
 use holdfast_ledger::{Action, TrendDay};
 use holdfast_types::Millis;

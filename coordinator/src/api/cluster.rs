@@ -14,7 +14,7 @@ use crate::core::Core;
 use crate::missing_worker::removal;
 use crate::notify::channel_state;
 
-/// The time without a response of the majority after which a leader no longer counts as one.
+/// A leader counts as lost when the majority has not responded for this long.
 const LEADER_SILENCE: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The release that this node runs.
@@ -61,7 +61,8 @@ pub(crate) async fn init_cluster(
     core.env.entropy.fill(&mut id);
     let cluster = ClusterId(id);
     node.initialize(cluster, all).await?;
-    // The first leader does this too, so a crash here leaves nothing half done. The first one wins.
+    // The first leader also records the identity, so a crash here leaves nothing half done. The
+    // earlier of the two proposals takes effect.
     ensure_identity(core).await?;
     Ok(cluster)
 }

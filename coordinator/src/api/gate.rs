@@ -29,7 +29,7 @@ pub(super) struct RequestPermit {
 }
 
 impl RequestLimiter {
-    /// One with room for so many at once.
+    /// Creates a gate that admits `room` requests at once.
     pub(super) fn new(api: Coordinator, room: usize) -> Self {
         Self {
             api,
@@ -37,7 +37,8 @@ impl RequestLimiter {
         }
     }
 
-    /// Lets a request in, or refuses it. Strangers are refused before they take up room.
+    /// Admits or refuses a request. Unauthenticated callers are refused before they count against
+    /// the limit.
     pub(super) fn enter<'a, T>(
         &'a self,
         request: &'a Request<T>,

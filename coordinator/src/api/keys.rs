@@ -86,7 +86,7 @@ pub(super) async fn change_keys(
         if !request.drop.is_empty() {
             next = core.keys.leave_out(&key, &next, &request.drop)?;
         }
-        // All steps count as one change.
+        // The record's number rises only by one, however many keys were added or dropped above.
         let next = KeyInfo::new(
             &key,
             subdir.as_str(),

@@ -17,7 +17,7 @@ const AT_ONCE: usize = 8;
 /// have compared the last ones with the next layer.
 const MAX_READS: usize = 4;
 
-/// One database after one layer.
+/// The start of one database's log after one layer.
 struct LogWindowStart<'a> {
     layer: &'a Manifest,
     /// The end of the next layer.

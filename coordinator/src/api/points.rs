@@ -62,7 +62,8 @@ pub(super) async fn create(
     Ok(named)
 }
 
-/// Creates a point in each chain that follows a source. One that a new full replaces meanwhile needs none.
+/// Creates a point in each chain that follows a source. A chain that a new full replaces in the
+/// meantime needs no point.
 async fn create_in_source(
     core: &Core,
     source: &SourceName,

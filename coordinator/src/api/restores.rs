@@ -1,5 +1,5 @@
-//! Restores that need a worker first, which only the leader can ask: for free names, or for a
-//! transaction.
+//! Restores that must first ask a worker to find free names or a transaction. Only the leader can
+//! ask workers.
 
 use holdfast_proto::v1;
 use holdfast_types::Fault;

@@ -64,8 +64,8 @@ pub(super) fn list(core: &Core) -> v1::ListUsersResponse {
     v1::ListUsersResponse { users }
 }
 
-/// What the password of a user is checked against; `None` if there are no users, and none
-/// are required.
+/// Returns the credential that a user's password is checked against. Returns `None` if there are no
+/// users and authentication is not required.
 pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, Fault> {
     let key = &core.config.cluster_key;
     // Treat an invalid name like an unknown one.

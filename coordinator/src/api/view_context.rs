@@ -1,4 +1,4 @@
-//! What the views of a job know beyond the ledger.
+//! The information that the views of a job need in addition to the ledger.
 
 use holdfast_types::{NodeId, Timestamp};
 use std::time::Duration;

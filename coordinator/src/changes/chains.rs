@@ -27,7 +27,8 @@ const AT_ONCE: usize = 8;
 /// One member of one chain.
 #[derive(Debug, Clone)]
 pub(crate) struct ChainMember {
-    /// It names all the chain's own layers, and this member. That has no address at first.
+    /// Names this member and all the chain's own layers. The member has no address until
+    /// [`Self::connect_to`] is called.
     pub(crate) spec: RestoreSpec,
     /// The end of the chain's full.
     pub(crate) start: Timestamp,
@@ -39,7 +40,8 @@ impl ChainMember {
         &self.spec.members[0].from
     }
 
-    /// Adds the options of its specification to a question, because an order does not carry them.
+    /// Adds the specification's options to a query, because an order to a worker does not carry
+    /// those options.
     fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
         let options = &self.spec.job_options;
         let has_new_filter = matches!(query, ChangeQuery::List(filter) if filter.needs_level_3());
@@ -52,7 +54,8 @@ impl ChainMember {
         }
     }
 
-    /// Gives the member the address of its counterpart in a source, or in the one that was backed up.
+    /// Gives the member the address of its counterpart in the named source, or else in the source
+    /// that was backed up.
     pub(crate) fn connect_to(
         &mut self,
         core: &Core,
@@ -92,9 +95,9 @@ pub(crate) struct ChainSearch<'a> {
     core: &'a Core,
     pub(crate) request: &'a ChangeRequest,
     store: CollectionStore,
-    /// All of the collection, oldest first.
+    /// All chains of the collection, oldest first.
     summaries: Vec<ChainSummary>,
-    /// Those that are still to be searched, oldest first.
+    /// The chains that are still to be searched, oldest first.
     remaining: Vec<ChainSummary>,
     /// Why chains could not be read.
     failures: Vec<Fault>,
@@ -170,8 +173,8 @@ impl<'a> ChainSearch<'a> {
         Ok(None)
     }
 
-    /// Returns a member in up to `count` of the chains that follow its own, oldest first. It leaves out
-    /// those that cannot be opened, as with another key.
+    /// Returns the same member in up to `count` later chains, oldest first. Leaves out chains that
+    /// cannot be opened, for example because they have another key.
     pub(crate) async fn open_following(
         &mut self,
         member: &ChainMember,

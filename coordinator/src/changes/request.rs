@@ -1,4 +1,4 @@
-//! Reads the scope of a question about changes, and lets it outlast one call.
+//! Reads the scope of a query about changes, and lets a long query continue over several calls.
 
 use holdfast_proto::v1;
 use holdfast_types::changes::{ChangeFilter, ChangeKind, ChangeScope, TransactionId};
@@ -37,7 +37,7 @@ pub(crate) struct Continuation {
 }
 
 impl Continuation {
-    /// Reads the continuation of a scope, or begins one.
+    /// Reads the continuation of a scope, or begins a new continuation.
     pub(crate) fn of(core: &Core, scope: Option<&v1::ChangeScope>) -> Result<Self, Fault> {
         let Some(text) = scope
             .map(|scope| scope.continuation.as_str())
@@ -116,7 +116,8 @@ pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
     kinds.iter().map(|kind| kind.parse()).collect()
 }
 
-/// Refuses what a leader of release 0.3.0 would partly ignore, while the cluster may have one.
+/// Refuses a request that a leader of release 0.3.0 would partly ignore, as long as the cluster may
+/// have such a leader.
 pub(crate) fn check_level(core: &Core, is_new: bool) -> Result<(), Fault> {
     if is_new && !core.replica.decodes(FILTER_LEVEL) {
         let message = "a coordinator of an earlier release does not know these options";
@@ -126,7 +127,7 @@ pub(crate) fn check_level(core: &Core, is_new: bool) -> Result<(), Fault> {
 }
 
 impl ChangeRequest {
-    /// Returns the filter for its scope and its transactions.
+    /// Returns the filter for the request's scope and transactions.
     pub(crate) fn filter(&self) -> ChangeFilter {
         let mut filter = ChangeFilter::of(self.scope.clone());
         match self.transactions.as_slice() {

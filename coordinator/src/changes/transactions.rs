@@ -12,7 +12,7 @@ const MAX_NAMED: usize = 10;
 
 /// Transactions of one database.
 pub(crate) struct FoundTransactions {
-    /// From the chain with the last of them back to the one with the first.
+    /// The chains, newest first, from the chain of the last transaction to the chain of the first.
     pub(crate) chains: Vec<ChainMember>,
     /// Oldest first, and never empty.
     pub(crate) listed: Vec<ListedTransaction>,

@@ -123,10 +123,10 @@ pub(crate) struct AcceptedBackup {
     pub(crate) opened_by: Option<usize>,
 }
 
-/// What the leader adds to the request of a scheduled backup.
+/// The values that the leader adds to the request of a scheduled backup.
 #[derive(Clone, Default)]
 pub(crate) struct Additions {
-    /// The schedule's former keys. They are tried if the request's do not open the chain.
+    /// The schedule's former keys, which are tried if the request's keys do not open the chain.
     pub(crate) former: Vec<KeyRing>,
     /// See [`JobOptions::next_full`].
     pub(crate) next_full: Option<Box<NextFull>>,

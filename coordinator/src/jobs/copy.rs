@@ -1,8 +1,8 @@
 //! Keeps the second collections of schedules current.
 //!
-//! Layers go there by copy jobs, and logs by orders to a worker. The collections themselves say what
-//! is left to do, so the ledger records nothing, and a new leader just compares them again. Nothing
-//! else waits for any of this.
+//! Copy jobs copy the layers, and orders to a worker copy the logs. Comparing the two collections
+//! shows the remaining work, so the ledger records nothing, and a new leader compares them again.
+//! No other work waits for a copy.
 
 pub(crate) mod clock;
 mod layers;

@@ -126,7 +126,7 @@ struct ExpiryRequest<'a> {
     /// Whether to only decide, without removing anything.
     is_dry: bool,
     key: Option<RequestKey>,
-    /// The keys for encrypted chains. Those that the ledger has no record of need one.
+    /// The keys for encrypted chains. Only a chain that the ledger has no record of needs a key.
     ring: KeyRing,
     /// The keys of the schedule whose rule this is, for the chains that it has taken up.
     schedule_ring: KeyRing,
@@ -221,7 +221,7 @@ async fn decide_on(
 /// A chain as it is stored in the collection.
 struct StoredChain {
     facts: ChainFacts,
-    /// Its collection, with its key if one was given.
+    /// The chain's collection, with the chain's key if the request gave it.
     store: CollectionStore,
     layers: u32,
     is_sealed: bool,

@@ -1,6 +1,6 @@
 //! The jobs that keep and promote standbys. Both are restores of one database.
 //!
-//! One job follows one chain. The [`clock`] starts the next.
+//! Each job follows one chain. The [`clock`] starts the job for the next chain.
 
 pub(crate) mod clock;
 
@@ -167,7 +167,7 @@ pub(crate) async fn promote(
     submit_promotion(core, request, promotion).await
 }
 
-/// Starts the job that promotes a standby when a cutover orders that.
+/// Starts the job that waits for a cutover's order, and then promotes the standby.
 pub(crate) async fn prepare_cutover(
     core: &Core,
     request: v1::SubmitRestoreRequest,
@@ -193,7 +193,8 @@ async fn submit_promotion(
     if request.as_of.is_empty() {
         LATEST.clone_into(&mut request.as_of);
     }
-    // The disaster may be a `DROP DATABASE`.
+    // The database may have been dropped, so ask for its last state even if the newest backup lacks
+    // the database.
     request.last_state = promotion != Promotion::Named;
     let (mut spec, notes) = resolve(core, request).await?;
     call::check_promotion_on(&spec.source)?;
@@ -314,7 +315,7 @@ async fn resolve_due_state(
         delay => resolve_near(core, &request, core.env.clock.now().minus(delay)).await?,
     };
     let job_options = &mut spec.job_options;
-    // Any earlier state will do, and the lag shows what it lacks.
+    // A standby may start from any earlier state, because its lag shows how much is missing.
     job_options.shortfalls.clear();
     if let Some(fallback) = &mut job_options.fallback {
         fallback.recovery_point = OUTAGE_LIMIT;

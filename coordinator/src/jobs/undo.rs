@@ -166,8 +166,8 @@ fn narrow_to(undo: &mut Undo, listed: &[ListedTransaction]) {
     }
 }
 
-/// Finds the only member of each chain, back to the newest one that starts before a period. An older
-/// one counts too if it goes on beside that, as a followed chain does beside a plain full.
+/// Finds the only member of each chain, back to the newest chain that starts before a period. An
+/// older chain counts too if it has kept growing, as a followed chain does after a plain full.
 async fn find_period(search: &mut ChainSearch<'_>) -> Result<Vec<ChainMember>, Fault> {
     let since = search.request.scope.since;
     // A database of a full may have ended before the full itself. The source knows that.
@@ -272,8 +272,9 @@ fn too_slow() -> Fault {
 
 /// Replaces a side of a transaction in a restore's `as_of`. Returns a note for the requester.
 ///
-/// Before a transaction is the last time that excludes it. Like any time, that also covers the other
-/// members, and may give a complete point. No time is certain to include it, so after it is an LSN.
+/// "Before" becomes the last time that excludes the transaction. Like any time, this also covers
+/// the other members, and may give a complete point. "After" becomes an LSN, because no time is
+/// certain to include the transaction.
 pub(crate) async fn resolve_side(
     core: &Core,
     request: &mut v1::SubmitRestoreRequest,

@@ -8,7 +8,7 @@ use holdfast_types::{count_of, has_lost_most_rows};
 pub(super) struct Loss {
     /// The tags of the affected databases. Empty if the whole server is affected.
     pub(super) databases: Vec<String>,
-    /// Whether another server or database is in the place of the former one.
+    /// Whether the server or database has been replaced.
     pub(super) is_replacement: bool,
     rows_before: Option<u64>,
     rows_after: Option<u64>,

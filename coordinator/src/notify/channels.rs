@@ -19,7 +19,7 @@ pub(crate) async fn put(
     let replace = request.replace;
     let channel = read_channel(core, request)?;
     let name = channel.name.clone();
-    // The response if this node has not applied the change yet.
+    // This record is the response if this node has not applied the change yet.
     let expected = ChannelRecord {
         definition: channel.clone(),
         changed_at: core.env.clock.now(),
@@ -68,7 +68,8 @@ pub(crate) async fn test(core: &Core, name: &str) -> Result<v1::TestChannelRespo
         message: None,
         error: None,
     });
-    // Not on behalf of the caller: the coordinator that took the call records it in the audit log.
+    // This command does not name the caller, because the coordinator that took the call writes the
+    // audit entry.
     let mut command = core.replica.stamp(success);
     command.call = None;
     if let Err(fault) = core.replica.propose_command(&command).await {

@@ -1,5 +1,5 @@
-//! Decides whether a heartbeat is sent. Its receiver raises the alarm when none arrives, so it also
-//! tells of a cluster that is gone.
+//! Decides whether a heartbeat is sent. The receiver raises an alarm when no heartbeat arrives, so
+//! even the loss of the whole cluster is noticed.
 
 use holdfast_client::{Health, SourceState};
 use holdfast_types::{SourceName, Timestamp};
@@ -16,7 +16,7 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(60);
 /// The interval between two looks while no beat may be sent, or the last one has failed.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns whether a source is protected, or without one, all of them.
+/// Returns whether the source is protected. Without a source, returns whether all sources are.
 pub(super) async fn may_beat(core: &Arc<Core>, source: Option<&SourceName>) -> bool {
     let api = Coordinator::new(Arc::clone(core)).local();
     let health = ask_health(core, &api).await;
@@ -24,7 +24,7 @@ pub(super) async fn may_beat(core: &Arc<Core>, source: Option<&SourceName>) -> b
 }
 
 fn is_protected(mut health: Health, source: Option<&SourceName>, now: Timestamp) -> bool {
-    // A large change is news, and no loss of protection.
+    // A large change does not make a source less protected, so it must not stop the heartbeat.
     for database in health
         .jobs
         .iter_mut()

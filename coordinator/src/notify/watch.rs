@@ -59,7 +59,8 @@ pub(super) async fn ask_health(core: &Core, api: &Coordinator) -> Result<Health,
         ..v1::ListJobsRequest::default()
     };
     let mut health = Health::ask(api, jobs).await?;
-    // An incomplete picture would resolve problems that it only fails to show.
+    // An incomplete health report is an error, because the problems that it omits would count as
+    // resolved.
     health.unanswered.pop().map_or(Ok(health), Err)
 }
 
@@ -95,7 +96,8 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         })
         .collect();
     alerts.extend(worse);
-    // Health shows no failure while the next run is under way, but only a success ends one.
+    // Health shows no failure while a schedule's next run is under way. The notification must still
+    // stay open until a run succeeds.
     let failing: Vec<String> = core.replica.read(|ledger| {
         let failing = ledger
             .schedules()

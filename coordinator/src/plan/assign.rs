@@ -58,7 +58,7 @@ pub struct JobDemand {
     pub execution: Locality,
     /// The number of leases that the job already has.
     pub running: u32,
-    /// Its ready tasks, the most urgent first.
+    /// The job's ready tasks, the most urgent first.
     pub tasks: Vec<TaskDemand>,
 }
 

@@ -150,7 +150,8 @@ pub(crate) async fn alter(
         let made = core.replica.make(action).await;
         made.map_err(|fault| interrupted(fault, schedule, &parts, index))?;
     }
-    // A schedule that keeps everything has no expiry, which would record that later.
+    // Record the retention now. An expiry would record it later, but a schedule that keeps
+    // everything runs no expiry.
     if keep != KeepChange::default()
         && let Some(record) = core
             .replica
@@ -285,7 +286,8 @@ impl Cadences<'_> {
             (None, Some(_)) => change.pairing = Some(Pairing::Single),
             (Some(cron), None) => {
                 change.pairing = Some(Pairing::Pair(new_id(), cron.to_string()));
-                // The incrementals wait for a full, so one takes the place of the first.
+                // The incrementals wait for a full, so a full runs when the first incremental would
+                // be due.
                 let mut full = cadence(&pace.full)?;
                 full.next = full.next.min(next_of(cron, now)?);
                 change.full = Some(full);

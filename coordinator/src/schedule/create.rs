@@ -114,7 +114,8 @@ pub(crate) async fn create(
             existed: false,
         });
     }
-    // The records mean nothing without the schedule, so they come first.
+    // The chains are taken up first, because their records are harmless if the schedule is then not
+    // created.
     if takes_up {
         Box::pin(take_up(core, &template)).await?;
     }

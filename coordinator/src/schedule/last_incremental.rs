@@ -6,8 +6,9 @@
 //! which ends no earlier than the full. It is submitted before the full's manifest is written,
 //! because afterwards the source keeps the older chain's history only while a job needs it.
 //!
-//! A followed chain gets one too, with or without a schedule. Its log reaches the end of the full,
-//! which has the server's own rows. So that incremental compares the two, without reading the server.
+//! A followed chain also gets a last incremental, with or without a schedule. The chain's log
+//! reaches the end of the new full, which has the server's own rows. So the incremental compares
+//! the chain with the full, without reading the server.
 //!
 //! The full never fails because of this incremental, and waits at most [`PATIENCE`] for it. If it
 //! cannot be taken, the reason is logged once the full is committed. While the store is
@@ -56,7 +57,7 @@ struct LastIncremental {
     next_full: Option<Box<NextFull>>,
 }
 
-/// What gives the incremental its options and its key.
+/// The origin of the incremental's options and key.
 enum OptionSource {
     Schedule(Box<ScheduleRecord>),
     Follower(Box<BackupSpec>),
@@ -175,7 +176,8 @@ fn next_step(ledger: &Ledger, id: JobId) -> ClosingStep {
 
 /// Returns the follow job of the chain that precedes a full, if its log can reach that full.
 fn find_follower<'a>(ledger: &'a Ledger, full: &BackupSpec) -> Option<&'a BackupSpec> {
-    // A command that follows nothing ends with its full, and would leave the older hold behind.
+    // Without a recovery point, a one-shot command exits after its full, and would leave the older
+    // chain's hold behind.
     let goes_on = full.job_options.recovery_point.is_some();
     if !goes_on || !full.kind.is_logged() || ledger.command_level() < NEXT_FULL_LEVEL {
         return None;

@@ -223,7 +223,8 @@ impl<'a> Viewer<'a> {
         match self.ledger.runs_under_way(full.id).next() {
             Some(job) => (format!("full started (job {})", job.id()), true),
             None if full.is_active() => match self.ends.next_full(record, full) {
-                // No history is kept until then.
+                // No history is kept until the next full, so the wait needs attention if the
+                // schedule asks for history.
                 Some(at) if at > self.now && !self.ends.is_full_under_way(record) => (
                     format!(
                         "a full follows at {at}, or when you run schedule {}",

@@ -108,7 +108,8 @@ fn read_member(
     })
 }
 
-/// Returns a member's replica. It stays as it was unless the request names one, or an empty address.
+/// Returns a member's replica. The replica stays unchanged unless the request gives a new or an
+/// empty address.
 fn read_replica(
     wire: &v1::Member,
     kind: SourceKind,
@@ -235,7 +236,7 @@ fn check_no_password(wire: &v1::Member, kind: SourceKind) -> Result<(), Fault> {
     )
 }
 
-/// What a request says about the password of one address.
+/// The fields of a request that concern the password of one address.
 struct PasswordRequest<'a> {
     address: &'a str,
     /// Empty if none is given.

@@ -58,7 +58,7 @@ impl<A> Questions<A> {
             return;
         }
         if let Some((_, waiting)) = state.waiting.remove(&id) {
-            // The requester has just given up.
+            // The send fails only if the requester has just given up.
             let _ = waiting.send(answer);
         }
     }

@@ -35,10 +35,10 @@ type Pieces = mpsc::Receiver<Result<Option<ExportPiece>, Fault>>;
 struct Reading {
     part: ExportPart,
     pieces: Pieces,
-    /// What did not fit into the last chunk.
+    /// The data that did not fit into the last chunk.
     rest: Option<ExportPiece>,
     fraction: f64,
-    /// The last chunk with its number, because its response may have been lost.
+    /// The last chunk and its number, kept because the response may have been lost.
     last: Option<(u64, Bytes)>,
 }
 
@@ -98,7 +98,8 @@ impl RunningExports {
         let mut chunk = match reading.next_chunk().await {
             Ok(chunk) => chunk,
             Err(fault) => {
-                // A client would repeat the call, and only find the part gone.
+                // The part is dropped, so the error is made permanent. Otherwise a client would
+                // repeat the call, and only learn that the part is gone.
                 *slot = None;
                 return Err(if fault.is_retryable() {
                     Fault {
@@ -165,7 +166,7 @@ async fn close_when_idle(all: Weak<Mutex<ByName>>, id: Digest, used: Arc<Notify>
 }
 
 impl Reading {
-    /// Starts computing a part. That stops when the result is dropped.
+    /// Starts computing a part. Dropping the result stops the computation.
     fn start(exporter: Arc<dyn Exporter>, part: ExportPart, keys: Vec<Bytes>) -> Self {
         let (sender, pieces) = mpsc::channel(PIECES);
         tokio::task::spawn_local(async move {

@@ -35,7 +35,8 @@ impl Gate {
         }
     }
 
-    /// Returns a gate that is open while this one is, and that one task can keep open for itself.
+    /// Returns a gate for one task. The new gate is open while this gate is, and the task can keep
+    /// it open for longer.
     pub(crate) fn derive(&self) -> Self {
         Self {
             inherited: Some(Arc::clone(&self.until)),

@@ -115,7 +115,8 @@ impl LeaderLink {
         }
         let mut inbound = match self.open(address, queue).await {
             Ok(inbound) => inbound,
-            // The worker was started with the wrong key. Later, it would be the coordinator.
+            // Before the first session, this error means that the worker has the wrong key. After a
+            // session, the coordinator's key would be the wrong one.
             Err(fault) if fault.code == ErrorCode::WrongCluster && self.sessions == 0 => {
                 return LinkEnd::Dismissed(fault);
             }
@@ -244,7 +245,7 @@ fn reason(dismissed: v1::Dismissed) -> Fault {
     )
 }
 
-/// Whether one side did not accept the other's certificate. Waiting rarely ends that.
+/// Returns whether one side did not accept the other's certificate. A retry rarely helps then.
 fn is_refusal(fault: &Fault) -> bool {
     matches!(
         fault.code,

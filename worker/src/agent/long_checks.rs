@@ -33,7 +33,7 @@ struct LongCheck {
 }
 
 impl LongCheck {
-    /// Returns the size of its result, or `None` while it runs.
+    /// Returns the size of the check's result, or `None` while the check runs.
     fn bytes(&self) -> Option<usize> {
         let outcome = self.outcome.borrow();
         Some(outcome.as_ref()?.as_ref().map_or(0, Bytes::len))

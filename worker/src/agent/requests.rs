@@ -1,4 +1,4 @@
-//! Answers the leader's requests for work on a collection that is no job.
+//! Answers the leader's requests for work on a collection outside any job.
 
 use bytes::Bytes;
 use holdfast_proto::{CheckReport, WorkerRequest, to_json};

@@ -20,7 +20,8 @@ use super::plan_batches::PlanBatches;
 use crate::bounds::{LOGGED_DEADLINE, MANIFEST_DEADLINE, STORE_DEADLINE};
 use crate::core::Core;
 
-/// The number of spans of one layer. Each of them lists the whole layer.
+/// The maximum number of spans of one layer. The number is small because each span lists the whole
+/// layer.
 const MAX_SPANS: u64 = 64;
 
 /// The objects and bytes that one checkpoint covers.
@@ -345,7 +346,8 @@ async fn commit_chain(both: &Collections<'_>, full: &str, notes: &Notes) -> Resu
         Ok(copier) => copier,
         Err(fault) => return report(Err(fault)),
     };
-    // Only a schedule leaves the logs out. It has compared the chain, and named all that is missing.
+    // Only a schedule's job leaves the logs out. The schedule has already compared the chain, and
+    // has named all missing layers.
     if !spec.copies_logs {
         let mut layers = spec.layers.clone();
         layers.retain(|path| path.full == full);

@@ -211,7 +211,9 @@ impl MemberFollower<'_> {
                 if is_due {
                     next_listing = clock.monotonic() + FollowCadence::LISTING_INTERVAL;
                 }
-                // A database that fails reports rarely, and may wait for just that layer.
+                // While a database fails, always look for a new layer. Such a database reports
+                // rarely, so the leader's answer comes late, and the database may be waiting for
+                // that layer.
                 let is_current = announced
                     .borrow_and_update()
                     .is_some_and(|end| end <= known.wall)

@@ -9,7 +9,7 @@ pub(crate) struct Part {
     pub(crate) rows: RowBatch,
     /// The total size of their keys and values.
     pub(crate) logical: u64,
-    /// The bytes read to produce them, as the reader counts them.
+    /// The bytes that were read to produce the rows, as the reader counts them.
     pub(crate) read: u64,
     /// Everything before this key is in this part or an earlier one. It is meaningless for the last
     /// part.

@@ -16,7 +16,7 @@ pub(crate) trait Stage: Unpin + 'static {
     type Input: Send + 'static;
     /// The stage's output.
     type Output: Send + 'static;
-    /// Its name, for errors.
+    /// The stage's name, for errors.
     const NAME: &'static str;
 
     /// Processes one input. The future may be dropped at any await point.

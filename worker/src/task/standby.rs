@@ -31,9 +31,9 @@ const AWAITED_INTERVAL: Duration = Duration::from_millis(250);
 /// The wait after an error.
 const BACKOFF: Duration = Duration::from_secs(3);
 
-/// Offers the chain's states to the source, until the standby is promoted or a newer job has it. It never gives
-/// up on an error, because a later state may not have it. If the server loses the standby, the leader has another
-/// job build it again.
+/// Offers the chain's states to the source, until the standby is promoted or a newer job takes
+/// over. An error never ends the task, because a later state may succeed. If the server loses the
+/// standby, the leader starts another job to rebuild it.
 pub(crate) async fn keep(
     context: &TaskContext,
     spec: &RestoreSpec,
@@ -83,7 +83,8 @@ pub(crate) async fn keep(
         let began = clock.monotonic();
         let limit = match standby.delay {
             Millis(0) => Timestamp::MAX,
-            // The database may be younger than the delay.
+            // The database may be younger than the delay, so the limit is never before the job's
+            // first state.
             delay => clock
                 .now()
                 .minus(delay)
@@ -92,7 +93,8 @@ pub(crate) async fn keep(
         let stepping = async {
             let state = match chain.find_state(limit).await {
                 Ok(state) => state,
-                // The job's first state moves nothing, but shows whether the job is still needed.
+                // Offering the job's first state does not change the standby, but shows whether the
+                // job is still needed.
                 Err(fault) => {
                     let step = source.advance_standby(&restore, &first).await;
                     return step

@@ -27,8 +27,8 @@ pub(crate) struct TaskHandle {
     abort: DropGuard,
     activity: Activity,
     is_alone: Arc<AtomicBool>,
-    /// The id of the cluster key that it seals with. A follower seals nothing, and must not keep
-    /// an old key in use for as long as it runs.
+    /// The id of the cluster key that the task seals with. A follower seals nothing, and must not
+    /// keep an old key in use for as long as it runs.
     pub(crate) key: Option<String>,
 }
 

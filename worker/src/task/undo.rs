@@ -56,7 +56,7 @@ pub(crate) async fn answer_change_order(
     })
 }
 
-/// Runs a task of an undo. It is one transaction, so it has no spans, and nothing to revert.
+/// Runs a task of an undo. An undo is one transaction, so it has no spans, and nothing to revert.
 pub(crate) async fn run(
     context: &TaskContext,
     spec: &RestoreSpec,

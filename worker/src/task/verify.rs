@@ -310,7 +310,8 @@ async fn listed_between(
                 let places = (first..).zip(entries.into_iter().map(ListEntry::Object));
                 found.extend(places.filter(|(place, _)| (start..end).contains(place)));
             }
-            // Only one span counts it.
+            // Only the span in which the damaged part begins reports the damage, so that it counts
+            // once.
             Err(fault) if is_damage(&fault) && first >= start => {
                 let lost = format!("{fault}; it lists {count} objects, which were not checked");
                 found.push((first, ListEntry::Lost(lost)));

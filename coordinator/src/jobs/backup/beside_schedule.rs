@@ -69,8 +69,8 @@ pub(super) fn fit_to_schedule(
     Ok((!notes.is_empty()).then(|| notes.join("; ")))
 }
 
-/// Returns the source's schedule for the collection. Of a pair, it is the one for incrementals,
-/// which has the former keys.
+/// Returns the source's schedule for the collection. From a pair, returns the schedule of the
+/// incrementals, which has the former keys.
 fn find_schedule(ledger: &Ledger, parsed: &BackupRequest) -> Option<ScheduleRecord> {
     let collection = parsed.collection.to_string();
     let is_own = |schedule: &&ScheduleRecord| {

@@ -21,8 +21,8 @@ use crate::stored_location::written;
 /// The interval between checks for finished runs. Nothing waits for a compaction.
 const COMPACTION_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The threshold of a schedule that asks for compaction, unless the cluster has one. It is a day of hourly
-/// incrementals.
+/// The number of layers at which a schedule with compaction merges them, unless a cluster setting
+/// gives another number. This equals a day of hourly incrementals.
 const USUAL_LAYERS: usize = 24;
 
 /// Starts the compactor of a leader term.

@@ -347,7 +347,8 @@ async fn store_manifest(
         Err(fault) => tracing::warn!(layer = %manifest.path, %fault, "cannot record the contents"),
         Ok(()) => {}
     }
-    // The sweep does this too, but a command without a cluster does not wait for it.
+    // The sweep removes the work files too, but a command without a cluster does not wait for the
+    // sweep.
     let removing = Box::pin(store.remove_work_files(&manifest.path, manifest.job));
     let what = format!("removing the work files of {}", manifest.path);
     if let Err(fault) = bounded_by(MANY_CALLS_TIMEOUT, what, removing).await {

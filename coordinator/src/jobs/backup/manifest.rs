@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 /// A part, ready to be stored.
 #[derive(Debug)]
 pub(crate) struct PreparedPart {
-    /// Its bytes.
+    /// The encoded bytes.
     pub(crate) chunks: Vec<Bytes>,
     /// The summary of those bytes.
     pub(crate) summary: PartSummary,

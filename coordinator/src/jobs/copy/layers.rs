@@ -263,7 +263,8 @@ impl LayerCopies<'_> {
                     self.settled.extend(layers);
                 }
                 Ok(Some(spec)) => {
-                    // If only the log is incomplete, the last layer stands for it.
+                    // The last layer is always marked as not copied, because the job may have only
+                    // the log to copy.
                     for path in spec.layers.iter().chain(layers.last()) {
                         self.settled.remove(path);
                     }
@@ -284,8 +285,8 @@ impl LayerCopies<'_> {
         Ok(())
     }
 
-    /// Returns the job that gives the copy all that it lacks of a chain, if it lacks anything. It
-    /// looks for losses in the log only with `compares_log`.
+    /// Returns the job that copies the missing parts of a chain, or `None` if nothing is missing.
+    /// The log is checked for losses only with `compares_log`.
     async fn plan_job(
         &self,
         first: &CollectionStore,
@@ -308,7 +309,8 @@ impl LayerCopies<'_> {
         let is_followed = core
             .replica
             .read(|ledger| schedule.list_followed_chains(ledger).contains(full));
-        // Otherwise the log is kept current without jobs.
+        // A job copies the log only in these cases. At other times, orders to a worker keep the log
+        // current.
         let copies_logs = layers
             .first()
             .is_some_and(|path| path.incremental.is_none())

@@ -15,10 +15,12 @@ use crate::leader_term::LeaderTerm;
 use crate::stored_location::for_worker;
 use crate::worker_requests::ask_until_answered;
 
-/// The interval if the schedule has no recovery point. A backup beside it may have one.
+/// The interval if the schedule has no recovery point. A manual backup into the same collection may
+/// still have a recovery point, and so a log.
 const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The number of intervals after which quiet segments are copied. They have only a later time.
+/// The number of intervals after which quiet segments are copied. A quiet segment has no changes,
+/// and only advances the time.
 const QUIET_INTERVALS: u32 = 6;
 
 struct LogCopies<'a> {
@@ -111,7 +113,8 @@ impl LogCopies<'_> {
             .collect()
     }
 
-    /// Returns the first error, after it has tried all chains that another one does not rule out.
+    /// Copies the logs of the chains, newest first, and returns an error if any copy fails. A
+    /// transient error ends the round at once.
     async fn copy_all(&mut self, chains: BTreeMap<String, bool>) -> Result<(), Fault> {
         let mut outcome = Ok(());
         for (full, is_followed) in chains.into_iter().rev() {

@@ -98,7 +98,7 @@ pub(crate) async fn submit_copy(
             None => removed += 1,
         }
     }
-    // The job's last task copies the others, one after the other.
+    // The job's last task copies the layers beyond this limit, in sequence.
     spec.layers.truncate(CopySpec::MOST_LAYERS);
     if removed > 0 {
         notes.push(format!(

@@ -18,17 +18,18 @@ pub(crate) struct ChainFacts {
     pub(crate) full: String,
     /// The end of its last layer.
     pub(crate) end: Timestamp,
-    /// The time that its collected log reaches, if it has one.
+    /// The time that the chain's collected log reaches, if the chain has a log.
     pub(crate) log_until: Option<Timestamp>,
-    /// The lineage, which identifies its content. `None` if this cluster cannot determine it.
+    /// The lineage, which identifies the chain's content. `None` if this cluster cannot determine
+    /// the lineage.
     pub(crate) lineage: Option<Digest>,
     /// The periods in which its full ended.
     pub(crate) periods: Periods,
     /// The reason for which it is pinned.
     pub(crate) pin: Option<String>,
-    /// Whether it has a log or incrementals, if the rule depends on that.
+    /// Whether the chain has a log or incrementals. Always false unless the rule sheds them.
     pub(crate) can_shed: bool,
-    /// Whether its full is restorable according to its manifest.
+    /// Whether the chain's full is restorable according to its manifest.
     pub(crate) is_restorable: bool,
     /// Whether its full is missing, so that only incrementals or a log are left.
     pub(crate) is_remains: bool,
@@ -64,7 +65,8 @@ pub(crate) enum Decision {
     IsFinished,
     /// The chain's full is missing, and the rest is removed.
     IsRemains,
-    /// The chain is removed by its name, although no other replaces it, for this reason.
+    /// The chain is removed because the request names it, although no other chain replaces it. The
+    /// value says why the chain would otherwise be kept.
     IsLast(KeepReason),
     /// Only these rules of the calendar keep the chain, so it loses its log and incrementals.
     Sheds(String),
@@ -75,25 +77,26 @@ pub(crate) enum Decision {
 /// The reason why a chain is kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum KeepReason {
-    /// It is the newest restorable chain.
+    /// The chain is the newest that is restorable.
     Newest,
     /// No newer chain backs up these objects.
     LastOf(String),
     /// The newer chain that would replace it has this damage.
     NewerIsDamaged(Fault),
-    /// It ends at or after the instant from which everything must stay restorable.
+    /// The chain ends at or after the instant from which everything must stay restorable.
     Within(Timestamp),
-    /// It is among the fulls that are kept.
+    /// The chain's full is among the fulls that are kept.
     Counted(u32),
-    /// It is pinned for this reason.
+    /// The chain is pinned for this reason.
     Pinned(String),
     /// These rules of the calendar keep it.
     Calendar(String),
-    /// It is in use.
+    /// The chain is in use.
     Used(String),
-    /// Its objects are locked.
+    /// The chain's objects are locked.
     Locked(Timestamp),
-    /// Its content is unknown to this cluster, so it may be the last backup of that content.
+    /// The chain's content is unknown to this cluster, so the chain may be the last backup of that
+    /// content.
     Unknown,
     /// Another obstacle.
     Obstacle(String),

@@ -14,7 +14,7 @@ pub(crate) async fn find_followers(
     let mut marks = store.list_follower_marks().await?;
     let now = core.env.clock.now();
     core.replica.read(|ledger| {
-        // The mark of this cluster's own job is void as soon as that has ended.
+        // A mark that a job of this cluster wrote no longer counts once the job has ended.
         let has_ended = |job| {
             ledger
                 .job(job)

@@ -17,7 +17,7 @@ use crate::jobs::copy::CopiedSchedule;
 pub(crate) struct Forecast {
     /// The time at which it expires by age.
     pub(crate) expires: Option<Timestamp>,
-    /// The conditions for its removal, or the reason why it is kept.
+    /// The conditions for the chain's removal, or the reason why the chain is kept.
     pub(crate) kept: String,
 }
 
@@ -25,12 +25,12 @@ pub(crate) struct Forecast {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ListedChain<'a> {
     pub(crate) full: &'a str,
-    /// The ends of its full and of its last layer.
+    /// The ends of the chain's full and of its last layer.
     pub(crate) start: Timestamp,
     pub(crate) end: Timestamp,
     /// The reason for which it is pinned.
     pub(crate) pin: Option<&'a str>,
-    /// Its lineage, if a schedule has copied it here or has taken it up.
+    /// The chain's lineage, if a schedule has copied the chain here or has taken it up.
     pub(crate) lineage: Option<Digest>,
 }
 

@@ -55,7 +55,8 @@ pub(crate) async fn pin(
     };
     let pinned = core.bounded(&what, pinning).await?;
     if reason.is_some() {
-        // An expiry reads the pins once it is in the ledger. So it sees this one, or is seen here.
+        // An expiry job reads the pins after the ledger has recorded the job. So either the job
+        // sees this pin, or the check below sees the job.
         catch_up(core).await?;
         let address = collection.to_string();
         let chain = &pinned.chain;

@@ -1,5 +1,5 @@
-//! Proves that something is left: a chain goes only if a newer one stays that backs up the same
-//! objects, and has all its files.
+//! Ensures that a backup remains. A chain is removed only if a newer chain is kept that backs up
+//! the same objects and has all its files.
 
 use holdfast_collection::is_damage;
 use holdfast_types::{Calendar, Fault, fail_point};
@@ -11,8 +11,8 @@ use super::contents::ChainContents;
 use super::decide::{Decision, KeepReason};
 use crate::core::Core;
 
-/// Keeps each chain that a rule would remove or cut, unless a kept one replaces it. In a period of the
-/// calendar, one of that period must do so too.
+/// Keeps each chain that a rule would remove or cut, unless a kept chain replaces it. If the
+/// calendar keeps the chain's period, a chain of the same period must replace it too.
 pub(super) async fn keep_unreplaced(
     core: &Core,
     chains: &[StoredChain],
@@ -33,7 +33,8 @@ pub(super) async fn keep_unreplaced(
             Decision::IsFinished | Decision::IsRemains | Decision::IsLast(_) => {}
         }
     }
-    // The newest comes first, because it may have to stay, and then replaces the older ones.
+    // The newest chain is checked first. If that chain has to stay, it can replace the older
+    // chains.
     going.sort_by(|(one, _), (other, _)| other.facts.age_order(&one.facts));
     for (chain, decision) in going {
         let mut reason = prover.find_reason_to_keep(chain, &kept).await?;

@@ -92,7 +92,8 @@ impl DueExpiry {
         if let Some(earlier) = earlier_job(core, Some(&key)) {
             return Ok(ExpiryCheck::Told(LastExpiry::Job(JobId(earlier.job))));
         }
-        // A successor needs the record. This expiry does not, and the next one tries again.
+        // Only a cluster that takes over the collection needs the record. So this expiry goes on
+        // after a failure, and the next expiry tries again.
         if let Err(fault) = record_retention(core, &self.record).await {
             tracing::warn!(schedule = %self.schedule, %fault, "cannot record the retention");
         }
@@ -165,8 +166,8 @@ fn request_of<'a>(
     }
 }
 
-/// Returns how long all schedules keep a schedule's data in its second collection, or one that keeps it
-/// for ever.
+/// Returns the combined retention of all schedules for a schedule's data in its second collection.
+/// The error names a schedule that keeps the data for ever.
 pub(super) fn keep_of_copy(ledger: &Ledger, schedule: &CopiedSchedule) -> Result<Keep, ScheduleId> {
     let address = &schedule.copy.to.collection;
     let lineage = lineage_of_schedule(ledger, &schedule.record);

@@ -1,5 +1,5 @@
-//! Lets a new cluster continue in the collection of a lost one: it reads how long the chains were
-//! to be kept, and takes them up into a schedule of its own.
+//! Lets a new cluster continue in the collection of a lost cluster. The new cluster reads how long
+//! the chains were to be kept, and takes the chains up into its own schedule.
 
 use holdfast_collection::{CollectionStore, TakenUpChain};
 use holdfast_format::Manifest;
@@ -40,7 +40,8 @@ pub(crate) async fn record_retention(core: &Core, schedule: &ScheduleRecord) -> 
     let current = || {
         core.replica.read(|ledger| {
             let schedule = ledger.schedule(schedule.id)?;
-            // The default keeps everything, as does the schedule that the error names.
+            // An error names a schedule that keeps everything. The default retention means the
+            // same.
             Some(ledger.common_keep(schedule).unwrap_or_default())
         })
     };

@@ -14,7 +14,7 @@ use crate::core::Core;
 /// Describes each such table. `newest` is the last layer of the plan.
 ///
 /// # Errors
-/// `NotCovered` if there is one, and the restore is strict.
+/// `NotCovered` if there is such a table, and the restore is strict.
 pub(super) fn find_departed_tables(
     core: &Core,
     parsed: &RestoreRequest,

@@ -1,4 +1,4 @@
-//! The selection of an export's state, which is that of a restore without a destination.
+//! Selects the state to export, in the same way as for a restore without a destination.
 
 use holdfast_format::Manifest;
 use holdfast_proto::v1;

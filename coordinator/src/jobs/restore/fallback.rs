@@ -16,7 +16,8 @@ use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 const LEVEL: u32 = 2;
 /// The number of databases that are searched at once.
 const AT_ONCE: usize = 8;
-/// How long after its snapshot a point is looked for. It is stored once its tables are read.
+/// How far after a point's snapshot the search goes. A point is stored only after its tables are
+/// read.
 const MAX_POINT_DELAY: Millis = Millis(15 * 60_000);
 
 /// Returns the fallback of a restore as of `at` from the log after `layer`, if that log has points.
@@ -117,7 +118,8 @@ impl PointSearch<'_> {
             let is_own = |run: &&DatabaseRun| run.member == *member && run.database == database;
             let runs = || self.runs.iter().filter(is_own);
             let listed = runs().flat_map(|run| &run.segments);
-            // The time may precede this database's end in the layer, and so its run.
+            // The time may precede this database's end in the layer, where the run of segments
+            // starts. So the segments outside the run count too.
             let others = runs().flat_map(|run| &run.others);
             let before_run = others
                 .filter(|segment| segment.timeline == id.timeline && segment.until < self.time);
@@ -143,7 +145,8 @@ impl PointSearch<'_> {
         let mut high = later.len();
         let mut found = first;
         while low < high {
-            // The answer is nearly always among the first few.
+            // The search favours early segments, because the answer is nearly always among the
+            // first few.
             let middle = low.midpoint(high).min(2 * low);
             let segment = log.segment(&later[middle]).await?;
             if segment.point().is_none_or(|point| point.time <= self.time) {
@@ -164,7 +167,8 @@ async fn find_next_point(log: DatabaseLog, own: SegmentId) -> Result<SegmentId, 
     let mut low = 0;
     let mut high = later.len();
     while low < high {
-        // The answer is nearly always among the first few.
+        // The search favours early segments, because the answer is nearly always among the first
+        // few.
         let middle = low.midpoint(high).min(2 * low);
         let segment = log.segment(&later[middle]).await?;
         if segment.point().is_some_and(|point| point.time > own.until) {

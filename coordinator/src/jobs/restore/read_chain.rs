@@ -41,7 +41,8 @@ pub(super) struct RestoreChain {
     pub(super) store: CollectionStore,
     /// The newest chain, if this older one reaches further.
     pub(super) later_chain: Option<Box<Self>>,
-    /// The chain of a server that this one has replaced, and a database that only that one has.
+    /// The chain of a server that the present server has replaced, and a database that only the
+    /// former server had.
     pub(super) former_server: Option<(String, DatabaseName)>,
 }
 
@@ -461,7 +462,8 @@ impl RestoreChain {
 
     /// Continues the last state with the collected log, which has a dropped table's last changes.
     async fn with_last_log(self, parsed: &RestoreRequest) -> Result<Self, Fault> {
-        // Several databases would each get their own time.
+        // The log is used only for a single database, because several databases would each be
+        // restored to a different time.
         if !self.is_one_database(parsed) {
             return Ok(self);
         }

@@ -67,7 +67,7 @@ pub(crate) async fn submit_scratch_restore(
     let newest = newest_layer(&found.chain, &plan)?;
     check_missing(newest, &parsed.target, &[], &ExclusionPatterns::default())?;
     let databases = databases_of(&plan);
-    // A gap must not fail the test, so it gets the last state that has everything.
+    // A gap in the log must not fail the test, so the test restores the last complete state.
     let log_point = match template.job_options.recovery_point {
         Some(_) => found.log_after(&parsed, test.end).await?,
         None => None,

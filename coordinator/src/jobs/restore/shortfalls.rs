@@ -18,7 +18,7 @@ const MAX_SHORTFALLS: usize = 20;
 /// Describes each shortfall of a restore as of `at`.
 ///
 /// # Errors
-/// `NotCovered` if there is one, and the restore is strict.
+/// `NotCovered` if there is a shortfall, and the restore is strict.
 pub(super) async fn find_shortfalls(
     core: &Core,
     parsed: &RestoreRequest,
@@ -128,7 +128,7 @@ fn describe_former_server(
 /// Returns the problems of a restore that has a `lack` for each of these reasons.
 ///
 /// # Errors
-/// `NotCovered` if there is one, and the restore is strict or the cluster cannot record it.
+/// `NotCovered` if there is a shortfall, and the restore is strict or the cluster cannot record it.
 pub(super) fn accept_shortfalls(
     core: &Core,
     parsed: &RestoreRequest,

@@ -127,7 +127,8 @@ impl DueTest {
         }
         let template = self.template.as_ref();
         let is_of_copy = template.copy.as_ref().is_some_and(|copy| copy.is_tested);
-        // The copy may be about to get that backup, so its absence fails the test only in the end.
+        // The second collection may be about to receive the backup. So a missing backup is a
+        // transient error, and fails the test only when the retries end.
         let wait_for_copy = |fault: Fault| match fault.code {
             ErrorCode::NotFound | ErrorCode::NotCovered if is_of_copy => Fault::unavailable(
                 format!("the copy lacks the newest backup: {}", fault.message),

@@ -1,4 +1,5 @@
-//! Marks a chain as followed, so that no cluster removes it, and notices if it is gone all the same.
+//! Marks a chain as followed, so that no cluster removes the chain. Also notices if the chain
+//! disappears despite the mark.
 
 use holdfast_collection::FollowerMark;
 use holdfast_types::{ErrorCode, Fault, FollowCadence, Millis};
@@ -11,8 +12,8 @@ use super::{BaseLayer, MemberFollower};
 use crate::bounds::STORE_DEADLINE;
 use crate::task::halt::Halt;
 
-/// A mark is renewed after this share of the checks so far. So a follower that has run only briefly is
-/// soon known to be gone.
+/// The number of checks so far, divided by this value, gives the number of checks until the mark is
+/// renewed. So the mark of a follower that ran only briefly expires soon.
 const AGE_PER_MARK: u32 = 8;
 
 /// How long a stopped follower tries to remove its mark, which also lapses by itself.
@@ -109,7 +110,7 @@ impl<'a> ChainGuard<'a> {
         let known = self.mark.lock().replace(mark.clone());
         let earlier = match known {
             Some(last) => vec![last],
-            // Earlier leases may have left theirs.
+            // Earlier leases may have left their marks behind.
             None => store.list_follower_marks().await?,
         };
         let is_own = |stored: &FollowerMark| stored.job == mark.job && stored.member == mark.member;

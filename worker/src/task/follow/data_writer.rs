@@ -41,7 +41,7 @@ impl DataWriter<'_> {
     pub(super) async fn put_for_source(&self, content: Bytes) -> Result<ObjectRef, Fault> {
         self.put(content).await.map_err(|halt| match halt {
             Halt::Failed(fault) => fault,
-            // This code turns back into a stop.
+            // When the source returns this error, its code is converted back into a `Halt`.
             Halt::Stopped | Halt::Dropped => {
                 Fault::new(ErrorCode::StaleEpoch, "the task was told to stop")
             }

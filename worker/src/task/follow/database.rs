@@ -44,7 +44,8 @@ use crate::task::halt::Halt;
 /// The number of gaps that a segment names.
 const STORED_GAPS: usize = 100;
 
-/// How long reports repeat a large change, because one may be replaced by the next before it is sent.
+/// How long reports repeat a large change. A report may be replaced by the next report before it is
+/// sent.
 const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
 
 /// How long a follower waits for the store before it looks after its connection.
@@ -90,7 +91,7 @@ struct LogConnection<'a> {
     follower: Box<dyn LogFollower>,
     writer: SegmentWriter<'a>,
     data: DataWriter<'a>,
-    /// What the last segment records about complete points.
+    /// The last segment's record of complete points.
     points: Option<SegmentPoints>,
 }
 

@@ -3,18 +3,20 @@
 use holdfast_source::PointAttempt;
 use std::time::Duration;
 
-/// The time that may be saved up. It pays for first copies.
+/// The maximum unused time that a member can save up. This credit covers the first copies of
+/// tables.
 const MAX_CREDIT: Duration = Duration::from_secs(30);
 
-/// The time that is saved beyond that, only for new definitions. A recovery point matters most during a
-/// deploy, and `pg_dump` reads all catalogs whatever has changed.
+/// The time that is saved up beyond [`MAX_CREDIT`], only for reading new definitions. A recovery
+/// point matters most during a deploy, and `pg_dump` reads all catalogs however little has changed.
 const MAX_RESERVE: Duration = Duration::from_secs(300);
 
 /// How long the attempts of one database may work in vain during a deploy, without a point in between.
 const MAX_SPOILT: Duration = Duration::from_secs(600);
 
-/// The attempts of one database that DDL has spoilt since its last point. They are free, so that a point
-/// follows as soon as a deploy ends. Only DDL that never ends is paid for like any other failure.
+/// The attempts of one database that DDL has spoilt since its last point. These attempts do not
+/// count against the budget, so that a point follows as soon as a deploy ends. After
+/// [`MAX_SPOILT`], they count like any other failure.
 #[derive(Debug, Default)]
 pub(super) struct SpoiltAttempts {
     cost: Duration,
@@ -68,11 +70,12 @@ impl PointBudget {
         saved.min(schema_cost)
     }
 
-    /// Records the cost of a point, and returns how long its database must wait for the next one.
-    /// It need not wait if its own share pays for the point within `interval`, and never longer than
-    /// that share takes.
+    /// Records the cost of a point, and returns how long the database must wait for its next point.
+    /// There is no wait if the database's share of the budget covers the cost within `interval`.
+    /// The wait is never longer than that share needs to cover the cost.
     ///
-    /// One slow point can use up the credit, but leaves no debt if half of that was there.
+    /// One slow point can use up the credit, but leaves no debt if at least half of [`MAX_CREDIT`]
+    /// was available.
     pub(super) fn spend(
         &mut self,
         now: Duration,

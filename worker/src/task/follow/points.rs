@@ -1,4 +1,4 @@
-//! Has the source make complete points, beside the reader of a database's log.
+//! Asks the source for complete points, concurrently with the reader of a database's log.
 //!
 //! # Invariants
 //! A segment names a point only if it reaches the point's position and time. The point's objects
@@ -30,7 +30,7 @@ const REQUESTED_RETRY: Duration = Duration::from_secs(1);
 /// The rest between two points while an application waits for them.
 const HURRIED_REST: Duration = Duration::from_millis(20);
 
-/// The bytes that points may add to the spool in one outage. The rest of it is for the log.
+/// The bytes that points may add to the spool in one outage. The rest of the spool is for the log.
 const SPOOLED_BYTES: u64 = 256 << 20;
 
 /// A point that waits for its log.
@@ -41,18 +41,18 @@ struct WaitingPoint {
     is_unchanged: bool,
 }
 
-/// What a round has done to the newest point.
+/// The effect of a round on the newest point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PointUpdate {
     None,
-    /// It is later, and may replace the one before.
+    /// The point only has a later time, and may replace the previous point.
     Later,
-    /// It differs from the one before, or somebody has asked for it.
+    /// The point differs from the previous point, or a user has requested it.
     Changed,
 }
 
 struct PointState {
-    /// What the next segment records.
+    /// The points that the next segment records.
     stored: SegmentPoints,
     waiting: Option<WaitingPoint>,
     /// Whether DDL has spoilt the last point while it waited, so that the next one is due at once.
@@ -111,7 +111,7 @@ impl Points {
 
     /// Waits for a point that is later than the start of the last round.
     pub(super) async fn wait_for_new(&self) {
-        // The sender lives as long as this call.
+        // The wait cannot fail, because the sender lives as long as this call.
         let _ = self
             .state
             .subscribe()
@@ -119,8 +119,9 @@ impl Points {
             .await;
     }
 
-    /// Makes the waiting point the newest one, if a round has reached it. If the database `is_still_at`
-    /// the newest one, that gets the round's time, and no other is needed.
+    /// Makes the waiting point the newest point, if the round has reached it. If the database
+    /// `is_still_at` the newest point, that point gets the round's time, and no new point is
+    /// needed.
     pub(super) fn adopt(
         &self,
         round: &LogRound,
@@ -199,7 +200,7 @@ impl Points {
         }
     }
 
-    /// Waits until a round wants points, or somebody asks for one.
+    /// Waits until a round needs points, or a user requests a point.
     async fn wait_until_wanted(
         &self,
         requests: &mut watch::Receiver<u64>,
@@ -211,7 +212,7 @@ impl Points {
         }
         maker.disconnect();
         let fulfilled = state.borrow().stored.request;
-        // The senders live as long as the caller.
+        // The waits cannot fail, because the senders live as long as the caller.
         tokio::select! {
             biased;
             _ = state.wait_for(|state| state.is_wanted) => {}
@@ -286,7 +287,7 @@ impl Points {
                     state.remedies = remedies;
                 }
             });
-            // The sender lives as long as this loop.
+            // The wait cannot fail, because the sender lives as long as this loop.
             let _ = state.wait_for(|state| state.waiting.is_none()).await;
             let next = if !state.borrow().is_discarded {
                 next_tick(began, interval).max(now + debt)

@@ -27,7 +27,7 @@ enum OfferState {
     Offered,
     Storing,
     Stored,
-    /// The database stores a segment of its own, and reports that.
+    /// The database stores and reports a separate segment instead.
     Withdrawn,
 }
 
@@ -64,7 +64,8 @@ impl QuietPacks {
         });
     }
 
-    /// Ends a database's reports from here. Its segment stays in the packs.
+    /// Stops sending a database's reports with the packs. The database's segment stays in the
+    /// packs.
     pub(super) fn withdraw(&self, database: RelationId) {
         self.0.send_modify(|offers| {
             if let Some(offer) = offers.get_mut(&database) {
@@ -109,7 +110,7 @@ impl QuietPacks {
     async fn gather(&self, member: &MemberFollower<'_>) -> Vec<StoredSegment> {
         let has = |offers: &Offers, state| offers.values().any(|offer| offer.state == state);
         let mut offers = self.0.subscribe();
-        // The sender lives as long as this call.
+        // The wait cannot fail, because the sender lives as long as this call.
         let _ = offers
             .wait_for(|offers| has(offers, OfferState::Offered))
             .await;
@@ -143,7 +144,8 @@ impl QuietPacks {
                     report = Some(offer.report.clone());
                 }
             });
-            // Reports go out in the order of these calls, so this one overtakes no later one.
+            // Reports are sent in the order of these calls, so this report cannot arrive after a
+            // newer report.
             if let Some(report) = report {
                 member.report(report).await?;
                 member.context.activity.committed(0);

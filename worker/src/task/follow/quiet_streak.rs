@@ -1,4 +1,5 @@
-//! Decides when a database's segments may replace each other, and share an object with those of others.
+//! Decides when a database's segments may replace each other, and share an object with the segments
+//! of other databases.
 
 use holdfast_source::LogRound;
 use holdfast_types::{FollowCadence, Timestamp};
@@ -7,21 +8,22 @@ use std::time::Duration;
 /// The number of unchanged segments that stay after a change. Some gaps last for that many.
 const KEPT_SEGMENTS: u32 = 3;
 
-/// The bytes of other databases' log after which a quiet one moves its hold. A follower that connects for
-/// each round makes the member decode them each time.
+/// A quiet database advances its hold after other databases have written this many bytes of log. A
+/// follower that connects for each round makes the member decode those bytes each time.
 const MAX_HELD_BYTES: u64 = 4 << 20;
 const MAX_HELD_BYTES_IF_COSTLY: u64 = 256 << 10;
 
 /// The segments of a database since it last changed.
 #[derive(Debug, Default)]
 pub(super) struct QuietStreak {
-    /// The time of the first.
+    /// The time of the first segment.
     since: Option<Timestamp>,
-    /// The number of those that are its own.
+    /// The number of the database's own segments in the streak.
     count: u32,
-    /// Whether one of those has a point from within the streak. Readers use it for the replaced points.
+    /// Whether one of the database's own segments has a point from within the streak. Readers use
+    /// that point instead of the replaced points.
     has_point: bool,
-    /// The end and the time of the last.
+    /// The end and the time of the last segment.
     end: u64,
     until: Timestamp,
 }

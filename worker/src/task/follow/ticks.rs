@@ -1,5 +1,5 @@
-//! The moments at which the databases of a member act. They share them, so that a round follows its point
-//! at once, and quiet databases meet in one pack.
+//! The moments at which the databases of a member act. All databases use the same moments, so that
+//! a round follows its point at once, and quiet databases share one pack.
 
 use std::time::Duration;
 

@@ -63,7 +63,8 @@ pub(super) struct QueuedObject {
 }
 
 struct UploadQueueState {
-    /// The oldest first. An object stays until it is stored, and a segment until it is committed.
+    /// The queued objects, oldest first. An object stays until it is stored, and a segment until it
+    /// is committed.
     objects: VecDeque<Arc<QueuedObject>>,
     spool_file: Weak<SpoolFile>,
     /// Whether the upload of the first object has failed or is overdue.
@@ -72,7 +73,7 @@ struct UploadQueueState {
     blocked_by: Option<String>,
     /// The report of the newest segment, which may not be durable yet.
     newest: LogReport,
-    /// That of the last committed segment.
+    /// How far the last committed segment reaches.
     committed: SegmentReach,
     /// A committed end that the member has not been told.
     releasable: Option<u64>,
@@ -160,7 +161,7 @@ impl<'a> UploadQueue<'a> {
         Ok(())
     }
 
-    /// Waits until an object may be added, and puts its bytes where they wait.
+    /// Waits until an object may be added, and keeps its bytes in memory or in the spool.
     async fn keep(&self, bytes: Bytes) -> Result<ObjectBytes, Halt> {
         let shared = &self.context.shared;
         while self.wait_for_store().await? {
@@ -231,7 +232,7 @@ impl<'a> UploadQueue<'a> {
         }
     }
 
-    /// Turns a report into that of an error. It claims only what is committed.
+    /// Turns a report into an error report, which claims only the committed progress.
     pub(super) fn failure(&self, report: LogReport, error: String) -> LogReport {
         LogReport {
             written: ByteCount(0),

@@ -93,7 +93,8 @@ impl VersionFollower {
         upto: Position,
         sink: &mut dyn LogSink,
     ) -> Result<usize, Fault> {
-        // A table's first rows are restored from a layer, which they may be as large as.
+        // The rows that a table was created with are left to the next layer, because they may be as
+        // large as a layer.
         let after = table.created_at.max(self.after.into());
         let request = ReadRequest {
             relation: table.id,

@@ -34,7 +34,7 @@ pub(crate) struct MemberLog {
     pub(crate) last: BTreeMap<RelationId, SegmentId>,
     /// In a restore, the segment of each database that names the complete point it may use.
     pub(crate) points: BTreeMap<RelationId, SegmentId>,
-    /// What need not be listed again.
+    /// A run of segments that is already listed, and need not be listed again.
     pub(crate) listed: Option<Arc<ListedRun>>,
     pub(crate) gate: Gate,
     pub(crate) activity: Activity,
@@ -123,7 +123,7 @@ impl LogReader for MemberLog {
         }
         let log = self.open(database).await?.on_timeline(last.timeline);
         let mut listed = log.list_from(start, Some(last.until)).await?;
-        // A longer quiet segment may have replaced it.
+        // The listing lacks the last segment if a longer quiet segment has replaced it.
         let replaces = |id: &SegmentId| {
             (id.job, id.epoch, id.start) == (last.job, last.epoch, last.start) && *id > last
         };
@@ -131,7 +131,7 @@ impl LogReader for MemberLog {
             listed.push(last);
         }
         let mut run = SegmentId::run_from(start, listed);
-        // Quiet segments share their end.
+        // Quiet segments have the same end position, so their times decide the order.
         let is_earlier = |id: &SegmentId| (id.end, id.until) < (last.end, last.until);
         run.truncate(run.partition_point(is_earlier) + 1);
         Ok(run)

@@ -1,5 +1,5 @@
 //! The names by which a source knows the objects of its complete points. No file list has these
-//! objects, so a name says all that a reader needs to find and check one.
+//! objects, so a name contains all that a reader needs to find and check the object.
 
 use holdfast_types::{ByteCount, Fault, ObjectRef, RelationId, RowCount};
 

@@ -30,13 +30,13 @@ pub(super) struct ChainWatch<'a> {
     member: &'a MemberName,
     /// The chain, and the newest layer of its index then.
     chain: Option<(Arc<Chain>, Option<LayerPath>)>,
-    /// Those of the last state. They cache what was read from them.
+    /// The layers of the last state, kept because they cache the data that was read from them.
     layers: Option<Arc<JobLayers>>,
     interval: Option<Duration>,
     /// The time of the last state.
     reached: Timestamp,
     is_at_end: bool,
-    /// The number of looks since one has found a later state.
+    /// The number of polls since the last poll that found a later state.
     vain_looks: u32,
 }
 
@@ -59,7 +59,8 @@ impl<'a> ChainWatch<'a> {
         }
     }
 
-    /// Returns the time until the next look. It is short if the last one has just missed a state that is due.
+    /// Returns the time until the next poll. The time is short if the last poll has just missed a
+    /// state that is due.
     pub(super) fn interval(&self) -> Duration {
         let interval = self.interval.unwrap_or(FIRST_INTERVAL);
         if self.vain_looks == 1 {
@@ -69,7 +70,7 @@ impl<'a> ChainWatch<'a> {
         }
     }
 
-    /// Whether the last look has found nothing later than the one before.
+    /// Whether the last poll has found no later state than the poll before.
     pub(super) fn is_at_end(&self) -> bool {
         self.is_at_end
     }

@@ -1,4 +1,5 @@
-//! Tells a standby that its server has lost from one that somebody has dropped or promoted.
+//! Decides why a standby is missing: either its server has lost it, or somebody has dropped or
+//! promoted it.
 
 use holdfast_env::Env;
 use holdfast_source::{LoggedRestore, LoggedSource, StandbyName, StandbyServer};
@@ -13,7 +14,7 @@ struct Sighting {
     at: Duration,
 }
 
-/// What a task knows of the server that had its standby.
+/// A task's observations of the server that had its standby.
 #[derive(Debug, Clone, Copy)]
 struct Evidence {
     server_id: Option<u64>,
@@ -22,8 +23,8 @@ struct Evidence {
     job_age: Duration,
 }
 
-/// Decides whether a server that lacks the standby has lost it. If a drop cannot be told from a loss, it
-/// counts as a loss: a standby too many is the smaller harm.
+/// Decides whether a server that lacks the standby has lost it. An unclear case counts as a loss,
+/// because an unwanted standby does less harm than a missing standby.
 fn has_lost_standby(server: &StandbyServer, evidence: Evidence) -> bool {
     let is_other_server = match (evidence.server_id, server.id) {
         (Some(before), Some(now)) => before != now,

@@ -1,7 +1,7 @@
 //! Finds the newest backup of a target, which need not be in the chain that began last.
 //!
-//! A full that starts no chain leaves the one before it running. A table may have been dropped, and
-//! one collection may hold chains of different databases.
+//! After a full that starts no chain, the previous chain keeps growing. Also, a table may have been
+//! dropped, and one collection may hold chains of different databases.
 
 use holdfast_collection::ChainSummary;
 use holdfast_format::Manifest;
@@ -16,7 +16,7 @@ use crate::jobs::restore::members::chosen_members;
 enum NewestBackup {
     /// At the end of the chain that began last, or nowhere.
     InNewestChain,
-    /// At the end of an older chain, which has been continued past that one.
+    /// At the end of an older chain, which has been continued past the end of the newest chain.
     Continued(Box<RestoreChain>),
     /// In a layer of an older chain, or with `None` of the newest. Later backups lack the target.
     LastState(Option<Box<RestoreChain>>, Hlc),
@@ -79,7 +79,8 @@ impl ChainFinder<'_> {
         };
         let members = chosen_members(&self.parsed.members);
         let end = latest.last_manifest().map(|manifest| manifest.end);
-        // Several databases would each get their own time.
+        // The log counts only for a single database, because several databases would each be
+        // restored to a different time.
         latest.is_one_database(self.parsed)
             && latest.choose_point().is_ok()
             && parts
@@ -143,7 +144,8 @@ impl ChainFinder<'_> {
         })
     }
 
-    /// Whether all that a chain has after a newer full is the incremental that ends a followed one.
+    /// Returns whether a chain's only layer after a newer full is the last incremental that a
+    /// followed chain always gets.
     async fn has_only_ended(&self, chain: &ChainSummary, full: Hlc) -> Result<bool, Fault> {
         if chain.layers.iter().filter(|(_, end)| *end > full).count() != 1 {
             return Ok(false);
