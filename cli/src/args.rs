@@ -525,7 +525,7 @@ mod tests {
         let root = Cli::command();
         // The embedded store speaks SQL's words, and a role is granted and revoked.
         let groups = root.get_subcommands();
-        for group in groups.filter(|it| !["mvcc", "role", "store"].contains(&it.get_name())) {
+        for group in groups.filter(|group| !["mvcc", "role", "store"].contains(&group.get_name())) {
             for verb in group.get_subcommands() {
                 let name = verb.get_name();
                 let is_released = ["create", "alter", "drop", "revoke"].contains(&name);

@@ -17,7 +17,9 @@ pub(crate) fn read(arguments: &[OsString]) -> Result<Cli, Exit> {
     // Missing arguments may be in the file.
     let lenient = Cli::command().ignore_errors(true);
     let given = lenient.try_get_matches_from(arguments).ok();
-    let start = given.as_ref().and_then(|it| it.subcommand_matches("start"));
+    let start = given
+        .as_ref()
+        .and_then(|matches| matches.subcommand_matches("start"));
     let path = start.and_then(|start| StartArgs::from_arg_matches(start).ok()?.config);
     let (Some(given), Some(start), Some(path)) = (&given, start, path) else {
         return Ok(Cli::read(arguments).unwrap_or_else(|error| typed_line::refuse(&error)));

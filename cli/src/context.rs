@@ -91,7 +91,7 @@ impl Context {
             .connector
             .as_ref()
             .ok()
-            .and_then(|it| it.profile.as_ref());
+            .and_then(|connector| connector.profile.as_ref());
         if let (Some(profile), Cluster::Possible) = (profile, self.cluster) {
             self.coordinators = profile.coordinators.clone();
             self.cluster = Cluster::Named;
@@ -100,13 +100,15 @@ impl Context {
 
     /// Whether the command presents anything that identifies it.
     pub fn has_identity(&self) -> bool {
-        self.connector.as_ref().is_ok_and(|it| it.has_identity)
+        self.connector
+            .as_ref()
+            .is_ok_and(|connector| connector.has_identity)
     }
 
     /// Asks a question at the terminal. Without one, the answer is no.
     pub async fn confirm(&self, question: String) -> bool {
         let answer = self.ask(format!("{question} [y/N]")).await;
-        answer.is_some_and(|it| ["y", "yes"].contains(&it.to_lowercase().as_str()))
+        answer.is_some_and(|answer| ["y", "yes"].contains(&answer.to_lowercase().as_str()))
     }
 
     /// Asks for a line at the terminal. Returns `None` without one, or if the line is empty.
@@ -118,7 +120,7 @@ impl Context {
             let mut line = String::new();
             let _ = write!(stderr().lock(), "{question} ");
             stdin().lock().read_line(&mut line).ok()?;
-            Some(line.trim().to_owned()).filter(|it| !it.is_empty())
+            Some(line.trim().to_owned()).filter(|answer| !answer.is_empty())
         };
         self.env.blocking(asking).await
     }

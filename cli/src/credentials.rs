@@ -79,7 +79,8 @@ impl CredentialArgs {
         let Some(user) = self.user.clone() else {
             return Ok(None);
         };
-        let certificate = (self.certs_dir.iter()).map(|it| format!("{it}/client.{user}.crt"));
+        let certificate =
+            (self.certs_dir.iter()).map(|directory| format!("{directory}/client.{user}.crt"));
         if certificate
             .clone()
             .any(|path| env.disk.exists(&path).unwrap_or(true))

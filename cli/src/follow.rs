@@ -50,9 +50,10 @@ pub async fn follow(
         let is_reached = match until {
             WaitCondition::Ended => false,
             WaitCondition::Paused => job.is_in(JobState::Paused),
-            WaitCondition::StandbyOpen => {
-                job.standby.as_ref().is_some_and(|it| it.lag_seconds >= 0.0)
-            }
+            WaitCondition::StandbyOpen => job
+                .standby
+                .as_ref()
+                .is_some_and(|standby| standby.lag_seconds >= 0.0),
         };
         let ended = job.has_ended();
         last = Some(job);

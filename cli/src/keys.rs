@@ -96,7 +96,9 @@ pub(crate) async fn find_writer<'a>(
 fn resolve_place(uri: &str, connections: &[v1::Connection]) -> String {
     let resolved = uri.strip_prefix("external://").and_then(|rest| {
         let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let connection = connections.iter().find(|it| it.name == name)?;
+        let connection = connections
+            .iter()
+            .find(|connection| connection.name == name)?;
         Some(format!(
             "{}/{path}",
             place_of(&connection.uri).trim_end_matches('/')

@@ -60,7 +60,9 @@ impl OwnCluster {
 
     /// Returns the existing cluster in a directory, or else the one that the command talks to.
     pub(crate) fn find(context: &Context, directory: Option<&str>) -> Result<Option<Self>, Fault> {
-        let of_profile = context.profile().and_then(|it| it.directory.as_deref());
+        let of_profile = context
+            .profile()
+            .and_then(|profile| profile.directory.as_deref());
         let own = Self::read(directory.or(of_profile))?;
         let named = context.named_coordinators();
         let is_meant = directory.is_some() || named.is_empty() || named.contains(&own.listen);
@@ -158,18 +160,23 @@ impl OwnCluster {
             files.extend([
                 dsn.root_certificates,
                 dsn.client_certificate,
-                dsn.client_key.map(|it| it.expose().to_owned()),
+                dsn.client_key.map(|key| key.expose().to_owned()),
                 dsn.password_file,
             ]);
         }
-        let files = Vec::from_iter(files.into_iter().flatten().filter(|it| it.starts_with('/')));
+        let files = Vec::from_iter(
+            files
+                .into_iter()
+                .flatten()
+                .filter(|file| file.starts_with('/')),
+        );
         let directories = match into.parse::<Reference>()? {
             Reference::Store(uri) if uri.scheme() == Scheme::File => {
                 vec![allow_beside(uri.place())]
             }
             _ => Vec::new(),
         };
-        let pg_tools = pg_tools.and_then(|it| std::path::absolute(it).ok());
+        let pg_tools = pg_tools.and_then(|directory| std::path::absolute(directory).ok());
         // These values are the same in JSON and in TOML.
         let settings = [
             ("single", json!(true)),
@@ -333,8 +340,8 @@ pub(crate) async fn explain_silence(context: &Context, fault: Fault) -> Fault {
 
 /// Returns whether this user can write in a directory, or make it.
 pub(crate) fn can_write_in(directory: &Path) -> bool {
-    let nearest = directory.ancestors().find(|it| it.exists());
-    nearest.is_some_and(|it| it.is_dir() && access(it, Access::WRITE_OK).is_ok())
+    let nearest = directory.ancestors().find(|ancestor| ancestor.exists());
+    nearest.is_some_and(|ancestor| ancestor.is_dir() && access(ancestor, Access::WRITE_OK).is_ok())
 }
 
 fn default_directory() -> String {
@@ -343,7 +350,9 @@ fn default_directory() -> String {
 
 fn read_config(directory: &str) -> toml::Table {
     let text = fs::read_to_string(Path::new(directory).join(CONFIG));
-    text.ok().and_then(|it| it.parse().ok()).unwrap_or_default()
+    text.ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or_default()
 }
 
 /// Returns the directory in which a collection and later ones beside it may lie.
@@ -353,7 +362,7 @@ fn allow_beside(collection: &str) -> String {
             && std::env::var_os("HOME").is_none_or(|home| !Path::new(&home).starts_with(parent))
     };
     let parent = Path::new(collection).parent().filter(is_narrow);
-    parent.map_or(collection.to_owned(), |it| {
-        it.to_string_lossy().into_owned()
+    parent.map_or(collection.to_owned(), |parent| {
+        parent.to_string_lossy().into_owned()
     })
 }

@@ -32,7 +32,11 @@ fn expose<S: Serializer>(secret: &Secret, serializer: S) -> Result<S::Ok, S::Err
 
 /// Returns the directory of this user's configuration files.
 pub(crate) fn config_home() -> Option<String> {
-    let absolute = |name: &str| std::env::var(name).ok().filter(|it| it.starts_with('/'));
+    let absolute = |name: &str| {
+        std::env::var(name)
+            .ok()
+            .filter(|path| path.starts_with('/'))
+    };
     absolute("XDG_CONFIG_HOME").or_else(|| absolute("HOME").map(|home| format!("{home}/.config")))
 }
 

@@ -330,7 +330,7 @@ pub async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, 
     config.scratch_dir = work_dir;
     // Tests shorten these times, so that their logs get packs and their servers become idle.
     let delay = std::env::var("HOLDFAST_FOLLOWER_DELAY_SECONDS").ok();
-    if let Some(seconds) = delay.and_then(|it| it.parse().ok()) {
+    if let Some(seconds) = delay.and_then(|text| text.parse().ok()) {
         config.pack_span = Duration::from_secs(seconds);
         config.idle_after = config.pack_span;
     }

@@ -60,8 +60,8 @@ fn remove_abandoned(parent: &Path) {
         let is_own = entry.file_name().to_string_lossy().starts_with(PREFIX)
             && entry
                 .metadata()
-                .is_ok_and(|it| it.is_dir() && it.uid() == user);
-        if is_own && File::open(entry.path().join(LOCK)).is_ok_and(|it| try_lock(&it).is_ok()) {
+                .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user);
+        if is_own && File::open(entry.path().join(LOCK)).is_ok_and(|lock| try_lock(&lock).is_ok()) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -76,7 +76,7 @@ mod tests {
         let parent = tempfile::tempdir().expect("a temporary file works");
         let used = TemporaryDirectory::create_in(parent.path()).expect("a temporary file works");
         let [abandoned, foreign] =
-            ["holdfast-local-1", "holdfast-local-2"].map(|it| parent.path().join(it));
+            ["holdfast-local-1", "holdfast-local-2"].map(|name| parent.path().join(name));
         fs::create_dir(&abandoned).expect("a temporary file works");
         fs::create_dir(&foreign).expect("a temporary file works");
         fs::write(abandoned.join(LOCK), "").expect("a temporary file works");

@@ -52,7 +52,10 @@ pub struct FilterArgs {
 
 impl FilterArgs {
     pub(crate) fn list_kinds(&self) -> Vec<String> {
-        self.kind.iter().map(|it| it.as_str().to_owned()).collect()
+        self.kind
+            .iter()
+            .map(|kind| kind.as_str().to_owned())
+            .collect()
     }
 }
 

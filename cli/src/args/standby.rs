@@ -95,10 +95,10 @@ pub struct CutoverArgs {
 const TRAFFIC: &str = "Carrying the traffic over";
 
 fn read_pause(text: &str) -> Result<Duration, Fault> {
-    let micros = parse_interval(text).and_then(|it| u64::try_from(it).ok());
+    let micros = parse_interval(text).and_then(|micros| u64::try_from(micros).ok());
     let pause = micros
         .map(Duration::from_micros)
-        .filter(|it| (1..=24 * 3600).contains(&it.as_secs()));
+        .filter(|pause| (1..=24 * 3600).contains(&pause.as_secs()));
     pause.ok_or_else(|| Fault::invalid("write a time between 1s and 24h"))
 }
 

@@ -141,7 +141,7 @@ async fn run_by_cluster(
     // Earlier releases know this option only as a field of the request.
     let start_chain = arguments.options.parsed.no_chain.then_some(false);
     if let Some(wire) = &mut arguments.options.wire {
-        wire.given.retain(|it| it.name != "no_chain");
+        wire.given.retain(|option| option.name != "no_chain");
     }
     let request = v1::SubmitBackupRequest {
         encryption,

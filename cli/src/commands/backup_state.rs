@@ -111,7 +111,7 @@ async fn build_request(
                 chosen
                     .database
                     .as_ref()
-                    .is_none_or(|it| *it == table.database)
+                    .is_none_or(|database| *database == table.database)
             });
         }
         Ok(shown)

@@ -152,8 +152,11 @@ fn write_pair(
 /// Writes a file that only its owner can read, and creates its directory.
 fn write_key(env: &Env, path: &str, text: &str) -> Result<(), Fault> {
     let directory = Path::new(path).parent().and_then(Path::to_str);
-    (env.disk
-        .create_dir_all(directory.filter(|it| !it.is_empty()).unwrap_or(".")))
+    (env.disk.create_dir_all(
+        directory
+            .filter(|directory| !directory.is_empty())
+            .unwrap_or("."),
+    ))
     .and_then(|()| env.disk.write_atomically(path, text.as_bytes()))
     .map_err(|error| failed("write", path, &error))
 }

@@ -23,7 +23,7 @@ impl ScopeArgs {
         // A plan and its job must mean the same period.
         let now = context.env.clock.now();
         let time = |time: Option<AsOf>| {
-            time.map(|it| it.instant(now).map(|at| at.wall))
+            time.map(|time| time.instant(now).map(|at| at.wall))
                 .transpose()
                 .map(wire_text)
         };
@@ -52,7 +52,7 @@ impl ScopeArgs {
         server: &RawAddress,
     ) -> Result<(OneShot, Vec<String>, Option<String>), Fault> {
         let typed = self.source.typed().into_iter();
-        let stores = typed.map(|it| it.uri()).collect::<Result<_, _>>()?;
+        let stores = typed.map(|store| store.uri()).collect::<Result<_, _>>()?;
         let member: MemberName = self
             .source
             .member

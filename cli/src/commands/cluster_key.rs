@@ -253,10 +253,11 @@ impl KeyFileView {
         if let Some(cluster) = &self.cluster {
             let mut table = Table::new(&["process", "revision", "current", "also trusts"]);
             for v1::ProcessKeys { process, file } in &cluster.processes {
-                let keys = file.as_ref().and_then(|it| it.keys.split_first());
+                let keys = file.as_ref().and_then(|file| file.keys.split_first());
                 table.row([
                     process.clone(),
-                    (file.as_ref()).map_or("no answer".to_owned(), |it| it.revision.to_string()),
+                    (file.as_ref())
+                        .map_or("no answer".to_owned(), |file| file.revision.to_string()),
                     keys.map(|key| key.0.clone()).unwrap_or_default(),
                     keys.map(|key| key.1.join(", ")).unwrap_or_default(),
                 ]);

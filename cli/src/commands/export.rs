@@ -119,7 +119,7 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
 fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
     let ending = Path::new(&arguments.output)
         .extension()
-        .map(|it| it.to_string_lossy().to_lowercase());
+        .map(|extension| extension.to_string_lossy().to_lowercase());
     let format = arguments.format.unwrap_or(match ending.as_deref() {
         Some("sql") => ExportFormat::Plain,
         Some("csv") => ExportFormat::Csv,
@@ -205,9 +205,9 @@ async fn write_csv(
 
 /// Returns a name that means nothing to a shell, and that only this table has, even where case is ignored.
 fn name_csv_file(table: &str) -> String {
-    let is_plain = |it: char| it.is_alphanumeric() || "_.".contains(it);
+    let is_plain = |character: char| character.is_alphanumeric() || "_.".contains(character);
     let mut name = table
-        .replace(|it| !is_plain(it), "_")
+        .replace(|character| !is_plain(character), "_")
         .trim_start_matches('.')
         .to_owned();
     while name.len() > MAX_NAME_BYTES {

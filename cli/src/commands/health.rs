@@ -100,7 +100,7 @@ async fn acknowledge(
         .map(|(problem, _)| problem);
     let mut all = health.problems(now, None).into_iter().chain(acknowledged);
     let problem = all
-        .find(|it| it.id() == warning && it.level == Level::Warning)
+        .find(|problem| problem.id() == warning && problem.level == Level::Warning)
         .ok_or_else(|| {
             Fault::not_found("there is no warning with this id").hint(
                 "`holdfast health --ids` shows them; a critical problem cannot be acknowledged",

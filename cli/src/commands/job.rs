@@ -60,7 +60,11 @@ async fn schedule_ids(api: &GrpcClient, names: &[String]) -> Result<Vec<u64>, Fa
             continue;
         }
         let all = api.list_schedules().await?.schedules;
-        ids.extend(find_schedules(all, name)?.iter().map(|it| it.id));
+        ids.extend(
+            find_schedules(all, name)?
+                .iter()
+                .map(|schedule| schedule.id),
+        );
     }
     Ok(ids)
 }

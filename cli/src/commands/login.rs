@@ -159,7 +159,7 @@ pub(super) async fn logout(context: &Context) -> Result<Exit, Fault> {
     if let Some(fault) = revoked
         .as_ref()
         .err()
-        .filter(|it| it.code != ErrorCode::Unauthenticated)
+        .filter(|fault| fault.code != ErrorCode::Unauthenticated)
     {
         let reason = &fault.message;
         let text = format!("the token was not revoked, and is valid until {expires}: {reason}");

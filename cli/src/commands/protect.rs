@@ -46,7 +46,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         let servers = Vec::from_iter(
             [&plan.server]
                 .into_iter()
-                .chain(plan.standby.as_ref().map(|it| &it.server)),
+                .chain(plan.standby.as_ref().map(|standby| &standby.server)),
         );
         new.create(context, &servers, &plan.into, pg_tools).await?;
     }
@@ -194,7 +194,7 @@ async fn set_up(
             .alarms
             .put(api, &plan.protection.source, context.env.entropy.as_ref())
             .await?;
-        warning.inspect(|it| context.output.warning(it));
+        warning.inspect(|warning| context.output.warning(warning));
     }
     scheduled
 }

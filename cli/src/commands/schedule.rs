@@ -87,7 +87,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let changed = api
                 .alter_schedule(v1::AlterScheduleRequest {
                     // Either schedule of a pair identifies both.
-                    schedule: found.first().map_or(0, |it| it.id),
+                    schedule: found.first().map_or(0, |schedule| schedule.id),
                     encryption,
                     ..alter(context, *arguments)?
                 })
@@ -265,14 +265,20 @@ fn alter(
         into: into.next(),
         more_into: into.collect(),
         revision_history: arguments.revision_history,
-        on_execution_failure: arguments.on_execution_failure.map(|it| it.to_string()),
-        on_previous_running: arguments.on_previous_running.map(|it| it.to_string()),
+        on_execution_failure: arguments
+            .on_execution_failure
+            .map(|policy| policy.to_string()),
+        on_previous_running: arguments
+            .on_previous_running
+            .map(|policy| policy.to_string()),
         encryption: None,
         keep: arguments.keep,
         keep_fulls: arguments.keep_fulls,
         restore_test: arguments.prove,
         restore_test_into: arguments.prove_into,
-        execution_locality: arguments.execution_locality.map(|it| it.to_string()),
+        execution_locality: arguments
+            .execution_locality
+            .map(|locality| locality.to_string()),
         keep_calendar: arguments.calendar.wire(),
         time_zone: arguments.calendar.time_zone,
         copy: wire_copy(context, &arguments.copy)?,

@@ -132,13 +132,17 @@ async fn keep_passwords(
         return Ok(());
     }
     let sources = api.list_sources().await?.sources;
-    let known = sources.into_iter().find(|it| it.name == source);
-    let known = known.map(|it| it.members).unwrap_or_default();
+    let known = sources
+        .into_iter()
+        .find(|registered| registered.name == source);
+    let known = known
+        .map(|registered| registered.members)
+        .unwrap_or_default();
     for member in members {
-        let has_one = known.iter().any(|it| {
-            it.name == member.name.as_str()
-                && it.has_password
-                && is_same_login(&it.address, &member.server.address)
+        let has_one = known.iter().any(|registered| {
+            registered.name == member.name.as_str()
+                && registered.has_password
+                && is_same_login(&registered.address, &member.server.address)
         });
         if has_one && is_from_file(member) {
             member.server.password = None;

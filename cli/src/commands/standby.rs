@@ -107,7 +107,7 @@ fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) -> ServerAd
         arguments.new_db_name = server
             .database
             .clone()
-            .filter(|it| !TO_CONNECT.contains(&it.as_str()));
+            .filter(|name| !TO_CONNECT.contains(&name.as_str()));
     }
     if server.database.is_some() && server.database == arguments.new_db_name {
         return server.with_database(MAINTENANCE);
@@ -214,7 +214,7 @@ fn write_table(jobs: &[v1::Job]) -> String {
         }
     };
     for (job, standby) in list_standbys(jobs) {
-        let status = Some(&job.running_status).filter(|it| !it.is_empty());
+        let status = Some(&job.running_status).filter(|status| !status.is_empty());
         table.row([
             printable(&standby.database),
             job.source.clone(),

@@ -46,7 +46,7 @@ pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Ex
     arguments.into_source = Some(LOCAL_SOURCE.to_owned());
     arguments.into_db = arguments
         .into_db
-        .or(database.filter(|it| it != MAINTENANCE));
+        .or(database.filter(|name| name != MAINTENANCE));
     let ended = match plan_and_submit(context, one_shot.cluster().api(), &arguments, stores).await {
         Ok(Progress::Submitted(job)) => one_shot.follow(context, job).await,
         Ok(Progress::Ended(exit)) => Ok(exit),
@@ -118,7 +118,7 @@ async fn plan_and_submit(
 /// Refuses the plan of a cluster that has ignored options, and so would undo the whole period.
 fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), Fault> {
     let lists = [&request.kinds, &request.columns, &request.dropped_columns];
-    let is_narrowed = lists.iter().any(|it| !it.is_empty())
+    let is_narrowed = lists.iter().any(|list| !list.is_empty())
         || request.min_rows > 0
         || !request.condition.is_empty();
     if is_narrowed && plan.description.starts_with("UNDO CHANGES") {

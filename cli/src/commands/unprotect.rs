@@ -171,8 +171,8 @@ fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
 impl Holdings {
     async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
         let sources = api.list_sources().await?.sources;
-        let Some(source) = sources.iter().find(|it| it.name == name).cloned() else {
-            let names = Vec::from_iter(sources.iter().map(|it| it.name.as_str()));
+        let Some(source) = sources.iter().find(|source| source.name == name).cloned() else {
+            let names = Vec::from_iter(sources.iter().map(|source| source.name.as_str()));
             let hint = match names.as_slice() {
                 [] => "nothing is protected".to_owned(),
                 names => format!("the sources are {}", names.join(", ")),
@@ -180,9 +180,9 @@ impl Holdings {
             return Err(Fault::not_found(format!("there is no source {name}")).hint(hint));
         };
         let mut schedules = api.list_schedules().await?.schedules;
-        let tests_here = |it: &&v1::Schedule| {
-            it.source != name
-                && it
+        let tests_here = |schedule: &&v1::Schedule| {
+            schedule.source != name
+                && schedule
                     .restore_test
                     .as_ref()
                     .is_some_and(|test| test.into_source == name)
@@ -193,20 +193,20 @@ impl Holdings {
             return Err(Fault::precondition(message)
                 .hint(format!("choose another source for them: {command} SOURCE")));
         }
-        schedules.retain(|it| it.source == name);
+        schedules.retain(|schedule| schedule.source == name);
         let request = v1::ListJobsRequest {
             limit: MOST_JOBS,
             ..v1::ListJobsRequest::default()
         };
         let mut jobs = api.list_jobs(request).await?.jobs;
-        jobs.retain(|it| it.source == name && !it.has_ended());
+        jobs.retain(|job| job.source == name && !job.has_ended());
         let status = api.cluster_status().await?;
         let mut foreign_slots = status.foreign_slots;
-        foreign_slots.retain(|it| it.source == name);
+        foreign_slots.retain(|slot| slot.source == name);
         let mut holds = status.holds;
-        holds.retain(|it| it.source == name);
+        holds.retain(|hold| hold.source == name);
         let mut channels = api.list_channels().await?.channels;
-        channels.retain(|it| it.source == name);
+        channels.retain(|channel| channel.source == name);
         Ok(Self {
             source,
             schedules,
@@ -279,7 +279,7 @@ impl Holdings {
     }
 
     fn describe_removed(&self) -> Vec<String> {
-        let labels = BTreeSet::from_iter(self.schedules.iter().map(|it| &it.label));
+        let labels = BTreeSet::from_iter(self.schedules.iter().map(|schedule| &schedule.label));
         let mut items = vec![format!(
             "the source {}, with the password of its server",
             self.source.name
@@ -300,21 +300,21 @@ impl Holdings {
         items.extend(
             self.channels
                 .iter()
-                .map(|it| format!("the channel {}", it.name)),
+                .map(|channel| format!("the channel {}", channel.name)),
         );
         items
     }
 
     fn describe_left(&self) -> Vec<String> {
         let mut stores =
-            BTreeSet::from_iter(self.source.protection.iter().map(|it| &it.collection));
+            BTreeSet::from_iter(self.source.protection.iter().map(|part| &part.collection));
         if stores.is_empty() {
-            stores.extend(self.schedules.iter().map(|it| &it.into));
+            stores.extend(self.schedules.iter().map(|schedule| &schedule.into));
         }
         stores.extend(
             self.schedules
                 .iter()
-                .filter_map(|it| it.copy.as_ref()?.stores.first()),
+                .filter_map(|schedule| schedule.copy.as_ref()?.stores.first()),
         );
         let backups = |store: &String| {
             format!(
@@ -323,16 +323,28 @@ impl Holdings {
             )
         };
         let mut items = Vec::from_iter(stores.into_iter().map(backups));
-        if self.schedules.iter().any(|it| it.keys.is_some()) {
+        if self
+            .schedules
+            .iter()
+            .any(|schedule| schedule.keys.is_some())
+        {
             items.push("your passphrase or key: nobody can restore them without it".to_owned());
         }
-        if self.channels.iter().any(|it| it.kind == "heartbeat") {
+        if self
+            .channels
+            .iter()
+            .any(|channel| channel.kind == "heartbeat")
+        {
             items.push(
                 "the check at the heartbeat's monitor, which will raise an alarm: pause it there"
                     .to_owned(),
             );
         }
-        for slot in self.foreign_slots.iter().filter_map(|it| it.slot.as_ref()) {
+        for slot in self
+            .foreign_slots
+            .iter()
+            .filter_map(|foreign| foreign.slot.as_ref())
+        {
             items.push(format!(
                 "the slot {} of another cluster, which keeps WAL on the server: if that cluster is lost, run SELECT pg_drop_replication_slot({});",
                 slot.name,

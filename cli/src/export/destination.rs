@@ -89,15 +89,16 @@ impl ExportOutput {
             file: None,
             buffer: Vec::new(),
         };
-        let is_stream =
-            path == "-" || fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir());
+        let is_stream = path == "-"
+            || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
         if is_stream && is_directory {
             return Err(
                 Fault::invalid(format!("several files cannot be written to {path}"))
                     .hint("name a directory, or choose a format of one file"),
             );
         }
-        let is_empty = is_directory && fs::read_dir(path).is_ok_and(|mut it| it.next().is_none());
+        let is_empty =
+            is_directory && fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
         if !is_stream && !is_empty && own.path.symlink_metadata().is_ok() {
             return Err(Fault::precondition(format!("{path} already exists"))
                 .hint("remove it, or choose another name"));
@@ -130,10 +131,11 @@ impl ExportOutput {
     /// Begins the next file of a directory.
     pub(crate) async fn begin_file(&mut self, name: &str) -> Result<(), Fault> {
         self.flush().await?;
-        let partial = self
-            .partial
-            .as_ref()
-            .filter(|_| Path::new(name).file_name().is_some_and(|it| it == name));
+        let partial = self.partial.as_ref().filter(|_| {
+            Path::new(name)
+                .file_name()
+                .is_some_and(|file_name| file_name == name)
+        });
         let partial = partial
             .ok_or_else(|| Fault::internal(format!("an export cannot have a file {name:?}")))?;
         self.file =
@@ -178,7 +180,7 @@ impl ExportOutput {
         let path = self.path.clone();
         let finished = self
             .env
-            .blocking(move || partial.map_or(Ok(()), |it| it.finish(&path)));
+            .blocking(move || partial.map_or(Ok(()), |partial| partial.finish(&path)));
         finished.await.map_err(|error| self.explain(&error))
     }
 

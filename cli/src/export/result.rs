@@ -88,7 +88,11 @@ impl SpooledResult {
         output: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let columns = self.columns.clone();
-        let heading = Row::from_iter(columns.iter().map(|it| Some(it.name.clone().into_bytes())));
+        let heading = Row::from_iter(
+            columns
+                .iter()
+                .map(|column| Some(column.name.clone().into_bytes())),
+        );
         match style {
             ResultStyle::Table => {
                 let mut widths = vec![0; columns.len()];
@@ -99,7 +103,7 @@ impl SpooledResult {
                             .clamp(*width, MAX_ALIGNED_WIDTH);
                     }
                 }
-                let rule = Row::from_iter(widths.iter().map(|it| Some(vec![b'-'; *it])));
+                let rule = Row::from_iter(widths.iter().map(|width| Some(vec![b'-'; *width])));
                 let mut rows = [Ok(heading), Ok(rule)].into_iter().chain(self.read_rows()?);
                 rows.try_for_each(|row| output(table_line(&columns, &widths, &row?).as_bytes()))
             }
@@ -123,7 +127,7 @@ impl SpooledResult {
     fn read_rows(&mut self) -> io::Result<impl Iterator<Item = io::Result<Row>>> {
         self.spool.rewind()?;
         let lines = BufReader::new(self.spool.get_ref()).split(b'\n');
-        Ok(lines.map(|line| Ok(line?.split(|it| *it == b'\t').map(unescape).collect())))
+        Ok(lines.map(|line| Ok(line?.split(|byte| *byte == b'\t').map(unescape).collect())))
     }
 }
 
@@ -151,8 +155,8 @@ fn unescape(field: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn show(cell: Option<&[u8]>) -> String {
-    cell.map_or("NULL".to_owned(), |it| {
-        printable(&String::from_utf8_lossy(it))
+    cell.map_or("NULL".to_owned(), |bytes| {
+        printable(&String::from_utf8_lossy(bytes))
     })
 }
 
@@ -175,7 +179,7 @@ fn table_line(columns: &[QueryColumn], widths: &[usize], row: &Row) -> String {
 
 /// Whether a value is a number, and not one such as `NaN`.
 fn is_finite(column: &QueryColumn, value: &[u8]) -> bool {
-    column.is_number && value.iter().all(|it| b"0123456789+-.e".contains(it))
+    column.is_number && value.iter().all(|byte| b"0123456789+-.e".contains(byte))
 }
 
 fn csv_line(columns: &[QueryColumn], row: &Row, is_safe: bool) -> Vec<u8> {
@@ -185,8 +189,9 @@ fn csv_line(columns: &[QueryColumn], row: &Row, is_safe: bool) -> Vec<u8> {
         let Some(value) = cell else { continue };
         // A spreadsheet may also split at a semicolon or a tab.
         let is_guarded = is_safe && !is_finite(column, value);
-        let is_special =
-            value.is_empty() || value == b"\\." || value.iter().any(|it| b",\"\r\n".contains(it));
+        let is_special = value.is_empty()
+            || value == b"\\."
+            || value.iter().any(|byte| b",\"\r\n".contains(byte));
         if !is_guarded && !is_special {
             line.extend(value);
             continue;

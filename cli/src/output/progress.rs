@@ -83,7 +83,7 @@ impl ProgressDisplay {
         let mut lines = Vec::from_iter(opened.map(str::to_owned));
         lines.extend(job.problems.iter().filter(|_| is_kept).cloned());
         lines.extend(job.followed.iter().flat_map(large_change_lines));
-        for line in lines.iter().filter(|it| !self.news.contains(it)) {
+        for line in lines.iter().filter(|line| !self.news.contains(line)) {
             self.bar.suspend(|| self.output.note(line));
         }
         self.news = lines;
@@ -98,7 +98,11 @@ impl ProgressDisplay {
 /// Returns what must change for a new line. Steps do not count, because a large restore has thousands.
 /// An outage counts once, even though its error text may vary.
 fn situation(job: &Job) -> String {
-    if let Some(status) = job.standby.as_ref().and_then(|it| it.status.as_ref()) {
+    if let Some(status) = job
+        .standby
+        .as_ref()
+        .and_then(|standby| standby.status.as_ref())
+    {
         return format!("{} {}", status.hindrance, status.blocker);
     }
     match job.waits.first() {
@@ -198,7 +202,11 @@ fn step(job: &Job) -> Option<&TaskStep> {
 }
 
 fn moving_text(job: &Job) -> String {
-    if job.standby.as_ref().is_some_and(|it| it.status.is_some()) {
+    if job
+        .standby
+        .as_ref()
+        .is_some_and(|standby| standby.status.is_some())
+    {
         return state_text(job);
     }
     let mut text = format!(

@@ -40,7 +40,7 @@ impl OwnCluster {
 
     /// Logs the command line in, unless it has a profile or no place for one.
     pub(super) async fn log_in(&self, own: &Context) -> Result<(), Fault> {
-        let Some(path) = Profile::path().filter(|it| !Path::new(it).exists()) else {
+        let Some(path) = Profile::path().filter(|path| !Path::new(path).exists()) else {
             return Ok(());
         };
         let directory = Path::new(&path).parent().unwrap_or(Path::new("."));
@@ -72,7 +72,9 @@ impl OwnCluster {
         let path = Profile::path()?;
         let profile = Profile::read(&path).ok()??;
         let is_own = profile.coordinators == [self.listen.clone()]
-            && profile.directory.is_none_or(|it| it == self.directory);
+            && profile
+                .directory
+                .is_none_or(|directory| directory == self.directory);
         is_own.then_some(path)
     }
 }

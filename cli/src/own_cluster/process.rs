@@ -40,11 +40,12 @@ impl OwnCluster {
         loop {
             if own.is_listening(&self.listen).await {
                 let workers = api.cluster_status().await?.workers;
-                if workers.iter().any(|it| it.connected) {
+                if workers.iter().any(|worker| worker.connected) {
                     return Ok(());
                 }
             }
-            let has_ended = (child.as_mut()).is_some_and(|it| !matches!(it.try_wait(), Ok(None)));
+            let has_ended =
+                (child.as_mut()).is_some_and(|child| !matches!(child.try_wait(), Ok(None)));
             if has_ended || own.env.clock.monotonic() > deadline {
                 return Err(self.explain_failed_start(service.as_ref()));
             }
@@ -54,7 +55,7 @@ impl OwnCluster {
 
     fn explain_failed_start(&self, service: Option<&Service>) -> Fault {
         let log = fs::read_to_string(self.path(LOG)).unwrap_or_default();
-        let error = log.lines().rfind(|it| it.starts_with("error: "));
+        let error = log.lines().rfind(|line| line.starts_with("error: "));
         let reason = error
             .filter(|_| service.is_none())
             .unwrap_or("it does not answer");

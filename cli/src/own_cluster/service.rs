@@ -26,10 +26,11 @@ impl Service {
 
     /// Returns a cluster's service, if it is installed.
     pub(super) fn find(cluster: &OwnCluster) -> Option<Self> {
-        let own = Self::named(name_service(cluster)).filter(|it| it.file.exists());
+        let own = Self::named(name_service(cluster)).filter(|service| service.file.exists());
         // Release 0.3.0 had users link the unit in the cluster's directory.
-        let is_linked = |it: &Self| {
-            fs::read_link(&it.file).is_ok_and(|target| target == Path::new(&cluster.path(SERVICE)))
+        let is_linked = |service: &Self| {
+            fs::read_link(&service.file)
+                .is_ok_and(|target| target == Path::new(&cluster.path(SERVICE)))
         };
         own.or_else(|| Self::named(SERVICE.to_owned()).filter(is_linked))
     }

@@ -117,7 +117,10 @@ impl Variables {
         missing.0.retain(|name, _| {
             let mut prefixes = PROVIDERS.iter().flat_map(|(_, prefixes)| *prefixes);
             match prefixes.find(|prefix| name.starts_with(**prefix)) {
-                Some(prefix) => !present.0.keys().any(|it| it.starts_with(prefix)),
+                Some(prefix) => !present
+                    .0
+                    .keys()
+                    .any(|variable| variable.starts_with(prefix)),
                 None => !present.0.contains_key("PATH") && !present.0.contains_key(name),
             }
         });

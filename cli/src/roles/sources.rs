@@ -33,7 +33,7 @@ impl Sources {
         let postgres = PostgresFactory::new(env.clone(), key.tag(), directory, tools);
         Self {
             mvcc: MvccFactory::new(members),
-            postgres: postgres.with_small_relations(small.and_then(|it| it.parse().ok())),
+            postgres: postgres.with_small_relations(small.and_then(|text| text.parse().ok())),
             key,
         }
     }
@@ -91,7 +91,10 @@ impl SourceFactory for Sources {
     ) -> Result<Arc<dyn ChangeHistory>, Fault> {
         match kind {
             SourceKind::Postgres => {
-                let password = member.map(|it| self.password(it)).transpose()?.flatten();
+                let password = member
+                    .map(|member| self.password(member))
+                    .transpose()?
+                    .flatten();
                 Ok(Arc::new(self.postgres.history(member, password)?))
             }
             SourceKind::Mvcc => self.mvcc.history(kind, member),

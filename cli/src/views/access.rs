@@ -90,7 +90,7 @@ pub(crate) fn audit_text(entries: &[v1::AuditEntry]) -> String {
         let texts = [&entry.detail, &entry.error].into_iter();
         let texts: Vec<&str> = texts
             .map(String::as_str)
-            .filter(|it| !it.is_empty())
+            .filter(|text| !text.is_empty())
             .collect();
         table.row([
             entry.time.clone(),

@@ -40,8 +40,8 @@ fn head_of(transaction: &v1::Transaction, has_members: bool) -> [String; 3] {
 }
 
 fn has_members<'a>(mut transactions: impl Iterator<Item = &'a v1::Transaction>) -> bool {
-    let first = transactions.next().map(|it| &it.member);
-    transactions.any(|it| Some(&it.member) != first)
+    let first = transactions.next().map(|transaction| &transaction.member);
+    transactions.any(|transaction| Some(&transaction.member) != first)
 }
 
 pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
@@ -69,8 +69,8 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
     ]);
     for transaction in transactions {
         let since = Some(&transaction.since)
-            .filter(|it| !it.is_empty())
-            .map(|it| format!("since {}", show_time(it)));
+            .filter(|since| !since.is_empty())
+            .map(|since| format!("since {}", show_time(since)));
         let other = |what: &str| {
             [what, since.as_deref().unwrap_or_default()]
                 .join(" ")
@@ -78,30 +78,33 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
                 .to_owned()
         };
         let mut tables = Vec::from_iter(&transaction.tables);
-        tables.sort_by_key(|it| {
-            std::cmp::Reverse((it.truncated, it.inserted + it.updated + it.deleted))
+        tables.sort_by_key(|table| {
+            std::cmp::Reverse((
+                table.truncated,
+                table.inserted + table.updated + table.deleted,
+            ))
         });
-        let rows = tables.into_iter().map(|it| {
-            let what = match (it.truncated, transaction.id.is_empty()) {
+        let rows = tables.into_iter().map(|table| {
+            let what = match (table.truncated, transaction.id.is_empty()) {
                 (true, _) => "truncated",
                 (false, true) => "net change",
                 (false, false) => "",
             };
             [
-                it.table.clone(),
-                nonzero(it.inserted),
-                nonzero(it.updated),
-                nonzero(it.deleted),
+                table.table.clone(),
+                nonzero(table.inserted),
+                nonzero(table.updated),
+                nonzero(table.deleted),
                 other(what),
             ]
         });
-        let objects = transaction.schema_changes.iter().map(|it| {
+        let objects = transaction.schema_changes.iter().map(|change| {
             [
-                it.object.clone(),
+                change.object.clone(),
                 String::new(),
                 String::new(),
                 String::new(),
-                other(&describe_object_change(it)),
+                other(&describe_object_change(change)),
             ]
         });
         // A migration's few definitions must not be cut off behind its rows.
@@ -137,11 +140,11 @@ pub(crate) fn versions_text(versions: &[v1::RowVersion]) -> String {
         return "no transaction changed that row in the period; the default is the last day"
             .to_owned();
     }
-    let has_members = has_members(versions.iter().flat_map(|it| &it.transaction));
+    let has_members = has_members(versions.iter().flat_map(|version| &version.transaction));
     let mut table = Table::new(&["time", "transaction", "database", "change", "column"]);
     for (transaction, change) in versions
         .iter()
-        .filter_map(|it| it.transaction.as_ref().zip(it.change.as_ref()))
+        .filter_map(|version| version.transaction.as_ref().zip(version.change.as_ref()))
     {
         let mut head = Vec::from_iter(
             head_of(transaction, has_members)
@@ -173,7 +176,7 @@ fn describe_sample(sample: &v1::RowChange) -> String {
             .columns
             .iter()
             .take(MAX_SAMPLE_COLUMNS)
-            .map(|it| cut(describe_column(&sample.kind, it))),
+            .map(|column| cut(describe_column(&sample.kind, column))),
     );
     if sample.columns.len() > MAX_SAMPLE_COLUMNS {
         columns.push("…".to_owned());
@@ -184,10 +187,10 @@ fn describe_sample(sample: &v1::RowChange) -> String {
 pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     let database = printable(&plan.database);
     let mut parts = vec![match &plan.transaction {
-        Some(it) => format!(
+        Some(transaction) => format!(
             "undo of transaction {} of {}, in database {database}",
-            it.id,
-            show_time(&it.time)
+            transaction.id,
+            show_time(&transaction.time)
         ),
         None if plan.chosen_count > 0 => {
             format!("undo of {}, in database {database}", describe_chosen(plan))
@@ -236,8 +239,8 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     parts.extend(
         [counts, samples, conflicts]
             .into_iter()
-            .filter(|it| !it.is_empty())
-            .map(|it| it.to_string()),
+            .filter(|table| !table.is_empty())
+            .map(|table| table.to_string()),
     );
     let lock_time = describe_lock_time(plan);
     let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
@@ -252,15 +255,15 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
         plan.notes
             .iter()
             .chain(&lock_time)
-            .map(|it| format!("note: {}", printable(it))),
+            .map(|note| format!("note: {}", printable(note))),
     );
     let problems = plan.problems.iter();
-    let lines = lines.chain(problems.map(|it| format!("PROBLEM: {}", printable(it))));
+    let lines = lines.chain(problems.map(|problem| format!("PROBLEM: {}", printable(problem))));
     let lines = Vec::from_iter(
         lines.chain(
             plan.blockers
                 .iter()
-                .map(|it| format!("BLOCKS: {}", printable(it))),
+                .map(|blocker| format!("BLOCKS: {}", printable(blocker))),
         ),
     );
     parts.extend((!lines.is_empty()).then(|| lines.join("\n")));

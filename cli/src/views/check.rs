@@ -85,13 +85,15 @@ impl DryRunView {
         let findings = self
             .members
             .iter()
-            .flat_map(|it| &it.check)
-            .flat_map(|it| &it.findings);
+            .flat_map(|member| &member.check)
+            .flat_map(|check| &check.findings);
         let lines = findings
-            .filter(|it| it.level != CheckLevel::Fine && !it.object.ends_with(": restore point"))
-            .map(|it| match &it.remedy {
-                Some(remedy) => format!("{}: {} ({remedy})", it.object, it.what),
-                None => format!("{}: {}", it.object, it.what),
+            .filter(|finding| {
+                finding.level != CheckLevel::Fine && !finding.object.ends_with(": restore point")
+            })
+            .map(|finding| match &finding.remedy {
+                Some(remedy) => format!("{}: {} ({remedy})", finding.object, finding.what),
+                None => format!("{}: {}", finding.object, finding.what),
             });
         lines.collect()
     }

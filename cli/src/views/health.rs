@@ -166,7 +166,15 @@ impl ProblemView {
 
     /// Lists the problems, each with its remedy.
     pub(super) fn list(all: &[Self]) -> String {
-        let one = |it: &Self| format!("{}: {}{}\n  {}\n", it.level, it.what, it.since(), it.remedy);
+        let one = |problem: &Self| {
+            format!(
+                "{}: {}{}\n  {}\n",
+                problem.level,
+                problem.what,
+                problem.since(),
+                problem.remedy
+            )
+        };
         all.iter().map(one).collect()
     }
 }
@@ -242,16 +250,18 @@ impl HealthView {
     }
 
     pub(crate) fn text(&self, has_ids: bool, lists_all: bool) -> String {
-        let acknowledged = self
-            .acknowledged
-            .iter()
-            .map(|it| (&it.problem, format!("acknowledged until {}", it.until)));
+        let acknowledged = self.acknowledged.iter().map(|entry| {
+            (
+                &entry.problem,
+                format!("acknowledged until {}", entry.until),
+            )
+        });
         if has_ids {
             let mut table = Table::new(&["id", "level", "problem"]);
             for (problem, level) in self
                 .problems
                 .iter()
-                .map(|it| (it, it.level.clone()))
+                .map(|problem| (problem, problem.level.clone()))
                 .chain(acknowledged)
             {
                 table.row([problem.id.clone(), level, problem.what.clone()]);

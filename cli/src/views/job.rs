@@ -132,7 +132,7 @@ impl JobView {
             .job
             .problems
             .iter()
-            .map(|it| format!("problem: {it}\n"));
+            .map(|problem| format!("problem: {problem}\n"));
         let problems: String = problems.collect();
         if !problems.is_empty() {
             text.push_str(&format!("\n{problems}"));
@@ -186,10 +186,10 @@ impl JobView {
                 .first()
                 .filter(|_| self.job.is_in(JobState::Succeeded))
             {
-                Some(it) => format!(
+                Some(restored) => format!(
                     "{line}\n{}",
                     restored_objects::describe_promoted(
-                        it,
+                        restored,
                         &self.job.data_as_of(),
                         &Zone::of_machine()
                     )

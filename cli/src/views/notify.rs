@@ -42,8 +42,16 @@ pub(crate) fn channels_text(list: &v1::ListChannelsResponse) -> String {
         }
     }
     let mut notifications = Table::new(&["notification", "since", "resolved", "problem"]);
-    for it in &list.notifications {
-        notifications.row([&it.key, &it.since, &it.resolved, &it.summary].map(String::clone));
+    for notification in &list.notifications {
+        notifications.row(
+            [
+                &notification.key,
+                &notification.since,
+                &notification.resolved,
+                &notification.summary,
+            ]
+            .map(String::clone),
+        );
     }
     let notifications = if notifications.is_empty() {
         "no notification is open".to_owned()

@@ -86,7 +86,7 @@ impl ScheduleView {
                 self.0
                     .copy
                     .as_ref()
-                    .map(|it| format!("copy {}", describe_copy(it))),
+                    .map(|copy| format!("copy {}", describe_copy(copy))),
             )
             .collect();
         both.join("; ")
@@ -110,7 +110,11 @@ impl ScheduleView {
         };
         let keys = self.0.keys.as_ref();
         let keys = keys.map(keys_text).unwrap_or_default();
-        let options = self.0.options.as_ref().and_then(|it| it.read().ok());
+        let options = self
+            .0
+            .options
+            .as_ref()
+            .and_then(|options| options.read().ok());
         let test = self.0.restore_test.clone().unwrap_or_default();
         let error = test.last.as_ref().and_then(|last| last.error.as_ref());
         let error = error.map(|error| error.message.clone());
@@ -137,13 +141,15 @@ impl ScheduleView {
             ),
             (
                 "copied to",
-                copy.map(|it| it.stores.join(", ")).unwrap_or_default(),
+                copy.map(|copy| copy.stores.join(", ")).unwrap_or_default(),
             ),
             ("copy", copy.map(describe_copy).unwrap_or_default()),
             (
                 "copy's retention",
-                copy.map(|it| describe_retention(&it.keep, it.keep_fulls, it.keep_calendar))
-                    .unwrap_or_default(),
+                copy.map(|copy| {
+                    describe_retention(&copy.keep, copy.keep_fulls, copy.keep_calendar)
+                })
+                .unwrap_or_default(),
             ),
             ("options", options.unwrap_or_default().given().join(", ")),
             ("encrypted with", keys),
@@ -241,7 +247,10 @@ pub(crate) struct ControlledScheduleView {
 
 impl ControlledScheduleView {
     pub(crate) fn new(id: u64, verb: &str, answer: v1::ControlScheduleResponse) -> Self {
-        let next = answer.schedule.as_ref().map(|it| it.next_run.clone());
+        let next = answer
+            .schedule
+            .as_ref()
+            .map(|schedule| schedule.next_run.clone());
         let next = next.filter(|next| !next.is_empty());
         let next = next.map_or(String::new(), |next| format!("; it runs next at {next}"));
         let said = match (verb, answer.no_op) {

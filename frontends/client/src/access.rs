@@ -31,7 +31,7 @@ pub async fn read_audit_log(
     let mut all = v1::ListAuditResponse::default();
     while (all.entries.len() as u64) < most {
         let missing = most - all.entries.len() as u64;
-        filter.limit = u32::try_from(missing).map_or(AUDIT_PAGE, |it| it.min(AUDIT_PAGE));
+        filter.limit = u32::try_from(missing).map_or(AUDIT_PAGE, |missing| missing.min(AUDIT_PAGE));
         let page = api.list_audit(filter.clone()).await?;
         all.entries.extend(page.entries);
         (all.next, filter.before) = (page.next, page.next);

@@ -39,7 +39,7 @@ impl Cron {
         let zoned = text
             .strip_prefix(Cadence::ZONE_PREFIX)
             .or(text.strip_prefix("TZ="));
-        match zoned.map(|it| it.split_once(char::is_whitespace).unwrap_or((it, ""))) {
+        match zoned.map(|rest| rest.split_once(char::is_whitespace).unwrap_or((rest, ""))) {
             Some((zone, fields)) => {
                 Self::read_fields(fields.trim())?.in_zone(zone.trim_matches(['"', '\'']))
             }
@@ -135,17 +135,17 @@ impl Cron {
         let offset_at = |time| i64::from(zone.offset_at(time)) * 1_000_000;
         let mut offset = offset_at(time);
         if self.fields().get(1) != Some(&"*") {
-            let shown = std::iter::successors(self.next_shown(moved(time, offset)?), |it| {
-                self.next_shown(*it)
+            let shown = std::iter::successors(self.next_shown(moved(time, offset)?), |shown| {
+                self.next_shown(*shown)
             });
             return shown
-                .map_while(|it| zone.first_showing(it))
-                .find(|it| *it > time);
+                .map_while(|shown| zone.first_showing(shown))
+                .find(|instant| *instant > time);
         }
         let mut change = zone.next_change(time);
         loop {
             let next = moved(self.next_shown(moved(time, offset)?)?, -offset)?;
-            let Some(first) = change.filter(|it| *it <= next) else {
+            let Some(first) = change.filter(|change| *change <= next) else {
                 return Some(next);
             };
             (time, offset, change) = (
@@ -315,7 +315,7 @@ mod tests {
         let runs = |cadence: &str, since: &str, count| {
             let cron = Cron::read(&format!("CRON_TZ=Europe/Berlin {cadence}")).expect("a cadence");
             let runs = cron.occurrences(since.parse().expect("a time")).take(count);
-            Vec::from_iter(runs.map(|it| it.format("%d %H:%M"))).join(", ")
+            Vec::from_iter(runs.map(|run| run.format("%d %H:%M"))).join(", ")
         };
         let spring = "2027-03-27T23:10:00Z";
         let autumn = "2027-10-30T23:10:00Z";

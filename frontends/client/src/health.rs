@@ -205,7 +205,7 @@ impl Health {
                 for compared in part
                     .comparisons
                     .iter()
-                    .filter(|it| !it.differed_at.is_empty())
+                    .filter(|comparison| !comparison.differed_at.is_empty())
                 {
                     found.add(
                         Level::Warning,
@@ -217,7 +217,10 @@ impl Health {
                 }
                 if part.incomplete_job != 0 {
                     // The problem may be a difference, which that backup has mended.
-                    let has_differed = part.comparisons.iter().any(|it| !it.differed_at.is_empty());
+                    let has_differed = part
+                        .comparisons
+                        .iter()
+                        .any(|comparison| !comparison.differed_at.is_empty());
                     let state = if has_differed {
                         "has problems"
                     } else {
@@ -486,7 +489,8 @@ fn has_all(one: &v1::Protection, other: &v1::Protection) -> bool {
     let other = names(other);
     let is_there = |name: &String| {
         let database = name.split('.').next().unwrap_or_default();
-        one.iter().any(|it| it == name || it == database)
+        one.iter()
+            .any(|covered| covered == name || covered == database)
     };
     one.is_empty() || !other.is_empty() && other.iter().all(is_there)
 }

@@ -45,12 +45,14 @@ pub fn describe_copy(copy: &v1::ScheduleCopy) -> String {
 
 /// Fails if a coordinator would ignore those fields of a request, and so remove too much.
 pub(crate) async fn check_calendar_and_copies(api: &dyn ControlApi) -> Result<(), Fault> {
-    let is_older = |it: &&v1::Coordinator| it.version.is_empty() || it.version.starts_with("0.2.");
+    let is_older = |coordinator: &&v1::Coordinator| {
+        coordinator.version.is_empty() || coordinator.version.starts_with("0.2.")
+    };
     let status = api.cluster_status().await?;
     match status
         .coordinators
         .iter()
-        .filter(|it| it.silent_since.is_empty())
+        .filter(|coordinator| coordinator.silent_since.is_empty())
         .find(is_older)
     {
         None => Ok(()),

@@ -10,10 +10,13 @@ use holdfast_types::{Fault, ScheduledLayer};
 /// not a pair have the label.
 pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Schedule>, Fault> {
     let id = name.parse::<u64>().ok();
-    if let Some(found) = all.iter().find(|it| Some(it.id) == id) {
+    if let Some(found) = all.iter().find(|schedule| Some(schedule.id) == id) {
         return Ok(vec![found.clone()]);
     }
-    let found: Vec<v1::Schedule> = all.into_iter().filter(|it| it.label == name).collect();
+    let found: Vec<v1::Schedule> = all
+        .into_iter()
+        .filter(|schedule| schedule.label == name)
+        .collect();
     let name = name.escape_debug();
     match found.as_slice() {
         [] => Err(Fault::not_found(format!("there is no schedule {name}"))
@@ -21,7 +24,10 @@ pub fn find_schedules(all: Vec<v1::Schedule>, name: &str) -> Result<Vec<v1::Sche
         [_] => Ok(found),
         [one, other] if one.partner == other.id => Ok(found),
         several => {
-            let ids: Vec<String> = several.iter().map(|it| it.id.to_string()).collect();
+            let ids: Vec<String> = several
+                .iter()
+                .map(|schedule| schedule.id.to_string())
+                .collect();
             Err(Fault::invalid(format!(
                 "{} schedules are labelled {name}: {}",
                 ids.len(),
@@ -80,7 +86,7 @@ mod tests {
     fn schedules_go_by_id_and_by_label() {
         let ids = |name: &str| {
             let found = find_schedules(all(), name)?;
-            Ok::<_, Fault>(found.iter().map(|it| it.id).collect::<Vec<_>>())
+            Ok::<_, Fault>(found.iter().map(|schedule| schedule.id).collect::<Vec<_>>())
         };
         assert_eq!(ids("6"), Ok(vec![6]));
         assert_eq!(ids("7"), Ok(vec![7]), "an id comes before a label");
@@ -93,10 +99,10 @@ mod tests {
     #[test]
     fn of_a_pair_the_incrementals_run_unless_they_cannot() {
         let mut pair = find_schedules(all(), "nightly").expect("a pair");
-        assert_eq!(schedule_to_run(&pair).map(|it| it.id), Some(7));
+        assert_eq!(schedule_to_run(&pair).map(|schedule| schedule.id), Some(7));
         pair[0].status = "PAUSED".to_owned();
-        assert_eq!(schedule_to_run(&pair).map(|it| it.id), Some(6));
+        assert_eq!(schedule_to_run(&pair).map(|schedule| schedule.id), Some(6));
         pair[1].status = "PAUSED".to_owned();
-        assert_eq!(schedule_to_run(&pair).map(|it| it.id), Some(7));
+        assert_eq!(schedule_to_run(&pair).map(|schedule| schedule.id), Some(7));
     }
 }

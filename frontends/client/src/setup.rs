@@ -74,7 +74,7 @@ impl Review {
     /// Says what the registered role may restore and undo.
     #[must_use]
     pub fn describe_rights(&self) -> &'static str {
-        if self.advice.iter().any(|it| it.need == Need::Restore) {
+        if self.advice.iter().any(|lack| lack.need == Need::Restore) {
             "the role can back up, but not restore or undo everything: see the advice"
         } else {
             "the role can also restore and undo on this server"
@@ -171,7 +171,7 @@ impl Protection {
             .restore_test
             .as_ref()
             .map_or("none".to_owned(), |cadence| {
-                let words = Cron::read(cadence).map_or(cadence.clone(), |it| it.in_words());
+                let words = Cron::read(cadence).map_or(cadence.clone(), |cron| cron.in_words());
                 let extent = if self.choose_sample().is_some() {
                     "; of a large database, only a rotating sample"
                 } else {
@@ -228,20 +228,23 @@ impl Protection {
             let mut check = read_check(&member)?;
             review.servers.push(check.server);
             review.costs.extend(check.costs);
-            check.sizes.retain(|it| self.covers(&it.database));
+            check.sizes.retain(|size| self.covers(&size.database));
             bills.push(ServerBill {
                 cadence: options.recovery_point.map(FollowCadence::of),
                 databases: u32::try_from(check.sizes.len()).unwrap_or(u32::MAX),
-                size: ByteCount(check.sizes.iter().map(|it| it.bytes).sum()),
+                size: ByteCount(check.sizes.iter().map(|size| size.bytes).sum()),
             });
             review.databases.extend(check.sizes);
             for lack in check
                 .lacks
                 .into_iter()
-                .filter(|it| it.database.as_ref().is_none_or(|name| self.covers(name)))
+                .filter(|lack| lack.database.as_ref().is_none_or(|name| self.covers(name)))
             {
                 let is_known = lack.remedy.is_some()
-                    && review.missing.iter().any(|it| it.remedy == lack.remedy);
+                    && review
+                        .missing
+                        .iter()
+                        .any(|listed| listed.remedy == lack.remedy);
                 match lack.need {
                     Need::FollowedTable => review.weak_tables.push(lack),
                     Need::Log if self.recovery_point.is_none() => {}
@@ -277,7 +280,7 @@ impl Protection {
     }
 
     fn covers(&self, database: &str) -> bool {
-        self.databases.is_empty() || self.databases.iter().any(|it| it == database)
+        self.databases.is_empty() || self.databases.iter().any(|name| name == database)
     }
 
     fn tests_itself(&self) -> bool {
@@ -344,8 +347,12 @@ pub async fn keep_store(api: &dyn ControlApi, source: &str, uri: &str) -> Result
             Err(fault) if fault.code == ErrorCode::NotFound => None,
             other => other?.connections.pop(),
         };
-        if known.as_ref().is_some_and(|it| {
-            it.uri.split('?').next().map(|it| it.trim_end_matches('/'))
+        if known.as_ref().is_some_and(|connection| {
+            connection
+                .uri
+                .split('?')
+                .next()
+                .map(|place| place.trim_end_matches('/'))
                 != Some(place.trim_end_matches('/'))
         }) {
             let message = format!("connection {source} already leads to another store");
@@ -378,7 +385,7 @@ pub fn make_passphrase(entropy: &dyn holdfast_env::Entropy) -> String {
     let letter = |byte: &u8| {
         LETTERS
             .get(usize::from(byte % 32))
-            .map(|it| char::from(*it))
+            .map(|letter| char::from(*letter))
     };
     Vec::from_iter(
         random

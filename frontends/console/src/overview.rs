@@ -85,7 +85,9 @@ async fn render_histories(
     sources: &[SourceStatus],
     jobs: &[v1::Job],
 ) -> Markup {
-    let backed_up = sources.iter().filter(|it| it.protected_until.is_some());
+    let backed_up = sources
+        .iter()
+        .filter(|source| source.protected_until.is_some());
     let cards = backed_up.take(MAX_HISTORIES).map(|status| async move {
         let source = source::find(&health.sources, &status.name).ok()?;
         let history = SourcePast::load(cx, health, source, jobs).await.ok()??;

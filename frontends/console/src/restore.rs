@@ -56,7 +56,9 @@ async fn choose_source(cx: Context) -> Reply {
     let sources = cx.api.list_sources().await?.sources;
     let query = ["from", "subdir"].map(|name| (name, cx.param(name)));
     let path = |name: &str| ui::href(&format!("/sources/{}", ui::segment(name)), &query);
-    let named = sources.iter().find(|it| it.name == cx.param("source"));
+    let named = sources
+        .iter()
+        .find(|source| source.name == cx.param("source"));
     if let (Some(source), _) | (None, [source]) = (named, sources.as_slice()) {
         return Ok(reply::see_other(&path(&source.name)));
     }

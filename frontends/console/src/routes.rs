@@ -90,7 +90,8 @@ impl Console {
         }
         let result = timeout(PAGE_TIMEOUT, self.route(request, &browser)).await;
         let result = result.unwrap_or_else(|_| Err(timed_out(&browser)));
-        let mut response = result.unwrap_or_else(|it| bare_error(reply::status_of(&it), &it));
+        let mut response =
+            result.unwrap_or_else(|fault| bare_error(reply::status_of(&fault), &fault));
         browser.remember(&mut response);
         response
     }

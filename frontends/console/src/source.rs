@@ -108,7 +108,7 @@ fn shows_changes(cx: &Context, source: &v1::Source, health: &Health) -> bool {
     let has_history = health
         .schedules
         .iter()
-        .any(|it| it.source == source.name && it.revision_history);
+        .any(|schedule| schedule.source == source.name && schedule.revision_history);
     (has_log || has_history)
         && source.kind.parse().is_ok_and(SourceKind::is_logged)
         && (cx.may(Role::Restorer, &source.name) || cx.may(Role::Operator, &source.name))
@@ -133,7 +133,7 @@ fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
     let own: Vec<v1::Schedule> = own.cloned().collect();
     let query = [("source", name)];
     let is_logged = find(&health.sources, name)
-        .is_ok_and(|it| it.kind.parse().is_ok_and(SourceKind::is_logged));
+        .is_ok_and(|source| source.kind.parse().is_ok_and(SourceKind::is_logged));
     html! {
         a.button href=(ui::href("/jobs", &query)) { "Jobs" }
         @if !own.is_empty() {
@@ -143,7 +143,7 @@ fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
             a.button href=(ui::href("/schedules/new", &query)) { "New schedule" }
         }
         // With several pairs, the reader must choose one.
-        @if own.iter().all(|it| it.id == own[0].id || it.partner == own[0].id) {
+        @if own.iter().all(|schedule| schedule.id == own[0].id || schedule.partner == own[0].id) {
             @if let Some(schedule) = schedule_to_run(&own) { (run_action(cx, schedule)) }
         }
     }

@@ -90,7 +90,10 @@ pub(super) async fn watch(
         return Err(Fault::precondition(message)
             .hint("see what the server lacks with `holdfast source check`"));
     };
-    let promise = job.followed.first().map(|it| it.recovery_point_seconds);
+    let promise = job
+        .followed
+        .first()
+        .map(|database| database.recovery_point_seconds);
     context.output.note(format!(
         "following the log: each commit is stored within {} s; Ctrl-C stops",
         promise.unwrap_or_default()
@@ -102,7 +105,7 @@ pub(super) async fn watch(
     };
     if let Some(ended) = ended {
         let fault = ended.error.map(wire_to_fault);
-        if let Some(fault) = fault.filter(|it| it.code == ErrorCode::ChainRule) {
+        if let Some(fault) = fault.filter(|fault| fault.code == ErrorCode::ChainRule) {
             return Ok(FollowEnd::ChainGone(fault));
         }
         let message = "the chain has ended, because the server no longer keeps its log";
@@ -126,11 +129,11 @@ async fn report_problems(context: &Context, cluster: &LocalCluster) -> Infallibl
         {
             let mut ended = listed.jobs;
             ended.retain(|job| job.kind() == Some(JobKind::Backup) && job.has_ended());
-            let is_new = |job: &&v1::Job| known.as_ref().is_some_and(|it| !it.contains(&job.id));
+            let is_new = |job: &&v1::Job| known.as_ref().is_some_and(|ids| !ids.contains(&job.id));
             for job in ended
                 .iter()
                 .filter(is_new)
-                .filter(|it| !it.problems.is_empty())
+                .filter(|job| !job.problems.is_empty())
             {
                 // A list has only the first problems of each job.
                 let whole = cluster.api().get_job(job.id).await;

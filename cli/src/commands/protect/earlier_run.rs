@@ -23,12 +23,12 @@ pub(super) async fn register(
         .await?
         .sources
         .iter()
-        .find(|it| it.name == *name)
+        .find(|source| source.name == *name)
     {
         let is_same = known
             .members
             .iter()
-            .any(|it| is_same_login(&it.address, &server.address));
+            .any(|member| is_same_login(&member.address, &server.address));
         return is_same.then_some(false).ok_or_else(|| {
                 Fault::precondition(format!("source {name} already is another server or role"))
                     .hint(format!(
@@ -52,7 +52,7 @@ pub(super) async fn find_schedule(
 ) -> Result<Option<v1::Schedule>, Fault> {
     let name = &plan.protection.source;
     let mut schedules = api.list_schedules().await?.schedules;
-    schedules.retain(|it| it.label == *name);
+    schedules.retain(|schedule| schedule.label == *name);
     if schedules.is_empty() {
         return Ok(None);
     }
@@ -65,10 +65,12 @@ pub(super) async fn find_schedule(
                 .await?
                 .connections
                 .into_iter()
-                .map(|it| it.uri),
+                .map(|connection| connection.uri),
         );
     }
-    let is_same = stores.iter().any(|it| place_of(it) == place_of(&plan.into));
+    let is_same = stores
+        .iter()
+        .any(|store| place_of(store) == place_of(&plan.into));
     if is_same
         && known.source == *name
         && known.target.clone().unwrap_or_default().databases == plan.protection.databases
@@ -92,7 +94,7 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         &arguments.prove_into,
         &arguments.recovery_point,
     ];
-    settings.iter().any(|it| it.is_some())
+    settings.iter().any(|setting| setting.is_some())
         || arguments.prove_limit_mib.is_some()
         || ServerLimits::of_arguments(arguments) != ServerLimits::default()
         || arguments.standby.is_some()
@@ -113,7 +115,7 @@ async fn renew_login(
         return Ok(false);
     };
     let sources = api.list_sources().await?.sources;
-    let source = sources.into_iter().find(|it| it.name == *name);
+    let source = sources.into_iter().find(|source| source.name == *name);
     let Some(mut source) = source.filter(|_| !plan.arguments.dry_run) else {
         return Err(fault);
     };
@@ -200,14 +202,14 @@ pub(super) async fn change(
             .protection
             .restore_test
             .as_ref()
-            .map(|it| it.trim_start_matches('@'))
-            != test.map(|it| it.recurrence.trim_start_matches('@'))
+            .map(|cadence| cadence.trim_start_matches('@'))
+            != test.map(|test| test.recurrence.trim_start_matches('@'))
     {
         changes.push(format!("--prove {cadence}"));
         request.restore_test = Some(wanted.restore_test);
     }
     if let Some(source) = &arguments.prove_into
-        && test.map(|it| &it.into_source) != Some(source)
+        && test.map(|test| &test.into_source) != Some(source)
     {
         changes.push(format!("--prove-into {source}"));
         request.restore_test_into = Some(source.clone());
@@ -225,7 +227,9 @@ pub(super) async fn change(
         if read(&wanted.options)?.recovery_point != read(&schedule.options)?.recovery_point {
             changes.push(format!("--recovery-point {time}"));
             let mut options = wanted.options.unwrap_or_default();
-            options.given.retain(|it| it.name == "recovery_point");
+            options
+                .given
+                .retain(|option| option.name == "recovery_point");
             request.options = Some(options);
         }
     }
@@ -294,7 +298,7 @@ pub(crate) async fn run_incremental(
     let Some(schedule) = pair
         .iter()
         .find(is_incremental)
-        .filter(|it| !it.is_paused())
+        .filter(|schedule| !schedule.is_paused())
     else {
         return Ok(());
     };

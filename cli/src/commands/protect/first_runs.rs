@@ -52,7 +52,9 @@ fn judge_source(health: &Health, name: &str, now: Timestamp) -> Option<SourceSta
     let sources = health.by_source(now).sources;
     let mut source = sources.into_iter().find(|source| source.name == name)?;
     let mut alerts = health.alerts(now).into_iter();
-    if alerts.any(|it| it.event == Event::Unprotected && source.problems.contains(&it.problem)) {
+    if alerts
+        .any(|alert| alert.event == Event::Unprotected && source.problems.contains(&alert.problem))
+    {
         source.state = SourceState::AtRisk;
     }
     Some(source)
@@ -114,8 +116,8 @@ pub(super) async fn follow(
             0
         } else if let Some(fault) = test
             .last
-            .filter(|it| Some(it) != old_result.as_ref())
-            .and_then(|it| it.error)
+            .filter(|result| Some(result) != old_result.as_ref())
+            .and_then(|result| result.error)
         {
             return Err(wire_to_fault(fault).context("the restore test failed"));
         } else {
@@ -160,7 +162,7 @@ mod tests {
             });
         }
         let now = now.parse().expect("a time");
-        let judge = |name| judge_source(&health, name, now).map(|it| it.state);
+        let judge = |name| judge_source(&health, name, now).map(|status| status.state);
         assert_eq!(judge("shop"), Some(SourceState::AtRisk));
         assert_eq!(judge("bank"), Some(SourceState::Unscheduled));
     }

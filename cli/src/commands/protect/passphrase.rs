@@ -33,12 +33,12 @@ impl KeyChoice {
         if let Some(file) = keys
             .passphrase_file
             .as_ref()
-            .filter(|it| is_alone && *it != "-" && !Path::new(it).exists())
+            .filter(|file| is_alone && *file != "-" && !Path::new(file).exists())
         {
             return Ok(Self::File(file.clone()));
         }
         let home = std::env::var("HOME").ok();
-        let home = home.filter(|it| can_write_in(Path::new(it)) && Path::new(it).is_dir());
+        let home = home.filter(|home| can_write_in(Path::new(home)) && Path::new(home).is_dir());
         let directory = home
             .as_deref()
             .or(own.map(OwnCluster::directory))
@@ -92,7 +92,7 @@ impl KeyChoice {
             if let Some(directory) = Path::new(path)
                 .parent()
                 .and_then(Path::to_str)
-                .filter(|it| !it.is_empty())
+                .filter(|parent| !parent.is_empty())
             {
                 crate::roles::make_directory(&context.env, directory).await?;
             }

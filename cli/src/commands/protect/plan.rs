@@ -45,7 +45,7 @@ impl<'a> ProtectPlan<'a> {
         };
         let into = CollectionArg::from(into.expose().to_owned()).uri()?;
         let mut server = read_server(context, server, None).await?;
-        let database = server.database.clone().filter(|it| it != MAINTENANCE);
+        let database = server.database.clone().filter(|name| name != MAINTENANCE);
         let dsn = open_server(context, &mut server).await?.dsn;
         let name = arguments
             .name
@@ -58,8 +58,10 @@ impl<'a> ProtectPlan<'a> {
             ..read_protection(arguments, &name)?
         };
         let url = |given: &Option<RawAddress>| {
-            let url = given.as_ref().map(|it| it.expose().trim().to_owned());
-            url.filter(|it| !it.is_empty())
+            let url = given
+                .as_ref()
+                .map(|address| address.expose().trim().to_owned());
+            url.filter(|url| !url.is_empty())
         };
         let alarms = Alarms {
             heartbeat: url(&arguments.heartbeat),
@@ -189,7 +191,7 @@ impl<'a> ProtectPlan<'a> {
                 "they are not encrypted: to take them up, add --no-encryption".to_owned()
             }
             ExistingBackups::OtherContent { source, .. }
-                if source.parse::<SourceName>().is_ok_and(|it| it.is_of_server()) =>
+                if source.parse::<SourceName>().is_ok_and(|name| name.is_of_server()) =>
             {
                 "they were taken without a cluster, and cannot be taken up".to_owned()
             }
@@ -235,7 +237,9 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
         .clone_from(&arguments.prove_into);
     protection.restore_test_limit_mib = arguments.prove_limit_mib;
     protection.request("").options.unwrap_or_default().read()?;
-    if let Some(cadence) = (protection.restore_test.as_ref()).filter(|it| it.contains(' ')) {
+    if let Some(cadence) =
+        (protection.restore_test.as_ref()).filter(|cadence| cadence.contains(' '))
+    {
         Cron::read(cadence)?;
     }
     Ok(protection)
@@ -246,9 +250,9 @@ fn derive_name(text: &str) -> String {
     let first = text
         .split(['.', ':'])
         .next()
-        .filter(|it| it.starts_with(|letter: char| letter.is_ascii_alphabetic()));
-    first
-        .unwrap_or("main")
-        .to_ascii_lowercase()
-        .replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_")
+        .filter(|label| label.starts_with(|letter: char| letter.is_ascii_alphabetic()));
+    first.unwrap_or("main").to_ascii_lowercase().replace(
+        |character: char| !character.is_ascii_alphanumeric() && character != '-',
+        "_",
+    )
 }

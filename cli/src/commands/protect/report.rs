@@ -25,8 +25,9 @@ pub(super) fn report_plan(
     cluster: String,
 ) {
     let protection = &plan.protection;
-    let what = (protection.databases.first())
-        .map_or("all databases".to_owned(), |it| format!("database {it}"));
+    let what = (protection.databases.first()).map_or("all databases".to_owned(), |name| {
+        format!("database {name}")
+    });
     let [backups, at_risk, retention, test] = protection.describe();
     let rows = [
         ("source", format!("{}: {what}", protection.source)),
@@ -111,7 +112,8 @@ fn describe_review(review: &Review) -> String {
 /// Writes what is lacking as a comment, and then its remedy. A remedy that is no SQL is a comment too,
 /// so that `psql` can run the whole text.
 fn write_remedy(lack: &Lack) -> String {
-    let place = (lack.database.as_ref()).map_or(String::new(), |it| format!("in database {it}, "));
+    let place =
+        (lack.database.as_ref()).map_or(String::new(), |name| format!("in database {name}, "));
     // A name must not end the comment.
     let what = holdfast_types::printable(&format!("{place}{}", lack.what));
     let remedy = lack.remedy.as_deref().unwrap_or_default();
@@ -136,7 +138,7 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
         hint.extend(
             missing
                 .iter()
-                .any(|it| it.need == need)
+                .any(|lack| lack.need == need)
                 .then(|| format!("; or {option}")),
         );
     }

@@ -51,7 +51,7 @@ impl PlannedStandby {
             database: database.clone(),
             name: given
                 .database
-                .filter(|it| it != MAINTENANCE)
+                .filter(|name| name != MAINTENANCE)
                 .unwrap_or_else(|| database.clone()),
         }))
     }
@@ -74,7 +74,7 @@ impl PlannedStandby {
         let jobs = api.list_jobs(v1::ListJobsRequest::default()).await?.jobs;
         let known = list_standbys(&jobs)
             .into_iter()
-            .find(|(job, it)| job.source == self.source && it.database == self.name);
+            .find(|(job, standby)| job.source == self.source && standby.database == self.name);
         if let Some((job, _)) = known {
             context
                 .output
@@ -95,7 +95,7 @@ impl PlannedStandby {
                         .note(format!("job {id} keeps the standby: {}", self.describe()));
                     job.problems
                         .iter()
-                        .for_each(|it| context.output.warning(it));
+                        .for_each(|problem| context.output.warning(problem));
                     if job.problems.is_empty() {
                         Exit::Ok
                     } else {

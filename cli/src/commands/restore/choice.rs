@@ -187,21 +187,24 @@ impl RestoreInvocation {
             return Ok(newest);
         }
         let older = self.older_chains(api, &newest.subdir).await;
-        let is_whole = |it: &&ScopedChain| matches!(it.what, ChainScope::Everything(_));
+        let is_whole = |chain: &&ScopedChain| matches!(chain.what, ChainScope::Everything(_));
         let whole = older.iter().find(is_whole).filter(|_| self.open.is_none());
         let wants_newest = matches!(
             self.arguments.as_of,
             None | Some(RestoreTime::At(AsOf::Latest))
         );
-        let other = whole.or(older.first()).filter(|it| it.what != newest.what);
-        if let Some(continued) = other.filter(|it| wants_newest && it.end > newest.end) {
+        let other = whole
+            .or(older.first())
+            .filter(|chain| chain.what != newest.what);
+        if let Some(continued) = other.filter(|chain| wants_newest && chain.end > newest.end) {
             self.arguments.subdir.clone_from(&continued.subdir);
             return Ok(continued.clone());
         }
         let Some(whole) = whole else {
             return Ok(newest);
         };
-        let [all, part] = [whole, &newest].map(|it| typed_line::again(&["--subdir", &it.subdir]));
+        let [all, part] =
+            [whole, &newest].map(|chain| typed_line::again(&["--subdir", &chain.subdir]));
         let message = format!(
             "the newest backup in {} has only a part of the server",
             typed_collection(&self.from.0)

@@ -43,11 +43,15 @@ fn find_later_log(
     shown: &v1::ShowBackupResponse,
     databases: &[String],
 ) -> Option<(Timestamp, Timestamp)> {
-    let window = |it: &v1::LogWindow| Some((it.start.parse().ok()?, it.end.parse().ok()?));
+    let window =
+        |window: &v1::LogWindow| Some((window.start.parse().ok()?, window.end.parse().ok()?));
     let newest = shown.log_windows.iter().filter_map(window).max()?.0;
     let windows = shown.log_windows.iter();
     let own = windows.filter(|window| databases.is_empty() || databases.contains(&window.database));
-    let (end, until) = own.filter_map(window).filter(|it| it.0 == newest).min()?;
+    let (end, until) = own
+        .filter_map(window)
+        .filter(|window| window.0 == newest)
+        .min()?;
     let is_last = shown
         .layers
         .last()?

@@ -37,7 +37,7 @@ impl Health {
     ) -> Option<Timestamp> {
         let all = &self.status.acknowledgements;
         let id = (problem.level == Level::Warning && !all.is_empty()).then(|| problem.id())?;
-        time(&all.iter().find(|it| it.warning == id)?.until).filter(|until| *until > now)
+        time(&all.iter().find(|entry| entry.warning == id)?.until).filter(|until| *until > now)
     }
 }
 

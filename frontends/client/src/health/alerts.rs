@@ -124,7 +124,7 @@ impl Health {
                         .standings
                         .iter()
                         .any(|standing| standing.member == member)
-                        && !hold.missing_on.iter().any(|it| it == member)
+                        && !hold.missing_on.iter().any(|missing| missing == member)
                 })
         };
         // A new layer clears the gaps until the follower's next report.
@@ -276,51 +276,57 @@ mod tests {
     fn each_event_has_a_stable_key() {
         let cases: [(Change, &str); 12] = [
             (
-                |it| it.schedules[0].losses = vec!["no rows".to_owned()],
+                |health| health.schedules[0].losses = vec!["no rows".to_owned()],
                 "loss/schedule/7",
             ),
             (
-                |it| it.schedules[0].overdue_since = BEFORE.to_owned(),
+                |health| health.schedules[0].overdue_since = BEFORE.to_owned(),
                 "overdue/schedule/7",
             ),
-            (|it| set_state(it, "failed"), "failed/schedule/7"),
+            (|health| set_state(health, "failed"), "failed/schedule/7"),
             (
-                |it| {
-                    set_state(it, "failed");
-                    it.schedules[0].status = "PAUSED".to_owned();
+                |health| {
+                    set_state(health, "failed");
+                    health.schedules[0].status = "PAUSED".to_owned();
                 },
                 "failed/schedule/7",
             ),
-            (|it| set_state(it, "chain_ended"), "chain_ended/schedule/7"),
             (
-                |it| it.status.holds[0].missing_on = vec!["m".to_owned()],
+                |health| set_state(health, "chain_ended"),
+                "chain_ended/schedule/7",
+            ),
+            (
+                |health| health.status.holds[0].missing_on = vec!["m".to_owned()],
                 "chain_ended/hold/5/m",
             ),
             (
-                |it| it.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
+                |health| health.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
                 "log_budget/hold/5/m",
             ),
             (
-                |it| it.sources[0].protection[0].damaged_job = 8,
+                |health| health.sources[0].protection[0].damaged_job = 8,
                 "damaged/source/bank",
             ),
             (
-                |it| {
-                    let test = it.schedules[0].restore_test.get_or_insert_default();
+                |health| {
+                    let test = health.schedules[0].restore_test.get_or_insert_default();
                     test.last = Some(v1::RestoreTestResult::default());
                 },
                 "restore_test_failed/schedule/7",
             ),
             (
-                |it| {
-                    let test = it.schedules[0].restore_test.get_or_insert_default();
+                |health| {
+                    let test = health.schedules[0].restore_test.get_or_insert_default();
                     test.overdue_since = BEFORE.to_owned();
                 },
                 "restore_test_overdue/schedule/7",
             ),
             // These problems are not sent.
-            (|it| set_state(it, ""), ""),
-            (|it| it.schedules[0].status = "PAUSED".to_owned(), ""),
+            (|health| set_state(health, ""), ""),
+            (
+                |health| health.schedules[0].status = "PAUSED".to_owned(),
+                "",
+            ),
         ];
         let now = NOW.parse().expect("a time");
         for (change, key) in cases {
@@ -342,39 +348,51 @@ mod tests {
         let budget = "log_budget/hold/5/m";
         let cases: [(Change, &str, bool); 12] = [
             (
-                |it| it.schedules[0].losses_unknown = true,
+                |health| health.schedules[0].losses_unknown = true,
                 "loss/schedule/7",
                 true,
             ),
             (|_| {}, failed, false),
             (
-                |it| {
-                    it.schedules[0].status = "PAUSED".into();
-                    it.schedules[0].restore_test = Some(v1::RestoreTest::default());
+                |health| {
+                    health.schedules[0].status = "PAUSED".into();
+                    health.schedules[0].restore_test = Some(v1::RestoreTest::default());
                 },
                 "restore_test_overdue/schedule/7",
                 true,
             ),
-            (|it| it.schedules[0].running = vec![9], failed, true),
-            (|it| it.schedules[0].status = "PAUSED".into(), failed, true),
+            (|health| health.schedules[0].running = vec![9], failed, true),
             (
-                |it| it.schedules[0].overdue_since = NOW.into(),
+                |health| health.schedules[0].status = "PAUSED".into(),
                 failed,
                 true,
             ),
             (
-                |it| {
-                    it.schedules[0].running = vec![9];
-                    it.schedules[0].newest_backup = NOW.to_owned();
+                |health| health.schedules[0].overdue_since = NOW.into(),
+                failed,
+                true,
+            ),
+            (
+                |health| {
+                    health.schedules[0].running = vec![9];
+                    health.schedules[0].newest_backup = NOW.to_owned();
                 },
                 failed,
                 false,
             ),
-            (|it| it.schedules.clear(), failed, false),
+            (|health| health.schedules.clear(), failed, false),
             (|_| {}, budget, false),
-            (|it| it.status.holds[0].standings.clear(), budget, true),
-            (|it| it.status.holds.clear(), budget, false),
-            (|it| it.schedules[0].running = vec![9], budget, false),
+            (
+                |health| health.status.holds[0].standings.clear(),
+                budget,
+                true,
+            ),
+            (|health| health.status.holds.clear(), budget, false),
+            (
+                |health| health.schedules[0].running = vec![9],
+                budget,
+                false,
+            ),
         ];
         let since = BEFORE.parse().expect("a time");
         for (number, (change, key, persists)) in cases.into_iter().enumerate() {
@@ -388,8 +406,8 @@ mod tests {
 
     #[test]
     fn a_failing_channel_is_a_problem_but_no_alert() {
-        let health = changed(|it| {
-            it.status.notification_channels = vec![v1::NotificationChannel {
+        let health = changed(|health| {
+            health.status.notification_channels = vec![v1::NotificationChannel {
                 name: "ops".to_owned(),
                 failing_since: BEFORE.to_owned(),
                 last_error: "refused".to_owned(),

@@ -141,7 +141,7 @@ impl Health {
             "the job is paused".to_owned()
         } else if let Some(wait) = job.waits.first() {
             format!("the job waits{}: {}", for_whom(wait), wait.error)
-        } else if let Some(failing) = lagging.iter().find(|it| !it.error.is_empty()) {
+        } else if let Some(failing) = lagging.iter().find(|database| !database.error.is_empty()) {
             failing.error.clone()
         } else if let Some(worker) = workers.find(|worker| !worker.connected) {
             format!("worker {} is not connected", worker.id)
@@ -221,9 +221,12 @@ impl Health {
         for job in jobs.iter().filter(|job| job.finished.is_empty()) {
             check_unreadable(job, found);
             check_gaps(job, found);
-            let excess = |it: &v1::FollowedDatabase| it.lag_seconds - it.recovery_point_seconds;
+            let excess = |database: &v1::FollowedDatabase| {
+                database.lag_seconds - database.recovery_point_seconds
+            };
             let slowest = (job.followed.iter()).max_by(|a, b| excess(a).total_cmp(&excess(b)));
-            let Some(database) = slowest.filter(|it| excess(it) > TOLERANCE_SECONDS) else {
+            let Some(database) = slowest.filter(|database| excess(database) > TOLERANCE_SECONDS)
+            else {
                 continue;
             };
             let level = if excess(database) > CRITICAL_SECONDS {
@@ -232,7 +235,8 @@ impl Health {
                 Level::Warning
             };
             let lagging = job.followed.iter();
-            let lagging = Vec::from_iter(lagging.filter(|it| excess(it) > TOLERANCE_SECONDS));
+            let lagging =
+                Vec::from_iter(lagging.filter(|database| excess(database) > TOLERANCE_SECONDS));
             let what = format!(
                 "the last {:.0} s of {} of source {} are not in the collection, and the recovery point is {} s: {}",
                 database.lag_seconds,

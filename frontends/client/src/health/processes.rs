@@ -91,11 +91,16 @@ impl Health {
     fn check_releases(&self, found: &mut Problems) {
         let mut releases: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         let coordinators = self.status.coordinators.iter();
-        let coordinators = coordinators.map(|it| (&it.version, format!("coordinator {}", it.node)));
+        let coordinators = coordinators.map(|coordinator| {
+            (
+                &coordinator.version,
+                format!("coordinator {}", coordinator.node),
+            )
+        });
         let workers = self.status.workers.iter();
         let workers = workers
             .filter(|worker| worker.missing_since.is_empty())
-            .map(|it| (&it.version, format!("worker {}", it.id)));
+            .map(|worker| (&worker.version, format!("worker {}", worker.id)));
         for (version, name) in coordinators.chain(workers) {
             if !version.is_empty() {
                 releases.entry(version).or_default().push(name);

@@ -132,16 +132,16 @@ impl Health {
     /// Returns `bare` with one source and everything that belongs to it.
     fn narrowed(&self, bare: &Self, source: &v1::Source) -> Self {
         fn only<T: Clone>(all: &[T], is_own: impl Fn(&T) -> bool) -> Vec<T> {
-            all.iter().filter(|it| is_own(it)).cloned().collect()
+            all.iter().filter(|entry| is_own(entry)).cloned().collect()
         }
         let name = &source.name;
         let status = &self.status;
         let mut health = bare.clone();
         health.sources = only(&self.sources, |other| other.name == *name);
-        health.schedules = only(&self.schedules, |it| it.source == *name);
-        health.jobs = (self.jobs.as_deref()).map(|jobs| only(jobs, |it| it.source == *name));
-        health.status.holds = only(&status.holds, |it| it.source == *name);
-        health.status.foreign_slots = only(&status.foreign_slots, |it| it.source == *name);
+        health.schedules = only(&self.schedules, |schedule| schedule.source == *name);
+        health.jobs = (self.jobs.as_deref()).map(|jobs| only(jobs, |job| job.source == *name));
+        health.status.holds = only(&status.holds, |hold| hold.source == *name);
+        health.status.foreign_slots = only(&status.foreign_slots, |slot| slot.source == *name);
         health
     }
 
@@ -295,20 +295,24 @@ mod tests {
         type Damage = fn(&mut Health);
         let cases: [(Damage, SourceState, usize); 7] = [
             (
-                |it| it.schedules[1].overdue_since = BEFORE.into(),
+                |health| health.schedules[1].overdue_since = BEFORE.into(),
                 AtRisk,
                 1,
             ),
-            (|it| it.sources[1].protection[0].damaged_job = 8, AtRisk, 1),
-            (|it| it.sources[1].protection.clear(), NoBackup, 1),
             (
-                |it| it.schedules[1].status = "PAUSED".into(),
+                |health| health.sources[1].protection[0].damaged_job = 8,
+                AtRisk,
+                1,
+            ),
+            (|health| health.sources[1].protection.clear(), NoBackup, 1),
+            (
+                |health| health.schedules[1].status = "PAUSED".into(),
                 NeedsAttention,
                 1,
             ),
             (
-                |it| {
-                    it.status.holds.push(v1::Hold {
+                |health| {
+                    health.status.holds.push(v1::Hold {
                         source: "shop".to_owned(),
                         missing_on: vec!["m".to_owned()],
                         ..v1::Hold::default()
@@ -317,8 +321,12 @@ mod tests {
                 NeedsAttention,
                 1,
             ),
-            (|it| it.schedules.truncate(1), Unscheduled, 0),
-            (|it| it.schedules[1].target = database("a"), Unscheduled, 0),
+            (|health| health.schedules.truncate(1), Unscheduled, 0),
+            (
+                |health| health.schedules[1].target = database("a"),
+                Unscheduled,
+                0,
+            ),
         ];
         for (damage, state, problems) in cases {
             let mut health = healthy();

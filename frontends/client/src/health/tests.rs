@@ -98,59 +98,59 @@ fn every_problem_is_named_with_what_helps() {
     type Damage = fn(&mut Health);
     let cases: [(Damage, Level, &str, &str); 30] = [
         (
-            |it| it.status.starting = true,
+            |health| health.status.starting = true,
             Level::Warning,
             "coordinator 1 is starting",
             "in a moment",
         ),
         (
-            |it| it.status.cluster_id.clear(),
+            |health| health.status.cluster_id.clear(),
             Level::Warning,
             "belongs to no cluster",
             "holdfast init",
         ),
         (
-            |it| it.status.leader = 0,
+            |health| health.status.leader = 0,
             Level::Critical,
             "the cluster has no leader",
             "more than half",
         ),
         (
-            |it| it.status.coordinators[1].silent_since = BEFORE.to_owned(),
+            |health| health.status.coordinators[1].silent_since = BEFORE.to_owned(),
             Level::Warning,
             "coordinator 2 at c2:1 does not answer",
             "if one more is lost, the cluster halts; start it",
         ),
         (
-            |it| it.status.coordinators[1].catching_up = true,
+            |health| health.status.coordinators[1].catching_up = true,
             Level::Warning,
             "coordinator 2 has lost its log",
             "holdfast status",
         ),
         (
-            |it| it.status.coordinators[2].storage_full = true,
+            |health| health.status.coordinators[2].storage_full = true,
             Level::Warning,
             "coordinator 3 cannot lead",
             "free space",
         ),
         (
-            |it| {
-                it.status.coordinators[0].leader = true;
-                it.status.coordinators[0].storage_full = true;
+            |health| {
+                health.status.coordinators[0].leader = true;
+                health.status.coordinators[0].storage_full = true;
             },
             Level::Critical,
             "coordinator 1 accepts no new work",
             "free space",
         ),
         (
-            |it| it.status.coordinators[2].version = "2".to_owned(),
+            |health| health.status.coordinators[2].version = "2".to_owned(),
             Level::Warning,
             "2 on coordinator 3",
             "finish the upgrade",
         ),
         (
-            |it| {
-                it.status.workers.push(v1::Worker {
+            |health| {
+                health.status.workers.push(v1::Worker {
                     id: "gone".to_owned(),
                     missing_since: BEFORE.to_owned(),
                     ..v1::Worker::default()
@@ -161,103 +161,103 @@ fn every_problem_is_named_with_what_helps() {
             "holdfast worker remove gone",
         ),
         (
-            |it| it.status.workers[0].locality = "region=us".to_owned(),
+            |health| health.status.workers[0].locality = "region=us".to_owned(),
             Level::Critical,
             "no worker runs in region=eu for member m of source bank",
             "--locality region=eu",
         ),
         (
-            |it| it.sources[0].protection.clear(),
+            |health| health.sources[0].protection.clear(),
             Level::Warning,
             "source bank has no backup",
             "holdfast schedule add bank",
         ),
         (
-            |it| {
-                it.sources[0].protection.clear();
-                it.schedules[0].next_run = NOW.to_owned();
+            |health| {
+                health.sources[0].protection.clear();
+                health.schedules[0].next_run = NOW.to_owned();
             },
             Level::Warning,
             "source bank has no backup",
             "the first one is due at 2026-12-23T12:00:00Z; to take it now: holdfast schedule run 7",
         ),
         (
-            |it| it.sources[0].protection[0].damaged_job = 8,
+            |health| health.sources[0].protection[0].damaged_job = 8,
             Level::Critical,
             "the newest backup of source bank is damaged",
             "holdfast job show 8",
         ),
         (
-            |it| {
-                it.sources[0].protection[0].incomplete_job = 8;
-                it.schedules[0].last_job = 8;
-                it.schedules[0].state = "job 8 had a problem".to_owned();
+            |health| {
+                health.sources[0].protection[0].incomplete_job = 8;
+                health.schedules[0].last_job = 8;
+                health.schedules[0].state = "job 8 had a problem".to_owned();
             },
             Level::Warning,
             "the newest backup of source bank is incomplete",
             "holdfast job show 8",
         ),
         (
-            |it| it.schedules[0].overdue_since = BEFORE.to_owned(),
+            |health| health.schedules[0].overdue_since = BEFORE.to_owned(),
             Level::Critical,
             "schedule 7 (nightly): backups of source bank are overdue",
             "--schedule 7",
         ),
         (
-            |it| it.schedules[0].status = "PAUSED".to_owned(),
+            |health| health.schedules[0].status = "PAUSED".to_owned(),
             Level::Warning,
             "schedule 7 (nightly) is paused",
             "holdfast schedule resume 7",
         ),
         (
-            |it| {
-                it.schedules[0].status = "PAUSED".to_owned();
-                it.schedules[0].state = "paused: job 8 failed: away".to_owned();
+            |health| {
+                health.schedules[0].status = "PAUSED".to_owned();
+                health.schedules[0].state = "paused: job 8 failed: away".to_owned();
             },
             Level::Warning,
             "schedule 7 (nightly) is paused: job 8 failed: away",
             "holdfast schedule resume 7",
         ),
         (
-            |it| {
-                it.schedules[0].status = "PAUSED".to_owned();
-                it.schedules[0].state = "paused: job 8 failed: away".to_owned();
-                it.schedules[0].on_execution_failure = "pause".to_owned();
+            |health| {
+                health.schedules[0].status = "PAUSED".to_owned();
+                health.schedules[0].state = "paused: job 8 failed: away".to_owned();
+                health.schedules[0].on_execution_failure = "pause".to_owned();
             },
             Level::Critical,
             "schedule 7 (nightly) is paused: job 8 failed: away",
             "holdfast schedule resume 7",
         ),
         (
-            |it| it.schedules[0].state = "job 8 failed: away".to_owned(),
+            |health| health.schedules[0].state = "job 8 failed: away".to_owned(),
             Level::Warning,
             "schedule 7 (nightly): job 8 failed: away",
             "--schedule 7",
         ),
         (
-            |it| {
+            |health| {
                 let state = "chain ended; resume schedule 6 for a full: the log is gone";
-                it.schedules[0].state = state.to_owned();
+                health.schedules[0].state = state.to_owned();
             },
             Level::Warning,
             "schedule 7 (nightly): chain ended; resume schedule 6",
             "--schedule 7",
         ),
         (
-            |it| job(it).state = "paused".to_owned(),
+            |health| job(health).state = "paused".to_owned(),
             Level::Warning,
             "job 9 (BACKUP) is paused",
             "holdfast job resume 9",
         ),
         (
-            |it| job(it).waits[0].since = BEFORE.to_owned(),
+            |health| job(health).waits[0].since = BEFORE.to_owned(),
             Level::Warning,
             "job 9 (BACKUP) waits for member m: away",
             "the job fails at 2026-12-24T10:00:00Z if this continues; holdfast job show 9",
         ),
         (
-            |it| {
-                job(it).waits = vec![v1::JobWait {
+            |health| {
+                job(health).waits = vec![v1::JobWait {
                     since: BEFORE.to_owned(),
                     error: "no answer".to_owned(),
                     ..v1::JobWait::default()
@@ -268,22 +268,22 @@ fn every_problem_is_named_with_what_helps() {
             "holdfast job show 9",
         ),
         (
-            |it| {
-                job(it).state = "revert-failed".to_owned();
-                job(it).finished = BEFORE.to_owned();
+            |health| {
+                job(health).state = "revert-failed".to_owned();
+                job(health).finished = BEFORE.to_owned();
             },
             Level::Warning,
             "could not be rolled back",
             "holdfast job show 9",
         ),
         (
-            |it| it.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
+            |health| health.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
             Level::Warning,
             "hold 5 retains 9.0 GiB of WAL on member m of source bank",
             "back up source bank",
         ),
         (
-            |it| {
+            |health| {
                 let slot = |bytes| v1::ForeignSlot {
                     source: "bank".to_owned(),
                     slot: Some(v1::HoldStanding {
@@ -293,40 +293,40 @@ fn every_problem_is_named_with_what_helps() {
                         ..v1::HoldStanding::default()
                     }),
                 };
-                it.status.foreign_slots = vec![slot(1 << 20), slot(3 << 30)];
+                health.status.foreign_slots = vec![slot(1 << 20), slot(3 << 30)];
             },
             Level::Warning,
             "slot holdfast_t_7_5 on member m of source bank retains 3.0 GiB of WAL",
             "holdfast source check bank",
         ),
         (
-            |it| {
-                it.status.holds[0].left_on = "m=old:1".to_owned();
-                it.status.holds[0].age_seconds = 1e6;
+            |health| {
+                health.status.holds[0].left_on = "m=old:1".to_owned();
+                health.status.holds[0].age_seconds = 1e6;
             },
             Level::Warning,
             "hold 5 cannot be released on m=old:1",
             "holdfast hold remove 5",
         ),
         (
-            |it| it.status.holds[0].missing_on = vec!["m".to_owned()],
+            |health| health.status.holds[0].missing_on = vec!["m".to_owned()],
             Level::Warning,
             "hold 5 is missing on member m",
             "take a full backup",
         ),
         (
-            |it| {
+            |health| {
                 let fault = Fault::new(ErrorCode::NoLeader, "gone");
-                it.unanswered.push(fault);
+                health.unanswered.push(fault);
             },
             Level::Critical,
             "status is unavailable: gone",
             "holdfast status",
         ),
         (
-            |it| {
+            |health| {
                 let fault = Fault::unsupported("too old");
-                it.unanswered.push(fault);
+                health.unanswered.push(fault);
             },
             Level::Warning,
             "status is unavailable: too old",

@@ -30,7 +30,7 @@ fn is_marked(bucket: &ChangeBucket) -> bool {
 
 /// Returns a later start for a chart whose first half is empty.
 pub(super) fn find_later_start(buckets: &[ChangeBucket]) -> Option<Timestamp> {
-    let has_changes = |it: &ChangeBucket| is_marked(it) || counts(it) != [0; 3];
+    let has_changes = |bucket: &ChangeBucket| is_marked(bucket) || counts(bucket) != [0; 3];
     let first = buckets.iter().position(has_changes)?;
     let start = buckets[first].since.parse().ok();
     start.filter(|_| first >= buckets.len() / 2)

@@ -114,8 +114,12 @@ impl ListedPeriod {
 }
 
 fn render_bars(cx: &Context, source: &str, period: Period, buckets: &[v1::ChangeBucket]) -> Markup {
-    chart::render(cx, period, buckets, |it| {
-        link(cx, source, &[("since", &it.since), ("until", &it.until)])
+    chart::render(cx, period, buckets, |bucket| {
+        link(
+            cx,
+            source,
+            &[("since", &bucket.since), ("until", &bucket.until)],
+        )
     })
 }
 
@@ -143,7 +147,7 @@ pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup
 
 pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
     let listing = ListedPeriod::ask(cx, source, TRANSACTIONS).await?;
-    let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
+    let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let answer = &listing.answer;
     if !answer.continuation.is_empty() {
         return Ok(render_waiting(&link(
@@ -172,7 +176,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         }
         (ui::card("Click a bar to look closer", chart))
         form.filters method="get" action=(path_of(source, "changes")) data-step {
-            @for name in ["since", "until", "hours"].into_iter().filter(|it| cx.flag(it)) { input type="hidden" name=(name) value=(cx.param(name)); }
+            @for name in ["since", "until", "hours"].into_iter().filter(|name| cx.flag(name)) { input type="hidden" name=(name) value=(cx.param(name)); }
             input type="search" name="table" value=(cx.param("table")) placeholder="Table, such as orders" aria-label="Table";
             input type="search" name="column" value=(cx.param("column")) placeholder="Changed column" aria-label="Changed column";
             @if cx.may(Role::Restorer, source) {
@@ -182,7 +186,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             label { span.visually-hidden { "Order" } (ui::select("order", cx.param("order"), [("", "Largest first"), ("newest", "Newest first")])) }
             @if listing.changes.collections.len() > 1 {
                 @let chosen = without_secrets(&listing.changes.scope.collection);
-                label { span.visually-hidden { "Collection" } (ui::select("from", chosen, listing.changes.collections.iter().map(|it| (it.as_str(), it.as_str())))) }
+                label { span.visually-hidden { "Collection" } (ui::select("from", chosen, listing.changes.collections.iter().map(|collection| (collection.as_str(), collection.as_str())))) }
             }
             button.button { "Filter" }
         }
@@ -195,22 +199,25 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
 /// Offers the undos that are of no single line of the list.
 fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Markup {
     let undo = path_of(source, "undo");
-    let [since, until] = &[listing.period.from, listing.period.to].map(|it| it.to_string());
+    let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));
-    let is_filtered = ["kind", "column", "where"].iter().any(|it| cx.flag(it));
+    let is_filtered = ["kind", "column", "where"].iter().any(|name| cx.flag(name));
     // The collection may not have reached the end of the period.
     let mut ends = [until, &listing.answer.kept_until];
-    ends.sort_by_key(|it| it.parse::<Timestamp>().ok());
+    ends.sort_by_key(|end| end.parse::<Timestamp>().ok());
     let newest = listing.answer.transactions.first().filter(|_| is_filtered);
     // The period may begin before the collection does, which would block the undo.
     let times = listing.answer.transactions.iter();
     let oldest = times
-        .filter_map(|it| it.time.parse::<Timestamp>().ok())
+        .filter_map(|transaction| transaction.time.parse::<Timestamp>().ok())
         .min();
     let start = oldest.filter(|_| !listing.answer.has_more);
-    let since_oldest = start.map_or(since.clone(), |it| it.minus(Millis(1)).to_string());
-    if let Some(it) = newest {
-        fields.extend([("member", it.member.as_str()), ("database", &it.database)]);
+    let since_oldest = start.map_or(since.clone(), |start| start.minus(Millis(1)).to_string());
+    if let Some(newest) = newest {
+        fields.extend([
+            ("member", newest.member.as_str()),
+            ("database", &newest.database),
+        ]);
         fields.extend([("since", since_oldest.as_str()), ("until", ends[0])]);
     }
     html! {
@@ -243,8 +250,12 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
 /// Lists what a transaction has changed, the most first.
 pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
     let mut tables = Vec::from_iter(&transaction.tables);
-    tables
-        .sort_by_key(|it| std::cmp::Reverse((it.truncated, it.inserted + it.updated + it.deleted)));
+    tables.sort_by_key(|table| {
+        std::cmp::Reverse((
+            table.truncated,
+            table.inserted + table.updated + table.deleted,
+        ))
+    });
     let more = tables.len().saturating_sub(MAX_TABLES)
         + transaction.schema_changes.len().saturating_sub(MAX_TABLES);
     html! {
@@ -276,7 +287,7 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         .since
         .parse()
         .or(transaction.time.parse().map(just_before));
-    let before = before.map(|it| it.to_string()).unwrap_or_default();
+    let before = before.map(|time| time.to_string()).unwrap_or_default();
     let database = format!("database:{}", transaction.database);
     let restore = ui::href(
         &format!("/sources/{}", ui::segment(source)),
@@ -292,14 +303,19 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         ("database", &transaction.database),
         ("transaction", &transaction.commit),
     ];
-    let patterns = Vec::from_iter(transaction.tables.iter().map(|it| quote_pattern(&it.table)));
+    let patterns = Vec::from_iter(
+        transaction
+            .tables
+            .iter()
+            .map(|changed| quote_pattern(&changed.table)),
+    );
     let has_undo = !transaction.commit.is_empty() || !transaction.tables.is_empty();
     if transaction.commit.is_empty() {
         undo.extend([
             ("since", transaction.since.as_str()),
             ("until", &transaction.time),
         ]);
-        undo.extend(patterns.iter().map(|it| ("table", it.as_str())));
+        undo.extend(patterns.iter().map(|pattern| ("table", pattern.as_str())));
     }
     html! {
         tr {

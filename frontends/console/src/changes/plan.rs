@@ -58,7 +58,10 @@ fn fields<'a>(cx: &'a Context, names: &'a [&'a str]) -> impl Iterator<Item = (&'
 fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::UndoRequest {
     let text = |name| cx.raw_param(name).to_owned();
     let texts = |name| {
-        let given = cx.params(name).into_iter().filter(|it| !it.is_empty());
+        let given = cx
+            .params(name)
+            .into_iter()
+            .filter(|value| !value.is_empty());
         Vec::from_iter(given.map(str::to_owned))
     };
     v1::UndoRequest {
@@ -142,7 +145,10 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         None => format!("Undo a period in database {}", plan.database),
     };
     let notes = Vec::from_iter(plan.notes.iter().cloned().chain(describe_lock_time(&plan)));
-    let targets = changes.targets.iter().map(|it| (it.as_str(), it.as_str()));
+    let targets = changes
+        .targets
+        .iter()
+        .map(|target| (target.as_str(), target.as_str()));
     let choices = html! {
         form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
             @for (name, value) in fields(cx, &SCOPE) { input type="hidden" name=(name) value=(value); }
@@ -157,7 +163,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     };
     Ok(html! {
         (ui::card(&title, html! {
-            @if let Some(it) = &plan.transaction { (ui::facts([("Committed", cx.time(&it.time)), ("It changed", render_changes(it))])) }
+            @if let Some(transaction) = &plan.transaction { (ui::facts([("Committed", cx.time(&transaction.time)), ("It changed", render_changes(transaction))])) }
             @else if plan.chosen_count > 0 { (render_chosen(cx, &plan.chosen)) }
             @else if is_of_columns(&plan) { (ui::facts([("Table", ui::text(cx.param("table"))), ("Column", ui::text(cx.param("dropped_column")))])) }
             @else { (ui::facts([("Since", cx.time(cx.param("since"))), ("Until", cx.time(cx.param("until")))])) }
@@ -188,7 +194,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
 
 fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Markup {
     let rows = html! {
-        @for it in chosen { tr { td { (cx.time(&it.time)) } td { (it.id) } td { (render_changes(it)) } } }
+        @for transaction in chosen { tr { td { (cx.time(&transaction.time)) } td { (transaction.id) } td { (render_changes(transaction)) } } }
     };
     ui::table(
         "Chosen transactions",

@@ -29,51 +29,51 @@ impl SourceChanges {
         let address = |stores: &Vec<String>| {
             stores
                 .first()
-                .map_or("", |it| without_secrets(it))
+                .map_or("", |store| without_secrets(store))
                 .to_owned()
         };
         let writers = |stores: &Vec<String>| {
             Vec::from_iter(
                 schedules
                     .iter()
-                    .filter(|it| stores.first() == Some(&it.into)),
+                    .filter(|schedule| stores.first() == Some(&schedule.into)),
             )
         };
         let chosen = known.iter().max_by_key(|stores| {
             let is_followed = source
                 .protection
                 .iter()
-                .flat_map(|it| &it.log)
+                .flat_map(|part| &part.log)
                 .any(|log| log.collection == address(stores));
             (
                 address(stores) == cx.param("from"),
                 is_followed,
                 writers(stores)
                     .into_iter()
-                    .any(|it| has_recovery_point(it) || it.revision_history),
+                    .any(|schedule| has_recovery_point(schedule) || schedule.revision_history),
             )
         });
         let stores =
             chosen.ok_or_else(|| Fault::not_found(format!("source {name} has no backup yet")))?;
         let with_keys = writers(stores)
             .into_iter()
-            .find(|it| it.keys.is_some() && cx.may(Role::Admin, name));
+            .find(|schedule| schedule.keys.is_some() && cx.may(Role::Admin, name));
         let (collection, more_collections) = first_and_others(stores);
-        let others = sources.sources.iter().filter(|it| {
-            it.name != name && it.kind == source.kind && cx.may(Role::Restorer, &it.name)
+        let others = sources.sources.iter().filter(|other| {
+            other.name != name && other.kind == source.kind && cx.may(Role::Restorer, &other.name)
         });
         Ok(Self {
             scope: v1::ChangeScope {
                 collection,
                 more_collections,
-                encryption: keys(cx, with_keys.map_or(0, |it| it.id)),
+                encryption: keys(cx, with_keys.map_or(0, |schedule| schedule.id)),
                 continuation: cx.param("continuation").to_owned(),
                 ..v1::ChangeScope::default()
             },
             collections: known.iter().map(address).collect(),
             targets: std::iter::once(source)
                 .chain(others)
-                .map(|it| it.name.clone())
+                .map(|target| target.name.clone())
                 .collect(),
         })
     }

@@ -60,7 +60,7 @@ impl Unit {
 fn round_up_decimal(least: u64) -> u64 {
     let power = 10_u64.pow(least.max(1).ilog10());
     let candidates = [1, 2, 5, 10].map(|factor| power.saturating_mul(factor));
-    (candidates.into_iter().find(|it| *it >= least)).unwrap_or(least)
+    (candidates.into_iter().find(|step| *step >= least)).unwrap_or(least)
 }
 
 /// The values from 0 to `steps` times `step`.

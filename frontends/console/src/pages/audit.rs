@@ -28,26 +28,30 @@ pub(super) async fn list(cx: Context) -> Reply {
             "Any result",
             ["ok", "failed", "denied", "unauthenticated"],
         ),
-        Filter::new("user", "Any user", all.iter().map(|it| it.user.as_str())),
+        Filter::new(
+            "user",
+            "Any user",
+            all.iter().map(|entry| entry.user.as_str()),
+        ),
         Filter::new(
             "action",
             "Any action",
-            all.iter().map(|it| it.action.as_str()),
+            all.iter().map(|entry| entry.action.as_str()),
         ),
         Filter::new(
             "source",
             "Any source",
-            all.iter().map(|it| it.source.as_str()),
+            all.iter().map(|entry| entry.source.as_str()),
         ),
     ];
-    let is_match = |it: &&v1::AuditEntry| {
+    let is_match = |entry: &&v1::AuditEntry| {
         let texts = [
-            &it.user,
-            &it.action,
-            &it.source,
-            &it.detail,
-            &it.error,
-            &it.address,
+            &entry.user,
+            &entry.action,
+            &entry.source,
+            &entry.detail,
+            &entry.error,
+            &entry.address,
         ];
         ui::matches(&cx, &[], &texts.map(String::as_str))
     };

@@ -26,15 +26,16 @@ async fn find_keys(
         .await?
         .chains
         .iter()
-        .any(|it| it.encrypted && it.subdir == subdir)
+        .any(|chain| chain.encrypted && chain.subdir == subdir)
     {
         return Ok((None, false));
     }
     let mut schedules = cx.api.list_schedules().await?.schedules.into_iter();
-    let lender =
-        schedules.find(|it| it.into == uri && it.keys.is_some() && cx.may(Role::Admin, &it.source));
-    let keys = keys(cx, lender.map_or(0, |it| it.id));
-    let is_typed = keys.as_ref().is_none_or(|it| it.schedule == 0);
+    let lender = schedules.find(|schedule| {
+        schedule.into == uri && schedule.keys.is_some() && cx.may(Role::Admin, &schedule.source)
+    });
+    let keys = keys(cx, lender.map_or(0, |schedule| schedule.id));
+    let is_typed = keys.as_ref().is_none_or(|keys| keys.schedule == 0);
     Ok((keys, is_typed))
 }
 

@@ -34,9 +34,9 @@ pub(super) fn name_as_given<'a>(sources: &'a [v1::Source], address: &'a str) -> 
     let known = sources
         .iter()
         .flat_map(|source| &source.collections)
-        .find(|it| it.address == address);
+        .find(|collection| collection.address == address);
     known
-        .and_then(|it| it.stores.first())
+        .and_then(|collection| collection.stores.first())
         .map_or(address, String::as_str)
 }
 
@@ -73,8 +73,8 @@ pub(super) async fn list(cx: Context) -> Reply {
                 td.wrap { (link(&cx, source.copied().unwrap_or_default(), uri)) }
                 td.spaced { @for source in &users.sources { (ui::source_link(source)) " " } }
                 td.spaced.wide-only {
-                    @for it in &users.schedules {
-                        a href={ "/schedules/" (it.id) } { (it.label) } " "
+                    @for schedule in &users.schedules {
+                        a href={ "/schedules/" (schedule.id) } { (schedule.label) } " "
                     }
                     @if users.schedules.is_empty() { (ui::nothing()) }
                 }

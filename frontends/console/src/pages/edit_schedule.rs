@@ -22,16 +22,16 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
     let calendar = full.keep_calendar.unwrap_or_default();
     let count = |count: Option<u32>| {
         count
-            .filter(|it| *it > 0)
-            .map(|it| it.to_string())
+            .filter(|count| *count > 0)
+            .map(|count| count.to_string())
             .unwrap_or_default()
     };
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
     let options = full
         .options
         .iter()
-        .flat_map(|it| &it.given)
-        .filter(|it| it.name == RECOVERY_POINT);
+        .flat_map(|options| &options.given)
+        .filter(|option| option.name == RECOVERY_POINT);
     Values::from([
         ("label", full.label.clone()),
         ("recurring", pair.first().unwrap_or(full).recurrence.clone()),
@@ -46,7 +46,7 @@ fn read_values(pair: &[v1::Schedule], full: &v1::Schedule) -> Values {
         ("zone", full.time_zone.clone()),
         (
             RECOVERY_POINT,
-            options.map(|it| it.values.concat()).collect(),
+            options.map(|option| option.values.concat()).collect(),
         ),
         ("history", flag(full.revision_history)),
         ("on_failure", full.on_execution_failure.clone()),
@@ -68,7 +68,7 @@ pub(super) async fn save(cx: Context, Path(id): Path<String>) -> Reply {
     let schedule = super::parse_id("schedule", &id)?;
     match async { cx.api.alter_schedule(read_request(&cx, schedule)?).await }.await {
         Ok(changed) => {
-            let full = changed.schedules.last().map_or(schedule, |it| it.id);
+            let full = changed.schedules.last().map_or(schedule, |full| full.id);
             Ok(cx.redirect(&format!("/schedules/{full}"), "The schedule is changed."))
         }
         Err(fault) => Ok(reply::refused(
@@ -83,12 +83,12 @@ fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest,
         (cx.param(name) != cx.param(&format!("was_{name}"))).then(|| cx.param(name).to_owned())
     };
     let count = |name: &str| {
-        let number = changed(name).map(|it| if it.is_empty() { Ok(0) } else { it.parse() });
+        let number = changed(name).map(|text| if text.is_empty() { Ok(0) } else { text.parse() });
         number
             .transpose()
             .map_err(|_| Fault::invalid(format!("\"{}\" is not a whole number", cx.param(name))))
     };
-    let flag = |name: &str| changed(name).map(|it| !it.is_empty());
+    let flag = |name: &str| changed(name).map(|text| !text.is_empty());
     let calendar = v1::Calendar {
         daily: count("daily")?,
         weekly: count("weekly")?,
@@ -109,19 +109,19 @@ fn read_request(cx: &Context, schedule: u64) -> Result<v1::AlterScheduleRequest,
         schedule,
         label: changed("label"),
         recurring: changed("recurring"),
-        full_backup: changed("full").map(|it| {
-            if it.is_empty() {
+        full_backup: changed("full").map(|cadence| {
+            if cadence.is_empty() {
                 "ALWAYS".to_owned()
             } else {
-                it
+                cadence
             }
         }),
         time_zone: changed("zone"),
         into: changed("into"),
         revision_history: flag("history"),
         on_execution_failure: changed("on_failure"),
-        options: changed(RECOVERY_POINT).map(|it| v1::JobOptions {
-            given: vec![option(it)],
+        options: changed(RECOVERY_POINT).map(|interval| v1::JobOptions {
+            given: vec![option(interval)],
         }),
         keep: changed("keep"),
         keep_fulls: count("fulls")?,
@@ -185,7 +185,7 @@ fn controls(values: &Values, full: &v1::Schedule) -> Markup {
         ("retry", "Retry soon"),
         ("pause", "Pause"),
     ];
-    let copy = full.copy.as_ref().and_then(|it| it.stores.first());
+    let copy = full.copy.as_ref().and_then(|copy| copy.stores.first());
     html! {
         (ui::card("Runs", html! {
             div.pad.stack {
@@ -217,7 +217,7 @@ fn controls(values: &Values, full: &v1::Schedule) -> Markup {
         (ui::card("Stores", html! {
             div.pad.stack {
                 (field("Move to another collection", "Empty keeps the present one. Its backups stay where they are.", "into", &ui::collection_name(&full.into)))
-                (field("Keep a second copy in", "", "copy_to", &copy.map_or("None".to_owned(), |it| ui::collection_name(it))))
+                (field("Keep a second copy in", "", "copy_to", &copy.map_or("None".to_owned(), |store| ui::collection_name(store))))
                 @if copy.is_some() { (ui::checkbox("stop_copy", "Stop copying", false)) }
             }
         }))

@@ -129,7 +129,7 @@ fn alerts(cx: &Context, job: &v1::Job) -> Markup {
             }))
         }
         @if job.waits.is_empty() && !job.waiting.is_empty() {
-            (ui::callout(Tone::Warn, "The job is waiting", lines(job.waiting.iter().map(|it| ui::message(it)), false)))
+            (ui::callout(Tone::Warn, "The job is waiting", lines(job.waiting.iter().map(|reason| ui::message(reason)), false)))
         }
     }
 }
@@ -253,7 +253,7 @@ fn results(job: &v1::Job) -> Markup {
         }
         @if !notes.is_empty() { (ui::card("Notes", lines(notes, job.notes_left_out))) }
         @if !job.execution_errors.is_empty() {
-            (ui::card("Errors that were retried", lines(job.execution_errors.iter().map(|it| ui::message(it)), false)))
+            (ui::card("Errors that were retried", lines(job.execution_errors.iter().map(|error| ui::message(error)), false)))
         }
     }
 }

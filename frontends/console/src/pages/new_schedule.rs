@@ -49,8 +49,8 @@ pub(super) async fn create(cx: Context) -> Reply {
     match creating.await {
         Ok(created) => {
             let first = created.schedules.first();
-            let path = first.map_or("/schedules".to_owned(), |it| {
-                format!("/schedules/{}", it.id)
+            let path = first.map_or("/schedules".to_owned(), |schedule| {
+                format!("/schedules/{}", schedule.id)
             });
             Ok(cx.redirect(&path, "The schedule is created."))
         }
@@ -199,7 +199,9 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Reply {
     let sources = cx.api.list_sources().await?.sources;
     let mut offered: Vec<&v1::Source> = sources.iter().collect();
     offered.retain(|source| cx.may(Role::Operator, &source.name));
-    let chosen = offered.iter().find(|it| it.name == cx.param("source"));
+    let chosen = offered
+        .iter()
+        .find(|source| source.name == cx.param("source"));
     let body = match chosen.or(offered.first()) {
         None => html! {
             div.card {

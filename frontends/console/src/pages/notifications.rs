@@ -210,17 +210,17 @@ fn notifications(cx: &Context, notifications: &[v1::Notification]) -> Markup {
         );
     }
     let rows = html! {
-        @for it in notifications.iter().rev() {
-            @let (tone, label) = match it.level.as_str() {
-                _ if !it.resolved.is_empty() => (Tone::Neutral, "Resolved"),
+        @for notification in notifications.iter().rev() {
+            @let (tone, label) = match notification.level.as_str() {
+                _ if !notification.resolved.is_empty() => (Tone::Neutral, "Resolved"),
                 "critical" => (Tone::Bad, "Critical"),
                 _ => (Tone::Warn, "Warning"),
             };
-            tr id={ "notification-" (it.id) } {
-                td.wrap { (ui::message(&it.summary)) small { (status::hint(&it.remedy)) } }
+            tr id={ "notification-" (notification.id) } {
+                td.wrap { (ui::message(&notification.summary)) small { (status::hint(&notification.remedy)) } }
                 td { (ui::status(tone, label)) }
-                td.wide-only { (ui::text(&it.pending_channels.join(", "))) }
-                td.num.wide-only { (cx.relative(&it.since)) }
+                td.wide-only { (ui::text(&notification.pending_channels.join(", "))) }
+                td.num.wide-only { (cx.relative(&notification.since)) }
             }
         }
     };

@@ -25,24 +25,35 @@ pub(super) async fn list(cx: Context) -> Reply {
         Filter::new(
             "source",
             "Any source",
-            all.iter().map(|it| it.source.as_str()),
+            all.iter().map(|schedule| schedule.source.as_str()),
         ),
     ];
-    let is_match = |it: &&v1::Schedule| {
-        let fields = [("state", condition(it).1), ("source", &it.source)];
-        let id = it.id.to_string();
+    let is_match = |schedule: &&v1::Schedule| {
+        let fields = [
+            ("state", condition(schedule).1),
+            ("source", &schedule.source),
+        ];
+        let id = schedule.id.to_string();
         ui::matches(
             &cx,
             &fields,
-            &[&id, &it.label, &it.into, &it.backup_type, &it.state],
+            &[
+                &id,
+                &schedule.label,
+                &schedule.into,
+                &schedule.backup_type,
+                &schedule.state,
+            ],
         )
     };
     // A pair has one row, in the state of its worse half.
-    let fulls = all.iter().filter(|it| it.layer() == ScheduledLayer::Full);
+    let fulls = all
+        .iter()
+        .filter(|schedule| schedule.layer() == ScheduledLayer::Full);
     let pairs = fulls.map(|full| {
         Vec::from_iter(
             all.iter()
-                .filter(|it| it.id == full.id || it.partner == full.id),
+                .filter(|schedule| schedule.id == full.id || schedule.partner == full.id),
         )
     });
     let schedules = Vec::from_iter(pairs.filter(|pair| pair.iter().any(is_match)));
@@ -84,23 +95,26 @@ pub(super) async fn list(cx: Context) -> Reply {
 
 /// The row of one schedule, or of a pair whose incremental schedule comes first.
 fn row(cx: &Context, pair: &[&v1::Schedule]) -> Markup {
-    let severity = |it: &&&v1::Schedule| {
+    let severity = |schedule: &&&v1::Schedule| {
         ["active", "waiting", "paused", "failing", "overdue"]
             .iter()
-            .position(|name| *name == condition(it).1)
+            .position(|name| *name == condition(schedule).1)
     };
     let (Some(full), Some(worst)) = (pair.last(), pair.iter().max_by_key(severity)) else {
         return html! {};
     };
     let last = pair
         .iter()
-        .max_by_key(|it| it.last_due.parse::<Timestamp>().ok())
+        .max_by_key(|schedule| schedule.last_due.parse::<Timestamp>().ok())
         .unwrap_or(full);
     let next = pair
         .iter()
-        .filter_map(|it| it.next_run.parse::<Timestamp>().ok())
+        .filter_map(|schedule| schedule.next_run.parse::<Timestamp>().ok())
         .min();
-    let to_run = pair.iter().find(|it| it.is_active()).unwrap_or(full);
+    let to_run = pair
+        .iter()
+        .find(|schedule| schedule.is_active())
+        .unwrap_or(full);
     html! {
         tr id={ "schedule-" (full.id) } {
             td.wrap {
@@ -109,7 +123,7 @@ fn row(cx: &Context, pair: &[&v1::Schedule]) -> Markup {
             }
             td.wide-only { (ui::source_link(&full.source)) }
             td.wide-only {
-                @for it in pair.iter().rev() { div title=(it.recurrence) { (in_words(&it.recurrence)) " " span.tag { (it.backup_type.to_lowercase()) } } }
+                @for schedule in pair.iter().rev() { div title=(schedule.recurrence) { (in_words(&schedule.recurrence)) " " span.tag { (schedule.backup_type.to_lowercase()) } } }
             }
             td { (state(worst)) }
             td.num.wide-only { (last_run(cx, last)) }

@@ -100,11 +100,11 @@ fn worker_state(worker: &v1::Worker) -> (Tone, &'static str) {
 
 fn coordinator_state(coordinator: &v1::Coordinator) -> (Tone, &'static str) {
     match coordinator {
-        it if !it.silent_since.is_empty() => (Tone::Bad, "no answer"),
-        it if it.storage_full => (Tone::Bad, "disk nearly full"),
-        it if it.version.is_empty() => (Tone::Neutral, "no answer yet"),
-        it if it.catching_up || !it.voter => (Tone::Warn, "catching up"),
-        it if it.leader => (Tone::Ok, "leader"),
+        _ if !coordinator.silent_since.is_empty() => (Tone::Bad, "no answer"),
+        _ if coordinator.storage_full => (Tone::Bad, "disk nearly full"),
+        _ if coordinator.version.is_empty() => (Tone::Neutral, "no answer yet"),
+        _ if coordinator.catching_up || !coordinator.voter => (Tone::Warn, "catching up"),
+        _ if coordinator.leader => (Tone::Ok, "leader"),
         _ => (Tone::Ok, "follower"),
     }
 }

@@ -80,13 +80,16 @@ impl SourceBackups {
         let mut known = self.source.collections.iter();
         match known.find(|collection| collection.stores == track.stores) {
             Some(collection) => &collection.address,
-            None => track.stores.first().map_or("", |it| without_secrets(it)),
+            None => track
+                .stores
+                .first()
+                .map_or("", |store| without_secrets(store)),
         }
     }
 
     /// Returns whether the cluster knows that a track has a collected log.
     pub(super) fn is_followed(&self, track: &Track) -> bool {
-        let store = track.stores.first().map(|it| without_secrets(it));
+        let store = track.stores.first().map(|store| without_secrets(store));
         let mut parts = (self.source.protection.iter()).filter(|part| part.target == track.target);
         self.schedules_of(track).any(has_recovery_point)
             || parts
@@ -95,7 +98,9 @@ impl SourceBackups {
 
     /// Returns the schedule whose stored keys the caller may try on a track, or 0.
     pub(super) fn key_schedule(&self, cx: &Context, track: &Track) -> u64 {
-        let found = self.schedules_of(track).find(|it| it.keys.is_some());
+        let found = self
+            .schedules_of(track)
+            .find(|schedule| schedule.keys.is_some());
         let found = found.filter(|_| cx.may(Role::Admin, &self.source.name));
         found.map_or(0, |schedule| schedule.id)
     }
@@ -182,7 +187,10 @@ async fn list(cx: &Context, source: &str, stores: &[String]) -> Result<Vec<Track
 
 /// Identifies a track in forms and addresses.
 pub(super) fn track_key(track: &Track) -> String {
-    let store = track.stores.first().map_or("", |it| without_secrets(it));
+    let store = track
+        .stores
+        .first()
+        .map_or("", |store| without_secrets(store));
     let digest = Digest::of(format!("{store} {:?}", track.target).as_bytes());
     digest.to_string().chars().take(12).collect()
 }

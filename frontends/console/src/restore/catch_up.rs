@@ -19,8 +19,10 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
         let fault = Fault::not_found("there is no chain to append to");
         return Err(fault.hint("take a full backup").into());
     };
-    let schedule = backups.schedules_of(track).find(|it| {
-        it.layer() == ScheduledLayer::Incremental && it.is_active() && it.revision_history
+    let schedule = backups.schedules_of(track).find(|schedule| {
+        schedule.layer() == ScheduledLayer::Incremental
+            && schedule.is_active()
+            && schedule.revision_history
     });
     if let Some(schedule) = schedule.map(|schedule| schedule.id) {
         let after = runs(&cx, schedule).await?.iter().map(|job| job.id).max();
@@ -69,7 +71,7 @@ pub(super) async fn progress(cx: Context, Path(name): Path<String>) -> Reply {
     };
     let Some(job) = job else {
         let schedules = cx.api.list_schedules().await?.schedules;
-        let own = schedules.iter().find(|it| it.id == schedule);
+        let own = schedules.iter().find(|listed| listed.id == schedule);
         let detail = html! {
             "Waiting for " a href={ "/schedules/" (schedule) } { "its schedule" } ". "
             @if let Some(own) = own { (ui::sentence(&own.state)) }

@@ -56,7 +56,9 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             object_list::unavailable(&cx),
         ),
     };
-    let cursor = (resolution.as_ref()).map_or(time.min(track.end()), |(_, it)| it.instant().wall);
+    let cursor = (resolution.as_ref()).map_or(time.min(track.end()), |(_, resolution)| {
+        resolution.instant().wall
+    });
     let read = (resolution.as_ref()).map_or(&[][..], |(chains, _)| chains.read.as_slice());
     let has_log = read.iter().any(|chain| !chain.log_windows.is_empty());
     let mut tracks = backups.tracks.clone();
@@ -130,7 +132,7 @@ fn selection<'a>(
     let value = cx.raw_param("object");
     let time = requested.unwrap_or(track.end());
     let object = RestorableObject::parse(value);
-    let is_dropped = (object.as_ref()).is_some_and(|it| !chains.history.is_in_newest(it));
+    let is_dropped = (object.as_ref()).is_some_and(|object| !chains.history.is_in_newest(object));
     let is_gone = is_dropped || cx.params("missing").contains(&value);
     ReaderChoice {
         time,
@@ -168,7 +170,9 @@ fn explanation(
     let object = RestorableObject::parse(cx.raw_param("object"));
     let name = object.as_ref().map_or("", RestorableObject::name);
     let at = cx.time(found.instant().wall);
-    let is_missing = object.as_ref().is_some_and(|it| missing.contains(it));
+    let is_missing = object
+        .as_ref()
+        .is_some_and(|object| missing.contains(object));
     html! {
         @if let Some(reason) = &found.gap {
             div data-of-object {

@@ -150,10 +150,11 @@ fn what(cx: &Context, source: &v1::Source) -> Markup {
 }
 
 fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
-    let fits = |it: &&v1::Source| it.kind == source.kind && cx.may(Role::Restorer, &it.name);
+    let fits =
+        |target: &&v1::Source| target.kind == source.kind && cx.may(Role::Restorer, &target.name);
     let others = sources
         .iter()
-        .filter(|it| it.name != source.name)
+        .filter(|other| other.name != source.name)
         .filter(fits);
     let targets = std::iter::once(source).chain(others);
     let targets = targets.map(|target| (target.name.as_str(), target.name.as_str()));

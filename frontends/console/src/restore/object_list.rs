@@ -80,7 +80,7 @@ async fn ask_servers(
     let mut tables = v1::Target::default();
     for object in held
         .iter()
-        .map(|(_, it)| it)
+        .map(|(_, object)| object)
         .collect::<BTreeSet<_>>()
         .into_iter()
         .take(MAX_CHECKED)
@@ -101,7 +101,8 @@ async fn ask_servers(
     ] {
         for (member, names) in reports {
             // A member also lacks the objects that it never had.
-            let was_there = |it: &RestorableObject| held.contains(&(member.as_str(), it.clone()));
+            let was_there =
+                |object: &RestorableObject| held.contains(&(member.as_str(), object.clone()));
             missing.extend(names.into_iter().map(object).filter(was_there));
         }
     }

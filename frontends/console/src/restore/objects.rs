@@ -143,7 +143,11 @@ impl ObjectHistory {
 
     /// Returns the last layer with the object that ends at or before `at`, or else the first one.
     pub(super) fn nearest_with(&self, object: &RestorableObject, at: Hlc) -> Option<&LayerObjects> {
-        let layers = || self.0.iter().filter(|it| it.objects.contains_key(object));
+        let layers = || {
+            self.0
+                .iter()
+                .filter(|layer| layer.objects.contains_key(object))
+        };
         layers()
             .rfind(|layer| layer.end <= at)
             .or_else(|| layers().next())
@@ -164,7 +168,7 @@ impl ObjectHistory {
                 (*last, *most) = (layer.end, (*most).max(*bytes));
             }
         }
-        let newest = self.0.last().map(|it| it.end);
+        let newest = self.0.last().map(|layer| layer.end);
         let around = self.around(chain, at);
         let mut entries = Vec::new();
         for (object, (last, bytes)) in all {
@@ -195,7 +199,7 @@ impl ObjectHistory {
 }
 
 fn is_in_both(layers: [Option<&LayerObjects>; 2], object: &RestorableObject) -> bool {
-    (layers.iter()).all(|layer| layer.is_some_and(|it| it.objects.contains_key(object)))
+    (layers.iter()).all(|layer| layer.is_some_and(|layer| layer.objects.contains_key(object)))
 }
 
 #[cfg(test)]

@@ -50,7 +50,11 @@ impl DryRun {
     /// Sorts the findings of all members. A member that could not be checked is an error.
     fn read(checked: v1::CheckRestoreResponse) -> Result<Self, Fault> {
         let mut run = Self {
-            new_name: checked.restored.into_iter().next().map(|it| it.new_name),
+            new_name: checked
+                .restored
+                .into_iter()
+                .next()
+                .map(|restored| restored.new_name),
             ..Self::default()
         };
         let is_several = checked.members.len() > 1;

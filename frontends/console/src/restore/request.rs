@@ -27,40 +27,40 @@ pub(super) static SWITCHES: [Switch; 5] = [
         label: "Skip foreign keys to missing tables",
         is_for_tables: false,
         sql: "skip_missing_foreign_keys",
-        set: |it| it.skip_missing_foreign_keys = true,
-        is_set: |it| it.skip_missing_foreign_keys,
+        set: |request| request.skip_missing_foreign_keys = true,
+        is_set: |request| request.skip_missing_foreign_keys,
     },
     Switch {
         flag: "--skip-missing-sequences",
         label: "Skip defaults that use missing sequences",
         is_for_tables: true,
         sql: "skip_missing_sequences",
-        set: |it| it.skip_missing_sequences = true,
-        is_set: |it| it.skip_missing_sequences,
+        set: |request| request.skip_missing_sequences = true,
+        is_set: |request| request.skip_missing_sequences,
     },
     Switch {
         flag: "--skip-missing-sequence-owners",
         label: "Restore sequences without their missing owners",
         is_for_tables: true,
         sql: "skip_missing_sequence_owners",
-        set: |it| it.skip_missing_sequence_owners = true,
-        is_set: |it| it.skip_missing_sequence_owners,
+        set: |request| request.skip_missing_sequence_owners = true,
+        is_set: |request| request.skip_missing_sequence_owners,
     },
     Switch {
         flag: "--skip-missing-roles",
         label: "Give objects of missing roles to the restoring role",
         is_for_tables: false,
         sql: "skip_missing_roles",
-        set: |it| it.skip_missing_roles = true,
-        is_set: |it| it.skip_missing_roles,
+        set: |request| request.skip_missing_roles = true,
+        is_set: |request| request.skip_missing_roles,
     },
     Switch {
         flag: "--no-owner",
         label: "Give all objects to the restoring role",
         is_for_tables: false,
         sql: "owners = false",
-        set: |it| it.owners = Some(false),
-        is_set: |it| it.owners == Some(false),
+        set: |request| request.owners = Some(false),
+        is_set: |request| request.owners == Some(false),
     },
 ];
 
@@ -105,7 +105,7 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
     }
     for switch in SWITCHES
         .iter()
-        .filter(|it| cx.flag(it.flag) && (is_table || !it.is_for_tables))
+        .filter(|switch| cx.flag(switch.flag) && (is_table || !switch.is_for_tables))
     {
         (switch.set)(&mut request);
     }
@@ -157,7 +157,7 @@ pub(super) fn sql(object: &RestorableObject, request: &Request) -> String {
         .chain(key)
         .filter(|(_, value)| !value.is_empty());
     let mut options: Vec<String> = texts
-        .map(|(name, it)| format!("{name} = {}", quote_text(&it)))
+        .map(|(name, value)| format!("{name} = {}", quote_text(&value)))
         .collect();
     options.extend(
         request

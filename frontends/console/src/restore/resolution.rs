@@ -120,8 +120,9 @@ impl ChainSet {
         let candidates = self.candidates.iter();
         let found = candidates.filter_map(|chain| self.resolve_in(chain, selection));
         // An instant after the chosen time is the last resort.
-        let is_early = |it: &Resolution| selection.is_end || it.at.wall <= selection.time;
-        let best = found.max_by_key(|it| (is_early(it), it.instant()));
+        let is_early =
+            |resolution: &Resolution| selection.is_end || resolution.at.wall <= selection.time;
+        let best = found.max_by_key(|resolution| (is_early(resolution), resolution.instant()));
         best.ok_or_else(|| {
             let chain = self.candidates.last().map_or("", String::as_str);
             let message = format!("nothing in the chain {chain} can be restored");
@@ -157,8 +158,8 @@ impl ChainSet {
         let wanted = or_last(selection.seeks_latest);
         let periods = LogPeriod::all_of(self.find(chain)?, selection.member);
         let period = periods.iter().rfind(|period| period.after <= at.wall);
-        let period = period.filter(|it| at.wall < wanted.min(it.until()));
-        let (reach, gap) = period.map_or((at.wall, None), |it| it.reach(object));
+        let period = period.filter(|period| at.wall < wanted.min(period.until()));
+        let (reach, gap) = period.map_or((at.wall, None), |period| period.reach(object));
         let logged = Some(reach.min(wanted)).filter(|time| *time > at.wall);
         // The follower may not have seen the drop yet.
         let is_unseen = selection.seeks_latest && selection.is_gone && logged.is_some();
@@ -166,7 +167,7 @@ impl ChainSet {
         // Complete points can carry an object with a gap to the end of the log.
         let is_at_end = selection.seeks_latest
             && !selection.is_gone
-            && period.is_some_and(|it| reach >= it.until());
+            && period.is_some_and(|period| reach >= period.until());
         Some(Resolution {
             chain: chain.to_owned(),
             at,

@@ -138,7 +138,10 @@ fn partial_periods(gaps: Vec<ObjectGap>) -> Vec<(Timestamp, Timestamp, String)> 
 
 fn row(cx: &Context, track: &Track, cursor: Option<Timestamp>, period: Period) -> Markup {
     let key = track_key(track);
-    let store = track.stores.first().map_or("", |it| without_secrets(it));
+    let store = track
+        .stores
+        .first()
+        .map_or("", |store| without_secrets(store));
     let windows = track.chains.iter().flat_map(|chain| &chain.windows);
     let ends = thin(period, windows.map(|window| window.until.wall).collect());
     let fulls = thin(
@@ -359,7 +362,7 @@ mod tests {
         let from = at("01T00:00");
         let to = at("30T00:00");
         let times: Vec<_> = (0..8000)
-            .map(|it| from.plus(Millis(it * 300_000)))
+            .map(|index| from.plus(Millis(index * 300_000)))
             .collect();
         let marks = thin(Period { from, to }, times.clone());
         assert!((200..=250).contains(&marks.len()), "{}", marks.len());

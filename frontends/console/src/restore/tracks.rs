@@ -152,7 +152,10 @@ impl Track {
         is_followed: bool,
     ) {
         for chain in &mut self.chains {
-            chain.log = match read.iter().find(|it| it.subdir == chain.listed.subdir) {
+            chain.log = match read
+                .iter()
+                .find(|detailed| detailed.subdir == chain.listed.subdir)
+            {
                 Some(shown) => Some(LogPeriod::all_of(shown, member)),
                 None => (!is_followed).then(Vec::new),
             };
@@ -217,14 +220,19 @@ impl Track {
     /// Returns the index of the chain that comes closest to `at`, as [`snap`] defines it.
     pub(super) fn chain_at(&self, at: Timestamp) -> usize {
         let chains = self.chains.iter().enumerate();
-        let reaches = chains.filter_map(|(index, it)| Some((latest(&it.windows, at)?, index)));
+        let reaches =
+            chains.filter_map(|(index, chain)| Some((latest(&chain.windows, at)?, index)));
         reaches.max().map_or(0, |(_, index)| index)
     }
 
     /// Returns the periods with history or log, oldest first. Periods that touch are joined.
     pub(super) fn history(&self) -> Vec<(Timestamp, Timestamp)> {
         let mut periods: Vec<(Timestamp, Timestamp)> = Vec::new();
-        for (window, ..) in self.windows().iter().filter(|(it, ..)| it.after.is_some()) {
+        for (window, ..) in self
+            .windows()
+            .iter()
+            .filter(|(window, ..)| window.after.is_some())
+        {
             match periods.last_mut() {
                 Some((_, to)) if window.start() <= *to => *to = window.until.wall.max(*to),
                 _ => periods.push((window.start(), window.until.wall)),
@@ -270,7 +278,9 @@ impl Track {
         for chain in &self.chains {
             let kinds =
                 std::iter::once(WindowKind::Full).chain(std::iter::repeat(WindowKind::Incremental));
-            windows.extend((chain.windows.iter().zip(kinds)).map(|(it, kind)| (*it, kind, chain)));
+            windows.extend(
+                (chain.windows.iter().zip(kinds)).map(|(window, kind)| (*window, kind, chain)),
+            );
             for period in chain.log.iter().flatten() {
                 let after = Some(Hlc::at(period.after));
                 let until = Hlc::at(period.until());

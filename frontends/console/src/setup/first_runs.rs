@@ -23,7 +23,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
         test.last
             .as_ref()
             .filter(|_| test.running == 0)
-            .map_or(test.running, |it| it.job),
+            .map_or(test.running, |result| result.job),
     )
     .await?;
     let is_backed_up = !full.newest_backup.is_empty();

@@ -29,10 +29,10 @@ async fn propose(cx: &Context, source: &str) -> Result<Protection, Fault> {
     let missing = protection.review(cx.api.as_ref()).await?.missing;
     protection
         .recovery_point
-        .take_if(|_| missing.iter().any(|it| it.need == Need::Log));
+        .take_if(|_| missing.iter().any(|lack| lack.need == Need::Log));
     protection
         .restore_test
-        .take_if(|_| missing.iter().any(|it| it.need == Need::RestoreTest));
+        .take_if(|_| missing.iter().any(|lack| lack.need == Need::RestoreTest));
     Ok(protection)
 }
 
@@ -170,7 +170,7 @@ async fn create_schedule(cx: &Context, name: &str) -> Result<Option<String>, Fau
         .await?
         .schedules
         .iter()
-        .any(|it| it.label == name)
+        .any(|schedule| schedule.label == name)
     {
         let message = format!(
             "schedule {name} exists already, and keeps the passphrase that it was created with"

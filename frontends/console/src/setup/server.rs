@@ -46,14 +46,14 @@ fn render(cx: &Context, error: Option<&Fault>) -> Reply {
 fn read_member(cx: &Context) -> Result<v1::Member, Fault> {
     let or = |name, default| {
         Some(cx.param(name))
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
             .unwrap_or(default)
     };
     let host = cx.param("host");
     if host.is_empty()
         || !host
             .chars()
-            .all(|it| it.is_alphanumeric() || ".-_:".contains(it))
+            .all(|character| character.is_alphanumeric() || ".-_:".contains(character))
     {
         return Err(Fault::invalid("the host is not a name or an IP address")
             .hint("write only the host, such as db1.example"));
@@ -92,7 +92,7 @@ pub(super) async fn add(cx: Context) -> Reply {
             .await?
             .sources
             .iter()
-            .any(|it| it.name == name)
+            .any(|source| source.name == name)
         {
             return Err(
                 Fault::precondition(format!("there already is a source {name}"))
@@ -126,7 +126,7 @@ pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
     } else {
         protection.review(cx.api.as_ref()).await?
     };
-    let lacks = |need| review.missing.iter().any(|it| it.need == need);
+    let lacks = |need| review.missing.iter().any(|lack| lack.need == need);
     let content = html! {
         (render_databases(&name, &whole.databases, &protection.databases))
         div.card.pad.stack {
@@ -159,10 +159,10 @@ fn render_databases(source: &str, all: &[DatabaseSize], chosen: &[String]) -> Ma
                 @else { "Only " (chosen.join(", ")) }
             }
             form.stack method="get" action=(path(source, "check")) {
-                @for it in all {
+                @for size in all {
                     label.check {
-                        input type="checkbox" name=(DATABASE) value=(it.database) checked[chosen.contains(&it.database)];
-                        (it.database) span.muted { " " (ByteCount(it.bytes)) }
+                        input type="checkbox" name=(DATABASE) value=(size.database) checked[chosen.contains(&size.database)];
+                        (size.database) span.muted { " " (ByteCount(size.bytes)) }
                     }
                 }
                 div.actions { button.button { "Check these" } }

@@ -38,7 +38,9 @@ pub(crate) struct Run {
 impl Run {
     /// Returns `None` for another job, or one of another source.
     fn of(job: &v1::Job, source: &str, schedules: &[v1::Schedule]) -> Option<Self> {
-        let is_tested = |it: &v1::Schedule| it.id == job.restore_test_of && it.source == source;
+        let is_tested = |schedule: &v1::Schedule| {
+            schedule.id == job.restore_test_of && schedule.source == source
+        };
         let kind = match job.kind()? {
             JobKind::Restore if schedules.iter().any(is_tested) => RunKind::RestoreTest,
             JobKind::Backup if job.source != source => return None,
@@ -133,7 +135,7 @@ impl SourcePast {
         now: Timestamp,
     ) -> Option<Self> {
         let runs = jobs.iter();
-        let mut runs = Vec::from_iter(runs.filter_map(|it| Run::of(it, &source.name, schedules)));
+        let mut runs = Vec::from_iter(runs.filter_map(|job| Run::of(job, &source.name, schedules)));
         runs.sort_by_key(|run| run.finished);
         let logs = CollectedLogs::of(&source.name, jobs, now);
         let mut history = Self {
@@ -151,7 +153,7 @@ impl SourcePast {
         };
         // The jobs explain the size of the past only while no chain has expired.
         let has_expired = jobs.iter().any(|job| {
-            let is_own = |it: &v1::SourceCollection| it.address == job.collection;
+            let is_own = |collection: &v1::SourceCollection| collection.address == job.collection;
             !job.expired.is_empty() && source.collections.iter().any(is_own)
         });
         let is_young = history.days.len() <= YOUNG_DAYS && !has_expired;
@@ -265,7 +267,12 @@ mod tests {
         ];
         let history = history(40, &jobs).expect("a history");
         assert!(history.period.length() < Millis(61_000));
-        let sizes = Vec::from_iter(history.intervals.iter().map(|it| it.stored.backups));
+        let sizes = Vec::from_iter(
+            history
+                .intervals
+                .iter()
+                .map(|interval| interval.stored.backups),
+        );
         assert_eq!(sizes, [[100; 20].as_slice(), &[120; 10]].concat());
         assert_eq!(history.intervals[0].longest(RunKind::Full), 1000);
         assert_eq!(history.intervals[20].longest(RunKind::Incremental), 1000);

@@ -59,7 +59,7 @@ impl<'a> PageLink<'a> {
                 }
             }
             (None, "changes") => {
-                let source = rest.split(' ').next().filter(|it| is_name(it))?;
+                let source = rest.split(' ').next().filter(|word| is_name(word))?;
                 link("look at", "the changes", source_page(source, "changes"))
             }
             _ => return None,

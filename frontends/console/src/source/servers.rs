@@ -63,7 +63,7 @@ fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Mark
     let number = |name, value: Option<u64>, placeholder| {
         ui::input(
             name,
-            &value.map(|it| it.to_string()).unwrap_or_default(),
+            &value.map(|value| value.to_string()).unwrap_or_default(),
             placeholder,
         )
     };
@@ -84,8 +84,8 @@ fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Mark
             @if source.kind.parse().is_ok_and(SourceKind::is_logged) {
                 div.fields.short {
                     (ui::field("Streams", "", number("streams", member.streams.map(u64::from), "Default")))
-                    (ui::field("MiB a second", "", number("rate", member.bytes_per_second.map(|it| it >> 20), "No limit")))
-                    (ui::field("WAL budget in GiB", "", number("budget", member.wal_budget.map(|it| it >> 30), "Default")))
+                    (ui::field("MiB a second", "", number("rate", member.bytes_per_second.map(|bytes| bytes >> 20), "No limit")))
+                    (ui::field("WAL budget in GiB", "", number("budget", member.wal_budget.map(|bytes| bytes >> 30), "Default")))
                 }
             }
         },
@@ -99,7 +99,7 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
     let member = source
         .members
         .iter_mut()
-        .find(|it| it.name == cx.param("member"));
+        .find(|member| member.name == cx.param("member"));
     let member = member.ok_or_else(|| Fault::not_found("the source no longer has this server"))?;
     let number = |name: &str| match cx.param(name) {
         "" => Ok(0),
@@ -109,8 +109,8 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
     };
     // The form shows a limit rounded, so one that looks the same stays as it is.
     let limit = |name, shift: u32, was: Option<u64>| {
-        number(name).map(|it| {
-            Some(u64::from(it) << shift).filter(|new| *new >> shift != was.unwrap_or(0) >> shift)
+        number(name).map(|typed| {
+            Some(u64::from(typed) << shift).filter(|new| *new >> shift != was.unwrap_or(0) >> shift)
         })
     };
     *member = v1::Member {
@@ -118,7 +118,7 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
         address: cx.param("address").to_owned(),
         password: cx.raw_param("password").to_owned(),
         locality: cx.param("locality").to_owned(),
-        streams: Some(number("streams")?).filter(|it| *it != member.streams.unwrap_or(0)),
+        streams: Some(number("streams")?).filter(|streams| *streams != member.streams.unwrap_or(0)),
         bytes_per_second: limit("rate", 20, member.bytes_per_second)?,
         wal_budget: limit("budget", 30, member.wal_budget)?,
         ..v1::Member::default()
@@ -138,7 +138,7 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
 
 fn render_slots(holds: &[v1::Hold], source: &str) -> Markup {
     let rows = html! {
-        @for slot in holds.iter().filter(|it| it.source == source).flat_map(|it| &it.standings) {
+        @for slot in holds.iter().filter(|hold| hold.source == source).flat_map(|hold| &hold.standings) {
             tr {
                 td.wrap title=(slot.name) { (slot.database) small { "on " (slot.member) } }
                 td.wide-only { (ui::sentence(&slot.wal_status)) @if slot.active { ", being read" } }
@@ -186,12 +186,12 @@ fn render_check(check: &MemberCheck) -> Markup {
         .lacks
         .iter()
         .cloned()
-        .partition(|it| it.need == Need::FollowedTable);
+        .partition(|lack| lack.need == Need::FollowedTable);
     let remarks = Vec::from_iter(
         check
             .findings
             .iter()
-            .filter(|it| it.level != CheckLevel::Fine)
+            .filter(|finding| finding.level != CheckLevel::Fine)
             .take(MAX_REMARKS),
     );
     html! {
@@ -203,7 +203,7 @@ fn render_check(check: &MemberCheck) -> Markup {
         @if !remarks.is_empty() {
             details.more {
                 summary { "All findings" }
-                ul.lines.pad { @for it in remarks { li { strong { (it.object) } ": " (it.what) } } }
+                ul.lines.pad { @for finding in remarks { li { strong { (finding.object) } ": " (finding.what) } } }
             }
         }
     }

@@ -73,7 +73,9 @@ pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Markup {
 /// Shows since when every database's backups are known to equal the server.
 pub(crate) fn comparison(cx: &Context, source: &v1::Source) -> Markup {
     let all = source.protection.iter().flat_map(|part| &part.comparisons);
-    let oldest = all.map(|it| it.equal_at.parse::<Timestamp>().ok()).min();
+    let oldest = all
+        .map(|comparison| comparison.equal_at.parse::<Timestamp>().ok())
+        .min();
     match oldest {
         None => ui::nothing(),
         Some(None) => html! { span.muted { "Not yet" } },

@@ -66,7 +66,7 @@ impl CollectedLogs {
                     to: job.finished.parse().unwrap_or(now),
                 },
                 bytes: job.bytes_written,
-                removed: expiry.map(|it| it.finished.parse().unwrap_or(now)),
+                removed: expiry.map(|expiry| expiry.finished.parse().unwrap_or(now)),
             }
         });
         Self(logs.collect())
@@ -125,7 +125,9 @@ mod tests {
             collection: "vault".to_owned(),
             path: chain.to_owned(),
             created: at(created).to_string(),
-            finished: finished.map(|it| at(it).to_string()).unwrap_or_default(),
+            finished: finished
+                .map(|time| at(time).to_string())
+                .unwrap_or_default(),
             bytes_written: 1000,
             ..v1::Job::default()
         }

@@ -130,10 +130,12 @@ fn render_lags(cx: &Context, history: &SourcePast) -> Markup {
 
 fn list_runs(cx: &Context, history: &SourcePast, kind: RunKind) -> Vec<Bar> {
     let intervals = history.intervals.iter();
-    let bars = intervals.filter(|it| it.longest(kind) > 0).map(|interval| {
-        let time = name_interval(cx, history, interval);
-        make_duration_bar(interval.period, &time, interval.longest(kind))
-    });
+    let bars = intervals
+        .filter(|interval| interval.longest(kind) > 0)
+        .map(|interval| {
+            let time = name_interval(cx, history, interval);
+            make_duration_bar(interval.period, &time, interval.longest(kind))
+        });
     bars.collect()
 }
 

@@ -13,7 +13,7 @@ const LEAST: usize = 24;
 
 /// Whether a text has such an id.
 fn has_id(text: &str) -> bool {
-    text.split(|it: char| !it.is_ascii_digit())
+    text.split(|character: char| !character.is_ascii_digit())
         .any(|digits| digits.len() >= ID_DIGITS)
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn without_ids(text: &str) -> String {
     let mut words: Vec<String> = Vec::new();
     let mut rest = text.split(' ').peekable();
     while let Some(word) = rest.next() {
-        let ending = word.trim_start_matches(|it: char| it.is_ascii_digit());
+        let ending = word.trim_start_matches(|character: char| character.is_ascii_digit());
         let is_id = word.len() - ending.len() >= ID_DIGITS;
         let Some(noun) =
             words.pop_if(|noun| is_id && ["job", "schedule", "hold"].contains(&noun.as_str()))
@@ -54,7 +54,7 @@ pub(crate) fn without_ids(text: &str) -> String {
         let label =
             rest.next_if(|next| ending.is_empty() && next.starts_with('(') && next.contains(')'));
         words.push(
-            match label.and_then(|it| it.trim_start_matches('(').rsplit_once(')')) {
+            match label.and_then(|label| label.trim_start_matches('(').rsplit_once(')')) {
                 Some((kind, ending)) if noun == "job" => {
                     format!("a {} job{ending}", kind.to_lowercase())
                 }

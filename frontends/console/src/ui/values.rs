@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn numbers_and_durations_are_short() {
         assert_eq!([0, 999, 1_002_030].map(count), ["0", "999", "1,002,030"]);
-        let shown = [0, 59, 200, 725, 3600, 187_200].map(|it| duration(Millis(it * 1000)));
+        let shown =
+            [0, 59, 200, 725, 3600, 187_200].map(|seconds| duration(Millis(seconds * 1000)));
         let expected = ["<1 s", "59 s", "3 min 20 s", "12 min", "1 h", "2 d 4 h"];
         assert_eq!(shown, expected);
         let now = Timestamp::from_millis(1_000_000);
