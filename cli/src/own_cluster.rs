@@ -164,12 +164,11 @@ impl OwnCluster {
                 dsn.password_file,
             ]);
         }
-        let files = Vec::from_iter(
-            files
-                .into_iter()
-                .flatten()
-                .filter(|file| file.starts_with('/')),
-        );
+        let files: Vec<_> = files
+            .into_iter()
+            .flatten()
+            .filter(|file| file.starts_with('/'))
+            .collect();
         let directories = match into.parse::<Reference>()? {
             Reference::Store(uri) if uri.scheme() == Scheme::File => {
                 vec![allow_beside(uri.place())]
@@ -192,7 +191,10 @@ impl OwnCluster {
         let settings = settings
             .into_iter()
             .filter(|(_, value)| *value != json!([]) && !value.is_null());
-        let config = String::from_iter(settings.map(|(key, value)| format!("{key} = {value}\n")));
+        let config: String = settings
+            .map(|(key, value)| format!("{key} = {value}\n"))
+            .into_iter()
+            .collect();
         self.write(context, CONFIG, &format!("# `holdfast protect` wrote this file. Changes take effect at the next start.\n{config}"))?;
         self.write(context, SERVICE, &service::write_unit(self)?)
     }

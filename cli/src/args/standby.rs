@@ -167,7 +167,7 @@ impl StandbyArgs {
                 table: Vec::new(),
             },
             as_of,
-            only: Vec::from_iter(self.only),
+            only: self.only.into_iter().collect(),
             new_db_name: self.new_db_name,
             no_owner: self.no_owner,
             no_grants: self.no_grants,

@@ -118,11 +118,19 @@ async fn build_request(
     };
     let mut table = tables.table.clone();
     complete_tables(context, &mut table, showing).await?;
-    let database = Vec::from_iter(chosen.database.filter(|_| table.is_empty()));
+    let database: Vec<_> = chosen
+        .database
+        .filter(|_| table.is_empty())
+        .into_iter()
+        .collect();
     let options = [
         (
             "strict",
-            Vec::from_iter(arguments.strict.then(|| true.to_string())),
+            arguments
+                .strict
+                .then(|| true.to_string())
+                .into_iter()
+                .collect::<Vec<_>>(),
         ),
         ("exclude_tables", tables.exclude_table.clone()),
         ("exclude_schemas", tables.exclude_schema.clone()),

@@ -44,7 +44,7 @@ pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, so
     }
     let is_kept =
         |hold: &&v1::Hold| hold.source == source && !hold.chain.is_empty() && !hold.is_releasing();
-    let kept = Vec::from_iter(status.holds.iter().filter(is_kept));
+    let kept: Vec<_> = status.holds.iter().filter(is_kept).collect();
     // An older chain keeps its hold only for its last incremental.
     let is_ending = |hold: &v1::Hold| {
         kept.iter()

@@ -81,7 +81,11 @@ async fn find_followed_source(api: &dyn ControlApi) -> Result<String, Fault> {
     let jobs = api.list_jobs(v1::ListJobsRequest::default()).await?.jobs;
     let live =
         (jobs.into_iter()).filter(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended());
-    let mut sources = Vec::from_iter(BTreeSet::from_iter(live.map(|job| job.source)));
+    let mut sources: Vec<_> = live
+        .map(|job| job.source)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
     match sources.len() {
         0 => Err(Fault::precondition("the cluster follows no source")
             .hint("only a follower makes points: back up with --recovery-point first")),

@@ -43,11 +43,10 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
             return Ok(Exit::Ok);
         }
         let pg_tools = arguments.pg_tools.as_deref();
-        let servers = Vec::from_iter(
-            [&plan.server]
-                .into_iter()
-                .chain(plan.standby.as_ref().map(|standby| &standby.server)),
-        );
+        let servers: Vec<_> = [&plan.server]
+            .into_iter()
+            .chain(plan.standby.as_ref().map(|standby| &standby.server))
+            .collect();
         new.create(context, &servers, &plan.into, pg_tools).await?;
     }
     let context = match &own {

@@ -242,9 +242,13 @@ fn wire_copy(
 ) -> Result<Option<v1::CopyOptions>, Fault> {
     let stores = match arguments.copy_to.as_slice() {
         [none] if none.is_empty() => vec![String::new()],
-        stores => context.cluster_uris(&Vec::from_iter(
-            stores.iter().cloned().map(CollectionArg::from),
-        ))?,
+        stores => context.cluster_uris(
+            &stores
+                .iter()
+                .cloned()
+                .map(CollectionArg::from)
+                .collect::<Vec<_>>(),
+        )?,
     };
     Ok(arguments.wire(stores))
 }

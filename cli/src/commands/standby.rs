@@ -199,7 +199,10 @@ async fn list(context: &Context) -> Result<Exit, Fault> {
         ..v1::ListJobsRequest::default()
     };
     let jobs = context.client()?.list_jobs(request).await?.jobs;
-    let kept = Vec::from_iter(list_standbys(&jobs).into_iter().map(|(job, _)| job));
+    let kept: Vec<_> = list_standbys(&jobs)
+        .into_iter()
+        .map(|(job, _)| job)
+        .collect();
     context.output.result(&kept, || write_table(&jobs));
     Ok(Exit::Ok)
 }

@@ -103,7 +103,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
 }
 
 fn list(heading: &str, items: &[String]) -> String {
-    let lines = String::from_iter(items.iter().map(|item| format!("  {item}\n")));
+    let lines: String = items.iter().map(|item| format!("  {item}\n")).collect();
     format!("{heading}:\n{lines}")
 }
 
@@ -172,7 +172,7 @@ impl Holdings {
     async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
         let sources = api.list_sources().await?.sources;
         let Some(source) = sources.iter().find(|source| source.name == name).cloned() else {
-            let names = Vec::from_iter(sources.iter().map(|source| source.name.as_str()));
+            let names: Vec<_> = sources.iter().map(|source| source.name.as_str()).collect();
             let hint = match names.as_slice() {
                 [] => "nothing is protected".to_owned(),
                 names => format!("the sources are {}", names.join(", ")),
@@ -279,7 +279,11 @@ impl Holdings {
     }
 
     fn describe_removed(&self) -> Vec<String> {
-        let labels = BTreeSet::from_iter(self.schedules.iter().map(|schedule| &schedule.label));
+        let labels: BTreeSet<_> = self
+            .schedules
+            .iter()
+            .map(|schedule| &schedule.label)
+            .collect();
         let mut items = vec![format!(
             "the source {}, with the password of its server",
             self.source.name
@@ -306,8 +310,12 @@ impl Holdings {
     }
 
     fn describe_left(&self) -> Vec<String> {
-        let mut stores =
-            BTreeSet::from_iter(self.source.protection.iter().map(|part| &part.collection));
+        let mut stores: BTreeSet<_> = self
+            .source
+            .protection
+            .iter()
+            .map(|part| &part.collection)
+            .collect();
         if stores.is_empty() {
             stores.extend(self.schedules.iter().map(|schedule| &schedule.into));
         }
@@ -322,7 +330,7 @@ impl Holdings {
                 typed_collection(store)
             )
         };
-        let mut items = Vec::from_iter(stores.into_iter().map(backups));
+        let mut items: Vec<_> = stores.into_iter().map(backups).collect();
         if self
             .schedules
             .iter()

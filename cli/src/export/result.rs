@@ -88,11 +88,10 @@ impl SpooledResult {
         output: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let columns = self.columns.clone();
-        let heading = Row::from_iter(
-            columns
-                .iter()
-                .map(|column| Some(column.name.clone().into_bytes())),
-        );
+        let heading: Row = columns
+            .iter()
+            .map(|column| Some(column.name.clone().into_bytes()))
+            .collect();
         match style {
             ResultStyle::Table => {
                 let mut widths = vec![0; columns.len()];
@@ -103,7 +102,10 @@ impl SpooledResult {
                             .clamp(*width, MAX_ALIGNED_WIDTH);
                     }
                 }
-                let rule = Row::from_iter(widths.iter().map(|width| Some(vec![b'-'; *width])));
+                let rule: Row = widths
+                    .iter()
+                    .map(|width| Some(vec![b'-'; *width]))
+                    .collect();
                 let mut rows = [Ok(heading), Ok(rule)].into_iter().chain(self.read_rows()?);
                 rows.try_for_each(|row| output(table_line(&columns, &widths, &row?).as_bytes()))
             }
@@ -174,7 +176,7 @@ fn table_line(columns: &[QueryColumn], widths: &[usize], row: &Row) -> String {
                 text + &padding
             }
         });
-    Vec::from_iter(cells).join("  ").trim_end().to_owned() + "\n"
+    cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
 }
 
 /// Whether a value is a number, and not one such as `NaN`.
@@ -292,7 +294,7 @@ mod tests {
     fn a_table_has_one_aligned_line_for_each_row() {
         let text = render(ResultStyle::Table);
         assert_eq!(
-            Vec::from_iter(text.lines().map(str::width)),
+            text.lines().map(str::width).collect::<Vec<_>>(),
             [13; 6],
             "{text}"
         );

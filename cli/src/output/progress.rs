@@ -73,14 +73,14 @@ impl ProgressDisplay {
         let is_kept = job.standby.is_some() && !job.has_ended();
         // A script may wait for this line, however soon the promotion ends.
         let notes = if is_promotion(job) {
-            Vec::from_iter(job.notes.iter().map(String::as_str))
+            job.notes.iter().map(String::as_str).collect::<Vec<_>>()
         } else {
-            Vec::from_iter(job.plain_notes())
+            job.plain_notes().collect::<Vec<_>>()
         };
         let opened = notes
             .into_iter()
             .filter(|note| note.starts_with(OPEN_EARLY) || is_kept);
-        let mut lines = Vec::from_iter(opened.map(str::to_owned));
+        let mut lines: Vec<_> = opened.map(str::to_owned).into_iter().collect();
         lines.extend(job.problems.iter().filter(|_| is_kept).cloned());
         lines.extend(job.followed.iter().flat_map(large_change_lines));
         for line in lines.iter().filter(|line| !self.news.contains(line)) {

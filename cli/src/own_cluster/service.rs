@@ -112,7 +112,11 @@ pub(super) fn write_unit(cluster: &OwnCluster) -> Result<String, Fault> {
     let program = find_holdfast()?.to_string_lossy().into_owned();
     let mut places = vec![cluster.directory.clone(), program.clone()];
     places.extend(cluster.list_allowed_directories());
-    let mounts = Vec::from_iter(places.iter().map(|place| quote(place))).join(" ");
+    let mounts = places
+        .iter()
+        .map(|place| quote(place))
+        .collect::<Vec<_>>()
+        .join(" ");
     let target = if is_root() { "multi-user" } else { "default" };
     Ok(format!(
         "[Unit]\n\

@@ -80,7 +80,11 @@ impl Variables {
         });
         for (name, value) in &mut all {
             if name == "PATH" {
-                *value = Vec::from_iter(value.split(':').map(make_absolute)).join(":");
+                *value = value
+                    .split(':')
+                    .map(make_absolute)
+                    .collect::<Vec<_>>()
+                    .join(":");
             } else if PATH_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
                 *value = make_absolute(value);
             }

@@ -77,7 +77,7 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
                 .trim()
                 .to_owned()
         };
-        let mut tables = Vec::from_iter(&transaction.tables);
+        let mut tables: Vec<_> = transaction.tables.iter().collect();
         tables.sort_by_key(|table| {
             std::cmp::Reverse((
                 table.truncated,
@@ -146,11 +146,10 @@ pub(crate) fn versions_text(versions: &[v1::RowVersion]) -> String {
         .iter()
         .filter_map(|version| version.transaction.as_ref().zip(version.change.as_ref()))
     {
-        let mut head = Vec::from_iter(
-            head_of(transaction, has_members)
-                .into_iter()
-                .chain([change.kind.clone()]),
-        );
+        let mut head: Vec<_> = head_of(transaction, has_members)
+            .into_iter()
+            .chain([change.kind.clone()])
+            .collect();
         let columns = change
             .columns
             .iter()
@@ -171,13 +170,12 @@ fn describe_sample(sample: &v1::RowChange) -> String {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     };
-    let mut columns = Vec::from_iter(
-        sample
-            .columns
-            .iter()
-            .take(MAX_SAMPLE_COLUMNS)
-            .map(|column| cut(describe_column(&sample.kind, column))),
-    );
+    let mut columns: Vec<_> = sample
+        .columns
+        .iter()
+        .take(MAX_SAMPLE_COLUMNS)
+        .map(|column| cut(describe_column(&sample.kind, column)))
+        .collect();
     if sample.columns.len() > MAX_SAMPLE_COLUMNS {
         columns.push("…".to_owned());
     }
@@ -259,13 +257,13 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     );
     let problems = plan.problems.iter();
     let lines = lines.chain(problems.map(|problem| format!("PROBLEM: {}", printable(problem))));
-    let lines = Vec::from_iter(
-        lines.chain(
+    let lines: Vec<_> = lines
+        .chain(
             plan.blockers
                 .iter()
                 .map(|blocker| format!("BLOCKS: {}", printable(blocker))),
-        ),
-    );
+        )
+        .collect();
     parts.extend((!lines.is_empty()).then(|| lines.join("\n")));
     parts.join("\n\n")
 }

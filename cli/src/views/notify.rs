@@ -60,5 +60,8 @@ pub(crate) fn channels_text(list: &v1::ListChannelsResponse) -> String {
     };
     let parts = [channels.to_string(), notes.join("\n"), notifications];
     let parts = parts.iter().map(|part| part.trim_end());
-    Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n\n")
+    parts
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n\n")
 }

@@ -98,7 +98,12 @@ impl ScheduleView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let stores = BTreeMap::from_iter(&self.0.locality_stores).into_iter();
+        let stores = self
+            .0
+            .locality_stores
+            .iter()
+            .collect::<BTreeMap<_, _>>()
+            .into_iter();
         let stores: Vec<String> = stores
             .map(|(tier, address)| format!("{tier} in {address}"))
             .collect();

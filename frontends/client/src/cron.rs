@@ -315,7 +315,9 @@ mod tests {
         let runs = |cadence: &str, since: &str, count| {
             let cron = Cron::read(&format!("CRON_TZ=Europe/Berlin {cadence}")).expect("a cadence");
             let runs = cron.occurrences(since.parse().expect("a time")).take(count);
-            Vec::from_iter(runs.map(|run| run.format("%d %H:%M"))).join(", ")
+            runs.map(|run| run.format("%d %H:%M"))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
         let spring = "2027-03-27T23:10:00Z";
         let autumn = "2027-10-30T23:10:00Z";

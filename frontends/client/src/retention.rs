@@ -9,7 +9,10 @@ use crate::api::ControlApi;
 #[must_use]
 pub fn describe_retention(age: &str, fulls: u32, calendar: Option<v1::Calendar>) -> String {
     let calendar = v1::Calendar::read_whole(calendar);
-    let mut rules = Vec::from_iter((!age.is_empty()).then(|| age.to_owned()));
+    let mut rules: Vec<_> = (!age.is_empty())
+        .then(|| age.to_owned())
+        .into_iter()
+        .collect();
     rules.extend((fulls > 0).then(|| format!("{fulls} fulls")));
     rules.extend(
         calendar

@@ -387,10 +387,9 @@ pub fn make_passphrase(entropy: &dyn holdfast_env::Entropy) -> String {
             .get(usize::from(byte % 32))
             .map(|letter| char::from(*letter))
     };
-    Vec::from_iter(
-        random
-            .chunks(5)
-            .map(|group| String::from_iter(group.iter().filter_map(letter))),
-    )
-    .join("-")
+    random
+        .chunks(5)
+        .map(|group| group.iter().filter_map(letter).collect::<String>())
+        .collect::<Vec<_>>()
+        .join("-")
 }

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 #[must_use]
 pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
     let unfinished = jobs.iter().filter(|job| !job.has_ended());
-    let mut all = Vec::from_iter(unfinished.filter_map(|job| Some((job, job.standby.as_ref()?))));
+    let mut all: Vec<_> = unfinished
+        .filter_map(|job| Some((job, job.standby.as_ref()?)))
+        .collect();
     all.sort_by_key(|(job, standby)| (standby.lag_seconds >= 0.0, has_vanished(standby), job.id));
     let places = all.into_iter().map(|(job, standby)| {
         (
@@ -15,7 +17,11 @@ pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
             (job, standby),
         )
     });
-    BTreeMap::from_iter(places).into_values().collect()
+    places
+        .into_iter()
+        .collect::<BTreeMap<_, _>>()
+        .into_values()
+        .collect()
 }
 
 /// Whether a standby's server has lost it, and no job has built it again yet.

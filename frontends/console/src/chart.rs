@@ -172,7 +172,7 @@ mod tests {
     fn a_spike_fills_the_chart_and_hides_no_single_row() {
         let segments = [1, 0, 1, 1_999_998].map(|value| BarPart { class: "ok", value });
         let boxes = stack(&segments, Scale::fit(Unit::Count, 2_000_000));
-        let heights = Vec::from_iter(boxes.iter().map(|bar| bar.height.round()));
+        let heights: Vec<_> = boxes.iter().map(|bar| bar.height.round()).collect();
         assert_eq!(heights, [LEAST_HEIGHT, LEAST_HEIGHT, HEIGHT]);
         assert!(boxes[2].top > 5.0, "the mark above it stays visible");
     }

@@ -93,8 +93,8 @@ async fn render_histories(
         let history = SourcePast::load(cx, health, source, jobs).await.ok()??;
         Some(history_card::render(cx, &source.name, &history))
     });
-    let cards = join_all(Vec::from_iter(cards)).await;
-    let cards = Vec::from_iter(cards.into_iter().flatten());
+    let cards = join_all(cards.collect::<Vec<_>>()).await;
+    let cards: Vec<_> = cards.into_iter().flatten().collect();
     html! { @if !cards.is_empty() { div.columns.pairs id="histories" { @for card in cards { (card) } } } }
 }
 

@@ -54,7 +54,7 @@ fn read_protection(cx: &Context, source: &str) -> Protection {
 /// Returns the address of a step, with the choices of the earlier ones.
 fn link(cx: &Context, source: &str, step: &str, more: &[(&str, &str)]) -> String {
     let databases = cx.params(DATABASE).into_iter().map(|name| (DATABASE, name));
-    let parameters = Vec::from_iter(more.iter().copied().chain(databases));
+    let parameters: Vec<_> = more.iter().copied().chain(databases).collect();
     ui::href(&path(source, step), &parameters)
 }
 

@@ -166,7 +166,11 @@ fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
 
 /// Shows when each database's backups were last found equal to its server.
 fn comparisons(cx: &Context, source: &v1::Source) -> Markup {
-    let all = Vec::from_iter(source.protection.iter().flat_map(|part| &part.comparisons));
+    let all: Vec<_> = source
+        .protection
+        .iter()
+        .flat_map(|part| &part.comparisons)
+        .collect();
     let show = |time: &str| match time.parse() {
         Ok(time) => cx.time(Some(time)),
         Err(_) => html! { "not yet" },

@@ -54,7 +54,7 @@ impl<'a> ProtectPlan<'a> {
         name.parse::<SourceName>()
             .map_err(|fault| fault.hint("choose a name with --name"))?;
         let protection = Protection {
-            databases: Vec::from_iter(database),
+            databases: database.into_iter().collect(),
             ..read_protection(arguments, &name)?
         };
         let url = |given: &Option<RawAddress>| {

@@ -67,7 +67,7 @@ pub(super) fn report_plan(
             "source": protection.source,
             "databases": protection.databases,
             "takes_up": protection.takes_up,
-            "plan": Map::from_iter(rows),
+            "plan": rows.collect::<Map<_, _>>(),
             "costs": review.costs,
             "advice": review.advice,
             "scanned_tables": review.weak_tables,
@@ -86,7 +86,7 @@ fn describe_review(review: &Review) -> String {
     text.extend(review.costs.iter().map(|cost| format!("  {cost}\n")));
     if !review.advice.is_empty() {
         text += "\nAdvice for an administrator of the server:\n";
-        let advice = String::from_iter(review.advice.iter().map(write_remedy));
+        let advice: String = review.advice.iter().map(write_remedy).collect();
         text.extend(advice.lines().map(|line| format!("  {line}\n")));
     }
     if !review.weak_tables.is_empty() {

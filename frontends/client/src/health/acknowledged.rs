@@ -13,7 +13,10 @@ impl Problem {
     pub fn id(&self) -> String {
         let is_measurement = |word: &&str| word.parse::<f64>().is_ok() && word.len() < ID_DIGITS;
         let words = self.what.split(' ').filter(|word| !is_measurement(word));
-        let text = Vec::from_iter(words.chain([self.remedy.as_str()])).join(" ");
+        let text = words
+            .chain([self.remedy.as_str()])
+            .collect::<Vec<_>>()
+            .join(" ");
         format!("{:.12}", Digest::of(text.as_bytes()).to_string())
     }
 }

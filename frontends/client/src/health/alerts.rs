@@ -335,10 +335,11 @@ mod tests {
             let problems = health.problems(now, None);
             assert_eq!(problems.len(), 1, "{key}");
             let alerts = alerts.iter();
-            let found =
-                Vec::from_iter(alerts.map(|alert| (&*alert.key, &*alert.source, &alert.problem)));
+            let found: Vec<_> = alerts
+                .map(|alert| (&*alert.key, &*alert.source, &alert.problem))
+                .collect();
             let expected = (!key.is_empty()).then_some((key, "bank", &problems[0]));
-            assert_eq!(found, Vec::from_iter(expected));
+            assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
         }
     }
 

@@ -18,10 +18,13 @@ const PROBLEM_LIFETIME: Millis = Millis(12 * 3600 * 1000);
 /// Reports the last recent copy job of each collection that had a problem. A later job may succeed
 /// although the cause remains, such as a disk that is not mounted.
 pub(super) fn report_jobs(jobs: &[v1::Job], now: Timestamp, found: &mut Problems) {
-    let mut copies = Vec::from_iter(jobs.iter().filter(|job| {
-        job.kind() == Some(JobKind::Copy)
-            && time(&job.finished).is_some_and(|ended| now.since(ended) <= PROBLEM_LIFETIME)
-    }));
+    let mut copies: Vec<_> = jobs
+        .iter()
+        .filter(|job| {
+            job.kind() == Some(JobKind::Copy)
+                && time(&job.finished).is_some_and(|ended| now.since(ended) <= PROBLEM_LIFETIME)
+        })
+        .collect();
     copies.sort_by_key(|job| std::cmp::Reverse(job.id));
     let mut reported = BTreeSet::new();
     for job in copies {

@@ -108,8 +108,11 @@ fn check_unreadable(job: &v1::Job, found: &mut Problems) {
 
 /// Names one database with its member, or else the members of several.
 fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
-    let members = BTreeSet::from_iter(databases.iter().map(|database| database.member.as_str()));
-    let members = Vec::from_iter(members);
+    let members: BTreeSet<_> = databases
+        .iter()
+        .map(|database| database.member.as_str())
+        .collect();
+    let members: Vec<_> = members.into_iter().collect();
     match (databases, members.as_slice()) {
         ([only], [member]) if only.database != "*" => {
             format!("database {} on member {member}", printable(&only.database))
@@ -235,8 +238,9 @@ impl Health {
                 Level::Warning
             };
             let lagging = job.followed.iter();
-            let lagging =
-                Vec::from_iter(lagging.filter(|database| excess(database) > TOLERANCE_SECONDS));
+            let lagging: Vec<_> = lagging
+                .filter(|database| excess(database) > TOLERANCE_SECONDS)
+                .collect();
             let what = format!(
                 "the last {:.0} s of {} of source {} are not in the collection, and the recovery point is {} s: {}",
                 database.lag_seconds,
@@ -325,7 +329,11 @@ mod tests {
             };
             let mut found = Problems::default();
             health.check_followers(&mut found);
-            Vec::from_iter(found.all.into_iter().map(|problem| problem.what))
+            found
+                .all
+                .into_iter()
+                .map(|problem| problem.what)
+                .collect::<Vec<_>>()
         };
         let expected = "the collected log of source shop cannot restore s.old in database app \
                         (no key) and 2 more";

@@ -76,10 +76,13 @@ mod tests {
             ..v1::FollowedDatabase::default()
         };
         let first = v1::FollowedDatabase {
-            gaps: Vec::from_iter(gap.map(|second| v1::LogGap {
-                restorable_until: at(second).to_string(),
-                ..v1::LogGap::default()
-            })),
+            gaps: gap
+                .map(|second| v1::LogGap {
+                    restorable_until: at(second).to_string(),
+                    ..v1::LogGap::default()
+                })
+                .into_iter()
+                .collect(),
             gaps_total,
             ..database(end)
         };

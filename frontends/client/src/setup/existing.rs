@@ -120,7 +120,8 @@ impl Protection {
         let target = full.target.unwrap_or_default();
         let is_same = full.source == self.source
             && target.tables.is_empty()
-            && BTreeSet::from_iter(&target.databases) == BTreeSet::from_iter(&self.databases);
+            && target.databases.iter().collect::<BTreeSet<_>>()
+                == self.databases.iter().collect::<BTreeSet<_>>();
         Ok(if is_same {
             ExistingBackups::Same {
                 chains,

@@ -46,7 +46,7 @@ fn describe(cx: &Context, bucket: &ChangeBucket, start: Timestamp) -> String {
         .filter(|(count, _)| *count > 0)
         .map(|(count, word)| format!("{} {word}", ui::count(count)));
     let time = cx.zone.format(start, "%-d %b, %H:%M:%S");
-    format!("{time}: {}", Vec::from_iter(parts).join(", "))
+    format!("{time}: {}", parts.collect::<Vec<_>>().join(", "))
 }
 
 /// Draws the legend and the bars, without the time axis. `link` gives the address of a bucket's
@@ -63,7 +63,9 @@ pub(super) fn render(
         let kinds = KINDS.into_iter().zip(counts(bucket));
         Some(Bar {
             period: Period { from, to },
-            segments: Vec::from_iter(kinds.map(|((class, _), value)| BarPart { class, value })),
+            segments: kinds
+                .map(|((class, _), value)| BarPart { class, value })
+                .collect(),
             title: describe(cx, bucket, from),
             link: Some(link(bucket)),
             is_marked: is_marked(bucket),
@@ -101,7 +103,7 @@ mod tests {
                 deleted: changed.contains(&minute).into(),
                 ..ChangeBucket::default()
             });
-            find_later_start(&Vec::from_iter(buckets))
+            find_later_start(&buckets.collect::<Vec<_>>())
         };
         assert_eq!(start_with(&[8, 9]), Some(at(8)));
         assert_eq!(start_with(&[2, 9]), None);

@@ -49,7 +49,12 @@ async fn list_changes(
     period: Period,
     limit: u32,
 ) -> Result<v1::ListChangesResponse, Fault> {
-    let given = |name| Vec::from_iter(cx.flag(name).then(|| cx.param(name).to_owned()));
+    let given = |name| {
+        cx.flag(name)
+            .then(|| cx.param(name).to_owned())
+            .into_iter()
+            .collect::<Vec<_>>()
+    };
     let request = v1::ListChangesRequest {
         scope: Some(v1::ChangeScope {
             tables: given("table"),
@@ -249,7 +254,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
 
 /// Lists what a transaction has changed, the most first.
 pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
-    let mut tables = Vec::from_iter(&transaction.tables);
+    let mut tables: Vec<_> = transaction.tables.iter().collect();
     tables.sort_by_key(|table| {
         std::cmp::Reverse((
             table.truncated,
@@ -303,12 +308,11 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         ("database", &transaction.database),
         ("transaction", &transaction.commit),
     ];
-    let patterns = Vec::from_iter(
-        transaction
-            .tables
-            .iter()
-            .map(|changed| quote_pattern(&changed.table)),
-    );
+    let patterns: Vec<_> = transaction
+        .tables
+        .iter()
+        .map(|changed| quote_pattern(&changed.table))
+        .collect();
     let has_undo = !transaction.commit.is_empty() || !transaction.tables.is_empty();
     if transaction.commit.is_empty() {
         undo.extend([
@@ -335,5 +339,5 @@ fn quote_pattern(table: &str) -> String {
     let parts = table
         .splitn(2, '.')
         .map(|part| format!("\"{}\"", part.replace('"', "\"\"")));
-    Vec::from_iter(parts).join(".")
+    parts.collect::<Vec<_>>().join(".")
 }

@@ -62,7 +62,7 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
             .params(name)
             .into_iter()
             .filter(|value| !value.is_empty());
-        Vec::from_iter(given.map(str::to_owned))
+        given.map(str::to_owned).collect::<Vec<_>>()
     };
     v1::UndoRequest {
         kinds: texts("kind"),
@@ -105,7 +105,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     let changes = SourceChanges::find(cx, source).await?;
     let request = read_request(cx, source, &changes);
     let plan = cx.api.plan_undo(request.clone()).await?;
-    let own = Vec::from_iter(fields(cx, &SCOPE).chain(fields(cx, &CHOICES)));
+    let own: Vec<_> = fields(cx, &SCOPE).chain(fields(cx, &CHOICES)).collect();
     if !plan.continuation.is_empty() {
         return Ok(render_waiting(&ui::href(
             &path_of(source, "undo"),
@@ -144,7 +144,12 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         }
         None => format!("Undo a period in database {}", plan.database),
     };
-    let notes = Vec::from_iter(plan.notes.iter().cloned().chain(describe_lock_time(&plan)));
+    let notes: Vec<_> = plan
+        .notes
+        .iter()
+        .cloned()
+        .chain(describe_lock_time(&plan))
+        .collect();
     let targets = changes
         .targets
         .iter()

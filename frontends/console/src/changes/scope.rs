@@ -33,11 +33,10 @@ impl SourceChanges {
                 .to_owned()
         };
         let writers = |stores: &Vec<String>| {
-            Vec::from_iter(
-                schedules
-                    .iter()
-                    .filter(|schedule| stores.first() == Some(&schedule.into)),
-            )
+            schedules
+                .iter()
+                .filter(|schedule| stores.first() == Some(&schedule.into))
+                .collect::<Vec<_>>()
         };
         let chosen = known.iter().max_by_key(|stores| {
             let is_followed = source

@@ -98,7 +98,10 @@ mod tests {
 
     fn labels(unit: Unit, most: u64) -> String {
         let ticks = Scale::fit(unit, most).ticks();
-        Vec::from_iter(ticks.map(|value| unit.format(value))).join(" | ")
+        ticks
+            .map(|value| unit.format(value))
+            .collect::<Vec<_>>()
+            .join(" | ")
     }
 
     #[test]

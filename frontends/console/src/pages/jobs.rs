@@ -20,9 +20,9 @@ pub(super) async fn list(cx: Context) -> Reply {
     let schedule = chosen("schedule").map(|id| super::parse_id("schedule", id));
     let request = v1::ListJobsRequest {
         all: true,
-        states: Vec::from_iter(chosen("state").map(str::to_owned)),
+        states: chosen("state").map(str::to_owned).into_iter().collect(),
         limit: MAX_JOBS,
-        schedules: Vec::from_iter(schedule.transpose()?),
+        schedules: schedule.transpose()?.into_iter().collect(),
     };
     let all = cx.api.list_jobs(request).await?.jobs;
     let kinds = JobKind::ALL.map(|kind| kind.to_string().to_lowercase());

@@ -51,12 +51,11 @@ pub(super) async fn list(cx: Context) -> Reply {
         .iter()
         .filter(|schedule| schedule.layer() == ScheduledLayer::Full);
     let pairs = fulls.map(|full| {
-        Vec::from_iter(
-            all.iter()
-                .filter(|schedule| schedule.id == full.id || schedule.partner == full.id),
-        )
+        all.iter()
+            .filter(|schedule| schedule.id == full.id || schedule.partner == full.id)
+            .collect::<Vec<_>>()
     });
-    let schedules = Vec::from_iter(pairs.filter(|pair| pair.iter().any(is_match)));
+    let schedules: Vec<_> = pairs.filter(|pair| pair.iter().any(is_match)).collect();
     let (schedules, pager) = ui::paged(&cx, &schedules);
     let columns = [
         "Schedule",

@@ -46,7 +46,11 @@ fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
 
 fn read_uri(cx: &Context) -> Result<String, Fault> {
     let escape = |path: &str| {
-        Vec::from_iter(path.trim_end_matches('/').split('/').map(ui::segment)).join("/")
+        path.trim_end_matches('/')
+            .split('/')
+            .map(ui::segment)
+            .collect::<Vec<_>>()
+            .join("/")
     };
     match (
         cx.param("store"),

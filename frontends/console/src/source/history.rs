@@ -135,7 +135,9 @@ impl SourcePast {
         now: Timestamp,
     ) -> Option<Self> {
         let runs = jobs.iter();
-        let mut runs = Vec::from_iter(runs.filter_map(|job| Run::of(job, &source.name, schedules)));
+        let mut runs: Vec<_> = runs
+            .filter_map(|job| Run::of(job, &source.name, schedules))
+            .collect();
         runs.sort_by_key(|run| run.finished);
         let logs = CollectedLogs::of(&source.name, jobs, now);
         let mut history = Self {
@@ -267,12 +269,11 @@ mod tests {
         ];
         let history = history(40, &jobs).expect("a history");
         assert!(history.period.length() < Millis(61_000));
-        let sizes = Vec::from_iter(
-            history
-                .intervals
-                .iter()
-                .map(|interval| interval.stored.backups),
-        );
+        let sizes: Vec<_> = history
+            .intervals
+            .iter()
+            .map(|interval| interval.stored.backups)
+            .collect();
         assert_eq!(sizes, [[100; 20].as_slice(), &[120; 10]].concat());
         assert_eq!(history.intervals[0].longest(RunKind::Full), 1000);
         assert_eq!(history.intervals[20].longest(RunKind::Incremental), 1000);

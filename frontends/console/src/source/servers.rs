@@ -187,13 +187,12 @@ fn render_check(check: &MemberCheck) -> Markup {
         .iter()
         .cloned()
         .partition(|lack| lack.need == Need::FollowedTable);
-    let remarks = Vec::from_iter(
-        check
-            .findings
-            .iter()
-            .filter(|finding| finding.level != CheckLevel::Fine)
-            .take(MAX_REMARKS),
-    );
+    let remarks: Vec<_> = check
+        .findings
+        .iter()
+        .filter(|finding| finding.level != CheckLevel::Fine)
+        .take(MAX_REMARKS)
+        .collect();
     html! {
         div.pad.stack {
             p { @if missing.is_empty() { (ui::status(Tone::Ok, "Nothing is missing")) " · " } span.muted { (check.server) } }
