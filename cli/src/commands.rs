@@ -177,7 +177,9 @@ fn read_members(
 ) -> Result<Vec<MemberAddress>, Fault> {
     let password = password.and_then(RawAddress::secret);
     let password = password.as_ref();
-    let members = (members.iter()).map(|member| member.member(password, &ProcessEnvironment));
+    let members = members
+        .iter()
+        .map(|member| member.member(password, &ProcessEnvironment));
     let only = address.map(|address| address.only_member(password, &ProcessEnvironment));
     let members: Vec<MemberAddress> = members.chain(only).collect::<Result<_, _>>()?;
     for member in &members {
@@ -217,9 +219,7 @@ fn only<T>(
     let Some(name) = name else {
         return Ok(all);
     };
-    let found: Vec<T> = (all.into_iter())
-        .filter(|one| name_of(one) == name)
-        .collect();
+    let found: Vec<T> = all.into_iter().filter(|one| name_of(one) == name).collect();
     if found.is_empty() {
         Err(
             Fault::not_found(format!("there is no {what} {}", name.escape_debug()))

@@ -79,8 +79,10 @@ impl CredentialArgs {
         let Some(user) = self.user.clone() else {
             return Ok(None);
         };
-        let certificate =
-            (self.certs_dir.iter()).map(|directory| format!("{directory}/client.{user}.crt"));
+        let certificate = self
+            .certs_dir
+            .iter()
+            .map(|directory| format!("{directory}/client.{user}.crt"));
         if certificate
             .clone()
             .any(|path| env.disk.exists(&path).unwrap_or(true))
@@ -101,7 +103,10 @@ impl CredentialArgs {
 
     /// Returns the authority, in PEM format, that these options name for verifying coordinators.
     pub async fn authority(&self, env: &Env) -> Result<Option<String>, Fault> {
-        let in_directory = (self.certs_dir.as_ref()).map(|directory| format!("{directory}/ca.crt"));
+        let in_directory = self
+            .certs_dir
+            .as_ref()
+            .map(|directory| format!("{directory}/ca.crt"));
         if let Some(path) = self.ca_file.clone().or(in_directory) {
             holdfast_node::CertificateInfo::read(env.disk.as_ref(), &path)?;
             return decode_text(&path, read_file(env, path.clone()).await?).map(Some);

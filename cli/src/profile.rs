@@ -73,7 +73,9 @@ impl Profile {
         }
         let text = Secret::new(decode_text(path, bytes)?);
         // The parser's message could quote the token.
-        (serde_json::from_str(text.expose()).map(Some)).map_err(|_| unusable("it is damaged"))
+        serde_json::from_str(text.expose())
+            .map(Some)
+            .map_err(|_| unusable("it is damaged"))
     }
 
     /// Replaces the file with one that only this user can read.
@@ -94,7 +96,11 @@ impl Profile {
 
     /// Fails with the way out if the token has expired. A cluster would only say that it is wrong.
     pub(crate) fn check_expiry(&self, env: &Env) -> Result<(), Fault> {
-        if !(self.expires.parse::<Timestamp>()).is_ok_and(|at| at <= env.clock.now()) {
+        if !self
+            .expires
+            .parse::<Timestamp>()
+            .is_ok_and(|at| at <= env.clock.now())
+        {
             return Ok(());
         }
         let message = format!("the login of {} expired at {}", self.user, self.expires);
@@ -104,6 +110,8 @@ impl Profile {
 
     /// Whether the profile applies to a command that names these coordinators, or none.
     pub(crate) fn covers(&self, named: &[String]) -> bool {
-        (named.iter()).all(|address| self.coordinators.contains(address))
+        named
+            .iter()
+            .all(|address| self.coordinators.contains(address))
     }
 }

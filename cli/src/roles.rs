@@ -233,7 +233,10 @@ pub async fn start_coordinator(
 ) -> Result<RunningCoordinator, Fault> {
     let key = read_key(env, &role.key_file).await?;
     let advertise = role.advertise.unwrap_or_default();
-    let tls = (role.security.tls(env, &key, &[&role.listen, &advertise])).await?;
+    let tls = role
+        .security
+        .tls(env, &key, &[&role.listen, &advertise])
+        .await?;
     let mut raft = RaftConfig::new(NodeId(role.node), role.data_dir, advertise);
     if role.for_good {
         raft.election_min = SINGLE_NODE_ELECTION_TIMEOUT;
@@ -316,7 +319,9 @@ pub async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, 
     let key = read_key(env, &role.key_file).await?;
     let work_dir = role.work_dir.unwrap_or_else(|| temporary(&key, &role.id));
     let tls = role.security.tls(env, &key, &[]).await?;
-    let members = (role.member_net).unwrap_or_else(|| role.security.member_net(&tls));
+    let members = role
+        .member_net
+        .unwrap_or_else(|| role.security.member_net(&tls));
     let sources = Arc::new(Sources::new(
         env,
         members,

@@ -91,7 +91,9 @@ fn is_uri(text: &str) -> bool {
     // A single letter is a drive letter.
     scheme.len() > 1
         && scheme.starts_with(|c: char| c.is_ascii_alphabetic())
-        && (scheme.chars()).all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+        && scheme
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
 }
 
 /// Converts a typed path to an absolute path.

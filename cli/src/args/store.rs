@@ -44,7 +44,10 @@ impl StoreArgs {
     /// Returns `env` with the addresses and paths that these flags allow. Call it once for each
     /// role: a coordinator and a worker learn separately that authentication is required.
     pub fn restrict(&self, env: &Env) -> Env {
-        let directories = (self.external_io_dir.iter()).chain(&self.external_io_allow_dir);
+        let directories = self
+            .external_io_dir
+            .iter()
+            .chain(&self.external_io_allow_dir);
         let files = self.external_io_allow_file.clone();
         Env {
             addresses: AddressPolicy::default().allowing(&self.external_io_allow_address),

@@ -66,7 +66,8 @@ pub(super) fn since(text: &str) -> Result<String, Fault> {
         None => Zone::of_machine().read(text, now())?,
     };
     let message = "write an age such as 36h, or a time such as 2026-11-24 08:00";
-    (time.map(|time| time.to_string())).ok_or_else(|| Fault::invalid(message))
+    time.map(|time| time.to_string())
+        .ok_or_else(|| Fault::invalid(message))
 }
 
 /// Parses the time of a schedule's first run.

@@ -148,7 +148,9 @@ pub fn stores(
     word: Option<String>,
     hint: &str,
 ) -> Result<Vec<CollectionArg>, Fault> {
-    let all: Vec<CollectionArg> = (word.map(CollectionArg::from).into_iter())
+    let all: Vec<CollectionArg> = word
+        .map(CollectionArg::from)
+        .into_iter()
         .chain(options)
         .collect();
     if all.is_empty() {

@@ -67,7 +67,9 @@ pub(super) async fn role(context: &Context, command: RoleCommand) -> Result<Exit
         RoleCommand::List { name } => {
             let user = name.unwrap_or_default();
             let listed = api.list_grants(v1::ListGrantsRequest { user }).await?;
-            (context.output).result(&listed, || grants_text(&listed.grants));
+            context
+                .output
+                .result(&listed, || grants_text(&listed.grants));
             return Ok(Exit::Ok);
         }
     };
@@ -88,7 +90,7 @@ pub(super) async fn role(context: &Context, command: RoleCommand) -> Result<Exit
         (false, false) => "no longer has",
         (false, true) => "did not have",
     };
-    (context.output).result(&response, || {
+    context.output.result(&response, || {
         format!("user {} {verb} the role {role}", arguments.name)
     });
     Ok(Exit::Ok)
@@ -101,7 +103,9 @@ pub(super) async fn store(context: &Context, command: StoreCommand) -> Result<Ex
         StoreCommand::Disallow(arguments) => (arguments, false),
         StoreCommand::List => {
             let listed = api.list_allowed_stores().await?;
-            (context.output).result(&listed, || allowed_stores_text(&listed.stores));
+            context
+                .output
+                .result(&listed, || allowed_stores_text(&listed.stores));
             return Ok(Exit::Ok);
         }
     };
@@ -138,7 +142,9 @@ pub(super) async fn audit(context: &Context, arguments: AuditArgs) -> Result<Exi
     let view = json!({ "entries": page.entries, "has_more": page.next != 0 });
     context.output.result(&view, || audit_text(&page.entries));
     if page.next != 0 {
-        (context.output).note("older entries are not shown: raise --limit");
+        context
+            .output
+            .note("older entries are not shown: raise --limit");
     }
     Ok(Exit::Ok)
 }

@@ -391,7 +391,10 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
     }
     let is_there = |name: &&str| databases.iter().any(|database| database == name);
     let others = databases.iter().map(String::as_str);
-    let example = (named.filter(is_there).into_iter().chain(others))
+    let example = named
+        .filter(is_there)
+        .into_iter()
+        .chain(others)
         .find(|name| *name != MAINTENANCE)
         .unwrap_or(MAINTENANCE);
     let option = typed_line::quoted(["--database", example]);

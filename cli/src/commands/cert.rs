@@ -152,17 +152,19 @@ fn write_pair(
 /// Writes a file that only its owner can read, and creates its directory.
 fn write_key(env: &Env, path: &str, text: &str) -> Result<(), Fault> {
     let directory = Path::new(path).parent().and_then(Path::to_str);
-    (env.disk.create_dir_all(
-        directory
-            .filter(|directory| !directory.is_empty())
-            .unwrap_or("."),
-    ))
-    .and_then(|()| env.disk.write_atomically(path, text.as_bytes()))
-    .map_err(|error| failed("write", path, &error))
+    env.disk
+        .create_dir_all(
+            directory
+                .filter(|directory| !directory.is_empty())
+                .unwrap_or("."),
+        )
+        .and_then(|()| env.disk.write_atomically(path, text.as_bytes()))
+        .map_err(|error| failed("write", path, &error))
 }
 
 fn write_certificate(env: &Env, path: &str, text: &str) -> Result<(), Fault> {
-    (env.disk.write_atomically(path, text.as_bytes()))
+    env.disk
+        .write_atomically(path, text.as_bytes())
         .and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(0o644)))
         .map_err(|error| failed("write", path, &error))
 }
@@ -228,7 +230,9 @@ fn show_authority(context: &Context, key_file: &str) -> Result<Exit, Fault> {
         certificate,
         fingerprint,
     };
-    (context.output).result(&view, || view.certificate.trim_end().to_owned());
+    context
+        .output
+        .result(&view, || view.certificate.trim_end().to_owned());
     context.output.note(note);
     Ok(Exit::Ok)
 }
@@ -255,7 +259,9 @@ fn path(directory: &str, name: &str) -> String {
 }
 
 fn exists(env: &Env, path: &str) -> Result<bool, Fault> {
-    (env.disk.exists(path)).map_err(|error| failed("inspect", path, &error))
+    env.disk
+        .exists(path)
+        .map_err(|error| failed("inspect", path, &error))
 }
 
 fn exists_error(path: &str) -> Fault {

@@ -88,7 +88,9 @@ pub(super) async fn run(context: &Context, arguments: ClusterKeyArgs) -> Result<
     let disk = Arc::clone(&context.env.disk);
     let target = path.to_owned();
     let text = file.text();
-    let writing = (context.env).blocking(move || replace(disk.as_ref(), &target, &text));
+    let writing = context
+        .env
+        .blocking(move || replace(disk.as_ref(), &target, &text));
     writing.await.map_err(|error| {
         let message = format!("cannot write the cluster key file {path}: {error}");
         Fault::unavailable(message)
@@ -256,7 +258,7 @@ impl KeyFileView {
                 let keys = file.as_ref().and_then(|file| file.keys.split_first());
                 table.row([
                     process.clone(),
-                    (file.as_ref())
+                    file.as_ref()
                         .map_or("no answer".to_owned(), |file| file.revision.to_string()),
                     keys.map(|key| key.0.clone()).unwrap_or_default(),
                     keys.map(|key| key.1.join(", ")).unwrap_or_default(),
@@ -282,7 +284,8 @@ fn replace(disk: &dyn Disk, path: &str, text: &str) -> io::Result<()> {
     let path = std::fs::canonicalize(path)?.to_string_lossy().into_owned();
     let before = std::fs::metadata(&path)?;
     let draft = format!("{path}.new");
-    let replaced = (disk.write_atomically(&draft, text.as_bytes()))
+    let replaced = disk
+        .write_atomically(&draft, text.as_bytes())
         .and_then(|()| chown(&draft, Some(before.uid()), Some(before.gid())))
         .and_then(|()| std::fs::set_permissions(&draft, before.permissions()))
         .and_then(|()| disk.rename(&draft, &path));

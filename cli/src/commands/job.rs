@@ -74,7 +74,9 @@ async fn list(
     api: &GrpcClient,
     request: v1::ListJobsRequest,
 ) -> Result<Exit, Fault> {
-    if let Some(unknown) = (request.states.iter())
+    if let Some(unknown) = request
+        .states
+        .iter()
         .find(|name| JobState::ALL.iter().all(|state| state.as_str() != *name))
     {
         let known: Vec<&str> = JobState::ALL.iter().map(|state| state.as_str()).collect();

@@ -33,7 +33,9 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
         (Some(profile), []) => profile.coordinators.clone(),
         _ => context.coordinators.clone(),
     };
-    let user = (arguments.name.or_else(|| context.credentials.user.clone()))
+    let user = arguments
+        .name
+        .or_else(|| context.credentials.user.clone())
         .or_else(|| previous.as_ref().map(|profile| profile.user.clone()))
         .ok_or_else(|| Fault::invalid("no user is named").hint("run `holdfast login USER`"))?;
     let authority = match arguments.ca_fingerprint.as_deref() {
@@ -79,12 +81,16 @@ pub(super) async fn login(context: &Context, arguments: LoginArgs) -> Result<Exi
         "HOLDFAST_KEY_FILE",
     ] {
         if std::env::var_os(name).is_some_and(|value| !value.is_empty()) {
-            (context.output).warning(&format!("{name} overrides this login: unset it"));
+            context
+                .output
+                .warning(&format!("{name} overrides this login: unset it"));
         }
     }
     let Profile { user, expires, .. } = &profile;
     let view = json!({ "user": user, "expires": expires, "profile": path });
-    (context.output).result(&view, || format!("logged in as {user} until {expires}"));
+    context
+        .output
+        .result(&view, || format!("logged in as {user} until {expires}"));
     Ok(Exit::Ok)
 }
 
@@ -166,12 +172,16 @@ pub(super) async fn logout(context: &Context) -> Result<Exit, Fault> {
         context.output.warning(&text);
     }
     let view = json!({ "user": user, "revoked": revoked.is_ok() });
-    (context.output).result(&view, || format!("{user} is logged out"));
+    context
+        .output
+        .result(&view, || format!("{user} is logged out"));
     Ok(Exit::Ok)
 }
 
 pub(super) async fn whoami(context: &Context) -> Result<Exit, Fault> {
     let caller = context.client()?.who_am_i().await?;
-    (context.output).result(&caller, || caller_text(&caller, &context.coordinators));
+    context
+        .output
+        .result(&caller, || caller_text(&caller, &context.coordinators));
     Ok(Exit::Ok)
 }

@@ -79,8 +79,9 @@ async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::Nam
 /// Returns the only source that the cluster follows.
 async fn find_followed_source(api: &dyn ControlApi) -> Result<String, Fault> {
     let jobs = api.list_jobs(v1::ListJobsRequest::default()).await?.jobs;
-    let live =
-        (jobs.into_iter()).filter(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended());
+    let live = jobs
+        .into_iter()
+        .filter(|job| job.kind() == Some(JobKind::Follow) && !job.has_ended());
     let mut sources: Vec<_> = live
         .map(|job| job.source)
         .collect::<BTreeSet<_>>()

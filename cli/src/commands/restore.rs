@@ -86,7 +86,7 @@ pub(super) async fn read_invocation(
     };
     print_resolved_time(context, "as of", arguments.time());
     let from: Vec<String> = if !is_cluster {
-        (from.iter())
+        from.iter()
             .map(CollectionArg::uri)
             .collect::<Result<_, _>>()?
     } else if from.is_empty() {

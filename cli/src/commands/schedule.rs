@@ -257,7 +257,9 @@ fn alter(
     context: &Context,
     arguments: AlterScheduleArgs,
 ) -> Result<v1::AlterScheduleRequest, Fault> {
-    let into: Vec<CollectionArg> = (arguments.into.into_iter())
+    let into: Vec<CollectionArg> = arguments
+        .into
+        .into_iter()
         .map(CollectionArg::from)
         .collect();
     let mut into = context.cluster_uris(&into)?.into_iter();

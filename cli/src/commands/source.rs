@@ -191,7 +191,9 @@ fn request(
 ) -> Result<v1::RegisterSourceRequest, Fault> {
     let mut request = v1::RegisterSourceRequest {
         kind: kind_of(arguments.kind.as_deref(), members)?.to_string(),
-        members: (members.iter().map(MemberAddress::wire))
+        members: members
+            .iter()
+            .map(MemberAddress::wire)
             .map(|member| limited(member, &arguments.limits))
             .collect(),
         name: arguments.name,

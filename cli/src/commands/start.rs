@@ -53,8 +53,14 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
     let view = StartedView {
         address: running.coordinator.as_ref().map(|c| c.address.clone()),
         sql_address: running.sql.as_ref().map(|sql| sql.address().to_owned()),
-        metrics_address: (running.metrics.as_ref()).map(|metrics| metrics.address().to_owned()),
-        http_address: (running.console.as_ref()).map(|console| console.address().to_owned()),
+        metrics_address: running
+            .metrics
+            .as_ref()
+            .map(|metrics| metrics.address().to_owned()),
+        http_address: running
+            .console
+            .as_ref()
+            .map(|console| console.address().to_owned()),
     };
     let interrupted = roles::interrupted();
     context.output.item(&view, || running.text());

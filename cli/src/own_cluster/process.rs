@@ -44,8 +44,9 @@ impl OwnCluster {
                     return Ok(());
                 }
             }
-            let has_ended =
-                (child.as_mut()).is_some_and(|child| !matches!(child.try_wait(), Ok(None)));
+            let has_ended = child
+                .as_mut()
+                .is_some_and(|child| !matches!(child.try_wait(), Ok(None)));
             if has_ended || own.env.clock.monotonic() > deadline {
                 return Err(self.explain_failed_start(service.as_ref()));
             }

@@ -23,12 +23,12 @@ pub fn audit_sink(path: &str, output: Output) -> Result<AuditSink, Fault> {
 fn append(path: &str, text: &str) -> Result<(), Fault> {
     let written = match path {
         "-" => io::stderr().write_all(text.as_bytes()),
-        path => (File::options()
+        path => File::options()
             .append(true)
             .create(true)
             .mode(0o600)
-            .open(path))
-        .and_then(|mut file| file.write_all(text.as_bytes())),
+            .open(path)
+            .and_then(|mut file| file.write_all(text.as_bytes())),
     };
     written.map_err(|error| {
         let message = format!("cannot write the audit log {path}: {error}");

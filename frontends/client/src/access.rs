@@ -40,6 +40,7 @@ pub async fn read_audit_log(
         }
     }
     // Refused attempts reach the log in batches, after later changes.
-    (all.entries).sort_by_cached_key(|entry| Reverse(entry.time.parse::<Timestamp>().ok()));
+    all.entries
+        .sort_by_cached_key(|entry| Reverse(entry.time.parse::<Timestamp>().ok()));
     Ok(all)
 }

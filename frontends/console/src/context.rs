@@ -31,7 +31,9 @@ impl Params {
     }
 
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        (self.0.iter()).map(|(key, value)| (key.as_str(), value.as_str()))
+        self.0
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 }
 
@@ -79,7 +81,8 @@ impl Context {
     /// Returns whether the caller has a role on a source, or on the cluster if `source` is empty.
     /// This only decides what a page offers. The cluster checks every call.
     pub(crate) fn may(&self, role: Role, source: &str) -> bool {
-        (self.grants_of(role)).any(|grant| grant.source.is_empty() || grant.source == source)
+        self.grants_of(role)
+            .any(|grant| grant.source.is_empty() || grant.source == source)
     }
 
     /// Returns whether the caller has a role in any scope.

@@ -120,7 +120,8 @@ async fn accept(mut listener: Box<dyn Listener>, console: Arc<Console>) {
         while connections.try_join_next().is_some() {}
         hosts.retain(|_, permits| permits.available_permits() < MAX_CONNECTIONS_PER_HOST);
         let (host, _port) = connection.peer.rsplit_once(':').unwrap_or_default();
-        let permits = (hosts.entry(host.to_owned()))
+        let permits = hosts
+            .entry(host.to_owned())
             .or_insert_with(|| Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_HOST)));
         if connections.len() < MAX_CONNECTIONS
             && let Ok(permit) = Arc::clone(permits).try_acquire_owned()
@@ -183,7 +184,10 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
 async fn compress(response: Response) -> Response {
     let (mut parts, body) = response.into_parts();
     // Every body is in memory, so reading it cannot fail.
-    let plain = (body.collect().await).map_or_else(|_| Default::default(), |all| all.to_bytes());
+    let plain = body
+        .collect()
+        .await
+        .map_or_else(|_| Default::default(), |all| all.to_bytes());
     if plain.len() >= MIN_COMPRESSED_BYTES {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         if let Ok(packed) = encoder.write_all(&plain).and_then(|()| encoder.finish()) {

@@ -69,7 +69,9 @@ impl Browser {
             uri: request.uri.clone(),
             peer: peer.to_owned(),
             identity: identity.clone(),
-            cookies: (cookies.map(|(name, value)| (name.into(), value.into()))).collect(),
+            cookies: cookies
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect(),
             new_visitor: random(),
             nonce: random(),
         }

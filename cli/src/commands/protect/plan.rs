@@ -164,7 +164,8 @@ impl<'a> ProtectPlan<'a> {
         api: &dyn ControlApi,
     ) -> Result<ExistingBackups, Fault> {
         let keys = self.key.read_existing(context).await?;
-        let existing = (self.protection)
+        let existing = self
+            .protection
             .find_existing(api, &self.into, keys.as_ref())
             .await?;
         let is_accepted = self.arguments.ignore_existing_backups;
@@ -237,8 +238,10 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
         .clone_from(&arguments.prove_into);
     protection.restore_test_limit_mib = arguments.prove_limit_mib;
     protection.request("").options.unwrap_or_default().read()?;
-    if let Some(cadence) =
-        (protection.restore_test.as_ref()).filter(|cadence| cadence.contains(' '))
+    if let Some(cadence) = protection
+        .restore_test
+        .as_ref()
+        .filter(|cadence| cadence.contains(' '))
     {
         Cron::read(cadence)?;
     }

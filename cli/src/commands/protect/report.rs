@@ -25,9 +25,12 @@ pub(super) fn report_plan(
     cluster: String,
 ) {
     let protection = &plan.protection;
-    let what = (protection.databases.first()).map_or("all databases".to_owned(), |name| {
-        format!("database {name}")
-    });
+    let what = protection
+        .databases
+        .first()
+        .map_or("all databases".to_owned(), |name| {
+            format!("database {name}")
+        });
     let [backups, at_risk, retention, test] = protection.describe();
     let rows = [
         ("source", format!("{}: {what}", protection.source)),
@@ -112,8 +115,10 @@ fn describe_review(review: &Review) -> String {
 /// Writes what is lacking as a comment, and then its remedy. A remedy that is no SQL is a comment too,
 /// so that `psql` can run the whole text.
 fn write_remedy(lack: &Lack) -> String {
-    let place =
-        (lack.database.as_ref()).map_or(String::new(), |name| format!("in database {name}, "));
+    let place = lack
+        .database
+        .as_ref()
+        .map_or(String::new(), |name| format!("in database {name}, "));
     // A name must not end the comment.
     let what = holdfast_types::printable(&format!("{place}{}", lack.what));
     let remedy = lack.remedy.as_deref().unwrap_or_default();

@@ -239,7 +239,8 @@ impl RestoreInvocation {
         candidates: &'a [FoundDatabase],
         named: &NamedDatabase,
     ) -> Result<Option<&'a FoundDatabase>, Fault> {
-        let names: Vec<String> = (candidates.iter())
+        let names: Vec<String> = candidates
+            .iter()
             .map(|candidate| candidate.database.clone())
             .collect();
         let what = format!(
@@ -413,7 +414,8 @@ mod tests {
         let newer = chain("b", &["shop"], vec![]);
         let older = chain("a", &["bank", "shop"], vec![]);
         let found = candidates([&newer, &older]);
-        let found: Vec<_> = (found.iter())
+        let found: Vec<_> = found
+            .iter()
             .map(|one| (one.database.as_str(), one.subdir.as_str()))
             .collect();
         assert_eq!(found, [("shop", "b"), ("bank", "a")]);

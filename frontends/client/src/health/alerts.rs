@@ -103,7 +103,9 @@ impl Health {
             let events = [Event::Overdue, Event::Failed, Event::ChainEnded];
             !is_quiet
                 && time(&schedule.newest_backup).is_none_or(|newest| newest < since)
-                && (events.iter()).any(|event| event.schedule_key(schedule.id) == key)
+                && events
+                    .iter()
+                    .any(|event| event.schedule_key(schedule.id) == key)
         };
         // A paused schedule has no time for its next test.
         let of_test = |schedule: &v1::Schedule| {

@@ -38,7 +38,8 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
     let databases = job.followed.iter();
     // A database that is not followed at all has a problem of its own, which names the cause.
     let databases = databases.filter(|database| lacks_point(database) && database.error.is_empty());
-    let all = (databases.clone())
+    let all = databases
+        .clone()
         .flat_map(|database| database.gaps.iter().map(move |gap| (database, gap)));
     let Some((database, gap)) = all.min_by_key(|(_, gap)| time(&gap.restorable_until)) else {
         return;
@@ -227,7 +228,10 @@ impl Health {
             let excess = |database: &v1::FollowedDatabase| {
                 database.lag_seconds - database.recovery_point_seconds
             };
-            let slowest = (job.followed.iter()).max_by(|a, b| excess(a).total_cmp(&excess(b)));
+            let slowest = job
+                .followed
+                .iter()
+                .max_by(|a, b| excess(a).total_cmp(&excess(b)));
             let Some(database) = slowest.filter(|database| excess(database) > TOLERANCE_SECONDS)
             else {
                 continue;

@@ -100,7 +100,8 @@ impl Health {
         };
         let mut rest = source.clone();
         rest.moved.clear();
-        (rest.protection).retain(|part| !is_finished(source, part.target.as_ref()));
+        rest.protection
+            .retain(|part| !is_finished(source, part.target.as_ref()));
         for log in rest.protection.iter_mut().flat_map(|part| &mut part.log) {
             log.databases.retain(stays);
         }

@@ -119,8 +119,11 @@ impl Health {
     }
 
     pub(super) fn check_workers(&self, found: &mut Problems) {
-        let (missing, present): (Vec<_>, Vec<_>) =
-            (self.status.workers.iter()).partition(|worker| !worker.missing_since.is_empty());
+        let (missing, present): (Vec<_>, Vec<_>) = self
+            .status
+            .workers
+            .iter()
+            .partition(|worker| !worker.missing_since.is_empty());
         for worker in missing {
             let id = &worker.id;
             found.add(

@@ -101,7 +101,9 @@ impl Health {
         (bare.status.holds, bare.status.foreign_slots) = (Vec::new(), Vec::new());
         let common = bare.problems(now, None);
         let unmoved = self.without_moves();
-        let mut sources: Vec<SourceStatus> = (self.sources.iter())
+        let mut sources: Vec<SourceStatus> = self
+            .sources
+            .iter()
             .map(|source| {
                 unmoved
                     .narrowed(&bare, source)
@@ -139,7 +141,10 @@ impl Health {
         let mut health = bare.clone();
         health.sources = only(&self.sources, |other| other.name == *name);
         health.schedules = only(&self.schedules, |schedule| schedule.source == *name);
-        health.jobs = (self.jobs.as_deref()).map(|jobs| only(jobs, |job| job.source == *name));
+        health.jobs = self
+            .jobs
+            .as_deref()
+            .map(|jobs| only(jobs, |job| job.source == *name));
         health.status.holds = only(&status.holds, |hold| hold.source == *name);
         health.status.foreign_slots = only(&status.foreign_slots, |slot| slot.source == *name);
         health

@@ -32,7 +32,10 @@ fn is_superseded(job: &v1::Job, standby: &v1::Standby, jobs: &[v1::Job]) -> bool
         (other.id > job.id || !other.has_ended())
             && other.source == job.source
             && name_member(other) == name_member(job)
-            && (other.standby.as_ref()).is_some_and(|kept| kept.database == standby.database)
+            && other
+                .standby
+                .as_ref()
+                .is_some_and(|kept| kept.database == standby.database)
     })
 }
 

@@ -49,7 +49,8 @@ impl Unit {
             Self::Count => round_up_decimal(least),
             Self::Bytes => least.checked_next_power_of_two().unwrap_or(least),
             Self::Milliseconds if least <= SECOND => round_up_decimal(least),
-            Self::Milliseconds => (CLOCK_STEPS.into_iter())
+            Self::Milliseconds => CLOCK_STEPS
+                .into_iter()
                 .find(|step| *step >= least)
                 .unwrap_or_else(|| round_up_decimal(least.div_ceil(DAY)).saturating_mul(DAY)),
         }
@@ -60,7 +61,10 @@ impl Unit {
 fn round_up_decimal(least: u64) -> u64 {
     let power = 10_u64.pow(least.max(1).ilog10());
     let candidates = [1, 2, 5, 10].map(|factor| power.saturating_mul(factor));
-    (candidates.into_iter().find(|step| *step >= least)).unwrap_or(least)
+    candidates
+        .into_iter()
+        .find(|step| *step >= least)
+        .unwrap_or(least)
 }
 
 /// The values from 0 to `steps` times `step`.

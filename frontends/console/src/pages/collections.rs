@@ -63,7 +63,10 @@ pub(super) async fn list(cx: Context) -> Reply {
     }
     let mut collections: Vec<_> = all.into_iter().collect();
     collections.retain(|(uri, users)| {
-        (users.sources.iter()).any(|source| ui::matches(&cx, &[("source", source)], &[uri]))
+        users
+            .sources
+            .iter()
+            .any(|source| ui::matches(&cx, &[("source", source)], &[uri]))
     });
     let (collections, pager) = ui::paged(&cx, &collections);
     let rows = html! {

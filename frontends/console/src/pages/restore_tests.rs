@@ -116,7 +116,10 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
 
 /// The button that runs the test. It leads to `next`, or else to the schedule.
 pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Markup {
-    let is_idle = (full.restore_test.as_ref()).is_some_and(|test| test.running == 0);
+    let is_idle = full
+        .restore_test
+        .as_ref()
+        .is_some_and(|test| test.running == 0);
     if !is_idle || !full.is_active() || !cx.may(Role::Operator, &full.source) {
         return html! {};
     }

@@ -57,7 +57,10 @@ impl SourceBackups {
             (
                 track_key(track) == cx.param("track"),
                 chains.any(|chain| chain.listed.subdir == cx.param("subdir")),
-                (track.stores.first()).is_some_and(|store| store == cx.param("from")),
+                track
+                    .stores
+                    .first()
+                    .is_some_and(|store| store == cx.param("from")),
                 (track.is_whole(), track.target.is_some(), track.end()),
             )
         })
@@ -90,10 +93,17 @@ impl SourceBackups {
     /// Returns whether the cluster knows that a track has a collected log.
     pub(super) fn is_followed(&self, track: &Track) -> bool {
         let store = track.stores.first().map(|store| without_secrets(store));
-        let mut parts = (self.source.protection.iter()).filter(|part| part.target == track.target);
+        let mut parts = self
+            .source
+            .protection
+            .iter()
+            .filter(|part| part.target == track.target);
         self.schedules_of(track).any(has_recovery_point)
-            || parts
-                .any(|part| (part.log.as_ref()).is_some_and(|log| Some(&*log.collection) == store))
+            || parts.any(|part| {
+                part.log
+                    .as_ref()
+                    .is_some_and(|log| Some(&*log.collection) == store)
+            })
     }
 
     /// Returns the schedule whose stored keys the caller may try on a track, or 0.

@@ -27,9 +27,9 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
     if let Some(schedule) = schedule.map(|schedule| schedule.id) {
         let after = runs(&cx, schedule).await?.iter().map(|job| job.id).max();
         let verb = "run".to_owned();
-        (cx.api
-            .control_schedule(v1::ControlScheduleRequest { schedule, verb }))
-        .await?;
+        cx.api
+            .control_schedule(v1::ControlScheduleRequest { schedule, verb })
+            .await?;
         let query = format!("schedule={schedule}&after={}", after.unwrap_or(0));
         return Ok(reply::html(waiting(&name, &query, html! { "Starting…" })));
     }
@@ -66,7 +66,10 @@ pub(super) async fn progress(cx: Context, Path(name): Path<String>) -> Reply {
     let schedule = number("schedule");
     let after = number("after");
     let job = match number("job") {
-        0 => (runs(&cx, schedule).await?.into_iter()).rfind(|job| job.id > after),
+        0 => runs(&cx, schedule)
+            .await?
+            .into_iter()
+            .rfind(|job| job.id > after),
         job => Some(cx.api.get_job(job).await?),
     };
     let Some(job) = job else {

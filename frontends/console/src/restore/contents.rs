@@ -41,7 +41,9 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let (details, objects) = match &resolution {
         Ok((chains, found)) => {
             let check = ServerCheck::of(&cx, &name, track, chains.read.last()).await;
-            let entries = (chains.history).entries(&found.chain, found.at, &check.missing);
+            let entries = chains
+                .history
+                .entries(&found.chain, found.at, &check.missing);
             let unread = track.chains.len() - chains.read.len();
             let details = html! {
                 (plan_fields(&cx, &backups, track, found))
@@ -56,10 +58,14 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             object_list::unavailable(&cx),
         ),
     };
-    let cursor = (resolution.as_ref()).map_or(time.min(track.end()), |(_, resolution)| {
-        resolution.instant().wall
-    });
-    let read = (resolution.as_ref()).map_or(&[][..], |(chains, _)| chains.read.as_slice());
+    let cursor = resolution
+        .as_ref()
+        .map_or(time.min(track.end()), |(_, resolution)| {
+            resolution.instant().wall
+        });
+    let read = resolution
+        .as_ref()
+        .map_or(&[][..], |(chains, _)| chains.read.as_slice());
     let has_log = read.iter().any(|chain| !chain.log_windows.is_empty());
     let mut tracks = backups.tracks.clone();
     let mut selected = 0;
@@ -110,7 +116,10 @@ async fn failed_backups(cx: &Context, source: &str) -> Vec<v1::Job> {
 fn requested_time(cx: &Context, track: &Track) -> Result<Option<Timestamp>, Fault> {
     let text = cx.param("at");
     if text.is_empty() {
-        let linked = (track.chains.iter()).find(|chain| chain.listed.subdir == cx.param("subdir"));
+        let linked = track
+            .chains
+            .iter()
+            .find(|chain| chain.listed.subdir == cx.param("subdir"));
         return Ok(linked.map(|chain| chain.end));
     }
     if text == LAST_BACKUP {
@@ -132,7 +141,9 @@ fn selection<'a>(
     let value = cx.raw_param("object");
     let time = requested.unwrap_or(track.end());
     let object = RestorableObject::parse(value);
-    let is_dropped = (object.as_ref()).is_some_and(|object| !chains.history.is_in_newest(object));
+    let is_dropped = object
+        .as_ref()
+        .is_some_and(|object| !chains.history.is_in_newest(object));
     let is_gone = is_dropped || cx.params("missing").contains(&value);
     ReaderChoice {
         time,

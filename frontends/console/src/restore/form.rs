@@ -41,7 +41,9 @@ pub(crate) fn render_form(
     }
     // A link may name a collection that the cluster does not know for this source.
     let from = cx.param("from");
-    let is_known = (source.collections.iter())
+    let is_known = source
+        .collections
+        .iter()
         .any(|collection| collection.stores.iter().any(|store| store == from));
     let stores = if is_known { "" } else { from };
     html! {

@@ -124,8 +124,10 @@ impl LogPeriod {
         let mut limits = Vec::new();
         for window in self.windows.iter().filter(holds) {
             limits.push((time(&window.end), None));
-            let own =
-                (window.gaps.iter()).filter(|gap| full_name(window, &gap.object) == object.name());
+            let own = window
+                .gaps
+                .iter()
+                .filter(|gap| full_name(window, &gap.object) == object.name());
             limits.extend(own.map(|gap| {
                 (
                     last_time(window, &gap.restorable_until),

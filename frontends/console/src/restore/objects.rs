@@ -96,15 +96,19 @@ impl ObjectHistory {
             };
             let target = layer.target.clone().unwrap_or_default();
             let mut objects: BTreeMap<RestorableObject, u64> = BTreeMap::new();
-            for table in
-                (layer.tables.iter()).filter(|table| member.is_empty() || table.member == member)
+            for table in layer
+                .tables
+                .iter()
+                .filter(|table| member.is_empty() || table.member == member)
             {
                 let database = &table.database;
                 let name = &table.table;
                 let holders = [
                     (!name.is_empty())
                         .then(|| RestorableObject::Table(format!("{database}.{name}"))),
-                    (target.tables.is_empty())
+                    target
+                        .tables
+                        .is_empty()
                         .then(|| RestorableObject::Database(database.clone())),
                     (target == v1::Target::default()).then_some(RestorableObject::Source),
                 ];
@@ -129,7 +133,9 @@ impl ObjectHistory {
     }
 
     pub(super) fn is_in_newest(&self, object: &RestorableObject) -> bool {
-        (self.0.last()).is_some_and(|layer| layer.objects.contains_key(object))
+        self.0
+            .last()
+            .is_some_and(|layer| layer.objects.contains_key(object))
     }
 
     /// Returns the last layer that ends at or before `at`, and the first that ends at or after it.
@@ -199,7 +205,9 @@ impl ObjectHistory {
 }
 
 fn is_in_both(layers: [Option<&LayerObjects>; 2], object: &RestorableObject) -> bool {
-    (layers.iter()).all(|layer| layer.is_some_and(|layer| layer.objects.contains_key(object)))
+    layers
+        .iter()
+        .all(|layer| layer.is_some_and(|layer| layer.objects.contains_key(object)))
 }
 
 #[cfg(test)]

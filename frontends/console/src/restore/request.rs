@@ -121,7 +121,10 @@ fn stores(request: &Request) -> impl Iterator<Item = &str> {
 pub(super) fn has_secrets(request: &Request) -> bool {
     let typed = std::iter::once(&request.from).chain(&request.more_from);
     typed.zip(stores(request)).any(|(uri, shown)| uri != shown)
-        || (request.encryption.as_ref()).is_some_and(|keys| keys.schedule == 0)
+        || request
+            .encryption
+            .as_ref()
+            .is_some_and(|keys| keys.schedule == 0)
 }
 
 /// The statement that makes the same request.

@@ -71,7 +71,10 @@ impl ChainSet {
     ) -> Result<Self, Fault> {
         let selected = track.chain_at(time);
         // A chain may end after the next one begins. The log of that one then reaches further.
-        let next = (track.chains.get(selected + 1)).filter(|chain| chain.start <= time);
+        let next = track
+            .chains
+            .get(selected + 1)
+            .filter(|chain| chain.start <= time);
         let recent = if cx.flag("older") {
             MAX_CHAINS
         } else {

@@ -279,7 +279,11 @@ impl Track {
             let kinds =
                 std::iter::once(WindowKind::Full).chain(std::iter::repeat(WindowKind::Incremental));
             windows.extend(
-                (chain.windows.iter().zip(kinds)).map(|(window, kind)| (*window, kind, chain)),
+                chain
+                    .windows
+                    .iter()
+                    .zip(kinds)
+                    .map(|(window, kind)| (*window, kind, chain)),
             );
             for period in chain.log.iter().flatten() {
                 let after = Some(Hlc::at(period.after));

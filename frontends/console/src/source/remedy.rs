@@ -124,7 +124,8 @@ mod tests {
     fn show(text: &str) -> String {
         let html = render(text, |_| html! { "noon" }).into_string();
         let inner = html.trim_start_matches("<span class=\"remedy\">");
-        (inner.trim_end_matches("</span>"))
+        inner
+            .trim_end_matches("</span>")
             .replace("<a href=\"", "[")
             .replace("\">", "|")
             .replace("</a>", "]")

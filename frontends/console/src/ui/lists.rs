@@ -68,7 +68,11 @@ pub(crate) fn matches(cx: &Context, fields: &[(&str, &str)], texts: &[&str]) -> 
     let is_chosen =
         |(name, value): &(&str, &str)| !cx.flag(name) || cx.param(name).eq_ignore_ascii_case(value);
     let values = fields.iter().map(|(_, value)| value).chain(texts);
-    let contains = |word: &str| (values.clone()).any(|value| value.to_lowercase().contains(word));
+    let contains = |word: &str| {
+        values
+            .clone()
+            .any(|value| value.to_lowercase().contains(word))
+    };
     let search = cx.param("q").to_lowercase();
     fields.iter().all(is_chosen) && search.split_whitespace().all(contains)
 }
