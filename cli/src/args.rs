@@ -47,15 +47,15 @@ pub use copy::{CopyArgs, ScheduleCopyArgs};
 pub use export::{
     ExportArgs, ExportFormat, OpenArgs, QueryArgs, QueryFormat, StateArgs, TableChoice,
 };
-pub use help::command;
 pub use jobs::{
     AppendTo, BackupArgs, DEFAULT_STREAMS, JobCommand, OneShotArgs, RestoreArgs, TargetArgs,
 };
 pub use keys::{ChainArgs, KeyArgs, KeysCommand, NewKeyArgs};
 pub use member::{MemberAddress, ONLY_MEMBER, RawAddress, ReplicaChoice};
 pub use node::{
-    DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs, MemberArg, MemberCommand, MvccCommand,
-    NodeRole, SettingCommand, SourceArgs, SourceCommand, StartArgs, WorkerCommand,
+    DEFAULT_COORDINATOR, DEFAULT_MEMBER, DemoArgs, HealthArgs, HoldCommand, InitArgs, LimitArgs,
+    MemberArg, MemberCommand, MvccCommand, NodeRole, SettingCommand, SourceArgs, SourceCommand,
+    StartArgs, WorkerCommand,
 };
 pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
@@ -69,13 +69,8 @@ pub use words::{
     RestoreOperands, StoreUris, first_and_others, read_backup, read_collection, stores,
 };
 
-use clap::{Args, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
-
-/// The default listen address of coordinators.
-pub const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
-/// The default listen address of mvcc members.
-pub const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 
 /// Backs up PostgreSQL servers and restores them, alone or with a cluster
 #[derive(Debug, Parser)]
@@ -289,6 +284,13 @@ pub enum Command {
     },
     /// Print the version
     Version,
+}
+
+/// Returns the command line definition, with the custom help template.
+pub fn command() -> clap::Command {
+    let command = Cli::command();
+    let template = help::template(&command);
+    command.help_template(template)
 }
 
 #[cfg(test)]

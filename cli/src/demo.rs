@@ -5,21 +5,24 @@
 mod bank;
 mod child_node;
 mod compare;
+mod faults;
 mod report;
 mod script;
 mod thread_node;
 mod world;
 
+pub use child_node::ChildNode;
+pub use thread_node::{Start, ThreadNode};
+
 use holdfast_node::{LogFormat, init_logging};
 use holdfast_types::Fault;
 use std::path::Path;
 
+use self::faults::local_error;
+use self::report::DemoReport;
 use crate::args::DemoArgs;
 use crate::context::Context;
 use crate::exit::Exit;
-pub use child_node::ChildNode;
-use report::DemoReport;
-pub use thread_node::{Start, ThreadNode};
 
 pub async fn run(context: &Context, arguments: DemoArgs) -> Result<Exit, Fault> {
     // The log output of killed nodes would drown the demo's own. HOLDFAST_LOG enables it again.
@@ -67,14 +70,4 @@ async fn run_story(
             Ok(Exit::Ok)
         }
     }
-}
-
-/// Builds the error for a failed operation on this machine.
-fn local_error(what: &str, error: &dyn std::fmt::Display) -> Fault {
-    Fault::unavailable(format!("cannot {what}: {error}"))
-}
-
-/// Builds the error for a violated expectation.
-fn wrong(what: impl Into<String>) -> Fault {
-    Fault::internal(what)
 }

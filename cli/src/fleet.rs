@@ -5,6 +5,7 @@
 //! entries of a running cluster.
 
 mod declaration;
+mod declared_schedule;
 mod entries;
 mod export;
 mod file;
@@ -20,4 +21,4 @@ pub(crate) use declaration::Declaration;
 pub(crate) use export::write_fleet_file;
 pub(crate) use new_cluster::form_cluster;
 pub(crate) use plan::FleetPlan;
-pub(crate) use steps::{Change, Step, describe_difference};
+pub(crate) use steps::{Change, Step};

@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 use holdfast_client::ControlApi;
-use holdfast_client::v1::Job;
+use holdfast_client::v1::{self, Job};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{Fault, JobState};
 
@@ -124,6 +124,24 @@ pub fn exit_of(job: &Job) -> Exit {
         Some(JobState::Succeeded) if !job.problems.is_empty() => Exit::Problems,
         Some(JobState::Succeeded | JobState::Paused) => Exit::Ok,
         _ => failure(job).map_or(Exit::Failed, |fault| Exit::of_job(&fault)),
+    }
+}
+
+/// Reports an accepted job: as the command's result with `detach`, otherwise as a note.
+pub(crate) fn announce(context: &Context, submitted: v1::SubmitJobResponse, detach: bool) {
+    print_job_notes(context, &submitted);
+    let view = crate::views::SubmittedView(submitted);
+    if detach {
+        context.output.result(&view, || view.text());
+    } else {
+        context.output.note(view.text());
+    }
+}
+
+/// Prints the notes that came with the acceptance of a job.
+pub(crate) fn print_job_notes(context: &Context, submitted: &v1::SubmitJobResponse) {
+    for note in &submitted.notes {
+        context.output.note(note);
     }
 }
 

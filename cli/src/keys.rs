@@ -5,7 +5,7 @@ use holdfast_types::Fault;
 use std::num::NonZeroU64;
 
 use crate::args::{KeyArgs, NewKeyArgs, RawAddress};
-use crate::commands::place_of;
+use crate::collection_uri::place_of;
 use crate::context::Context;
 use crate::text_file::{self, read_passphrase};
 

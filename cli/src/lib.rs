@@ -3,7 +3,9 @@
 //! It is a library so that `holdfast-bench` can use its parts. No other program should.
 
 pub mod args;
+mod backup_state;
 mod collection_api;
+mod collection_uri;
 mod command_line;
 mod command_log;
 mod commands;
@@ -17,18 +19,24 @@ mod fleet;
 pub mod follow;
 mod keys;
 pub mod local_cluster;
+mod loss_alarms;
+mod name_filter;
 pub mod one_shot;
 pub mod output;
 mod own_cluster;
 mod password;
 mod profile;
 pub mod programs;
+mod requests;
 pub mod roles;
 mod rows;
+mod source_removal;
+mod start_checks;
 mod table_name;
 mod temporary;
 mod text_file;
 mod typed_line;
+mod unscheduled_holds;
 mod views;
 
 use holdfast_env::Env;

@@ -2,6 +2,7 @@
 //! same code that a cluster runs, with one coordinator and one worker, so that there is no second,
 //! less tested way to back up and restore.
 
+mod open_jobs;
 mod pipes;
 mod state;
 mod unfinished;
@@ -105,7 +106,7 @@ impl Nodes {
         // Wait for the leader first, because a worker that finds none backs off before it retries.
         until(env, async || Ok(coordinator.is_leading())).await?;
         if options.pauses_unfinished {
-            unfinished::pause(coordinator.api.as_ref()).await?;
+            open_jobs::pause(coordinator.api.as_ref()).await?;
         }
         let worker = roles::start_worker(
             env,

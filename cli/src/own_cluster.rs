@@ -1,10 +1,14 @@
 //! The cluster of one process that `protect` starts if there is no other. It is an ordinary, secure
 //! `holdfast start --config`, whose files are all in one directory.
 
+mod files;
 mod login;
 mod process;
 mod service;
 mod variables;
+
+pub(crate) use self::service::Service;
+pub(crate) use self::variables::Variables;
 
 use holdfast_collection::{Reference, Scheme};
 use holdfast_postgres_local::server_address::ServerAddress;
@@ -14,21 +18,14 @@ use serde_json::json;
 use std::fs;
 use std::path::Path;
 
-pub(crate) use self::service::Service;
-pub(crate) use self::variables::Variables;
+use self::files::{
+    CONFIG, ENVIRONMENT, PASSWORD, SERVICE, TEMPORARY, default_directory, path_in, read_config,
+};
 use crate::args::{DEFAULT_COORDINATOR, ProtectArgs};
 use crate::context::Context;
-use crate::local_cluster::{KEY_FILE, state_home};
+use crate::local_cluster::KEY_FILE;
 use crate::{roles, typed_line};
 
-const CONFIG: &str = "holdfast.toml";
-const ENVIRONMENT: &str = "environment";
-const SERVICE: &str = "holdfast.service";
-const LOG: &str = "holdfast.log";
-const PID: &str = "holdfast.pid";
-const PASSWORD: &str = "admin.password";
-/// The directory of its temporary files, unless the user has chosen one.
-const TEMPORARY: &str = "tmp";
 /// The user of the console.
 const USER: &str = "admin";
 
@@ -88,7 +85,7 @@ impl OwnCluster {
     }
 
     fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.directory)
+        path_in(&self.directory, name)
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -102,18 +99,6 @@ impl OwnCluster {
             Fault::precondition(format!("cannot write {path}: {error}"))
                 .hint("choose another --data-dir")
         })
-    }
-
-    fn list_allowed_directories(&self) -> Vec<String> {
-        let config = read_config(&self.directory);
-        let allowed = config
-            .get("external-io-allow-dir")
-            .and_then(toml::Value::as_array);
-        let names = allowed
-            .into_iter()
-            .flatten()
-            .filter_map(toml::Value::as_str);
-        names.map(str::to_owned).collect()
     }
 
     fn read_variables(&self) -> Variables {
@@ -196,7 +181,7 @@ impl OwnCluster {
             .into_iter()
             .collect();
         self.write(context, CONFIG, &format!("# `holdfast protect` wrote this file. Changes take effect at the next start.\n{config}"))?;
-        self.write(context, SERVICE, &service::write_unit(self)?)
+        self.write(context, SERVICE, &service::write_unit(&self.directory)?)
     }
 
     /// Gives the process the variables that it lacks. If it runs, it is stopped for that.
@@ -233,10 +218,10 @@ impl OwnCluster {
 
     /// Makes the process a service, unless it is one. It is stopped for that.
     pub(crate) async fn install_service(&self, context: &Context) -> Result<(), Fault> {
-        if Service::find(self).is_some() {
+        if Service::find(&self.directory).is_some() {
             return Ok(());
         }
-        let service = Service::install(self)?;
+        let service = Service::install(&self.directory)?;
         context
             .output
             .note(format!("installed the service {}", service.name()));
@@ -270,7 +255,9 @@ impl OwnCluster {
     /// Stops the process for good, and logs the command line out. Its files stay.
     pub(crate) async fn retire(&self, context: &Context) -> Result<(), Fault> {
         self.stop_process(context).await?;
-        Service::find(self).map(Service::remove).transpose()?;
+        Service::find(&self.directory)
+            .map(Service::remove)
+            .transpose()?;
         match self.find_profile() {
             Some(path) => fs::remove_file(&path)
                 .map_err(|error| Fault::precondition(format!("cannot remove {path}: {error}"))),
@@ -280,7 +267,7 @@ impl OwnCluster {
 
     /// Names its service, or else its process.
     pub(crate) fn describe_process(&self) -> String {
-        Service::find(self).map_or("the background process".to_owned(), |service| {
+        Service::find(&self.directory).map_or("the background process".to_owned(), |service| {
             format!("the service {}", service.name())
         })
     }
@@ -306,7 +293,7 @@ impl OwnCluster {
                 typed_line::quoted([self.path(KEY_FILE).as_str()]),
             );
         }
-        if Service::find(self).is_none() {
+        if Service::find(&self.directory).is_none() {
             text += &format!(
                 "\n\nThe process does not survive a restart of this machine, unless it is a service:\n  {}",
                 self.write_command(&["--service"]),
@@ -344,17 +331,6 @@ pub(crate) async fn explain_silence(context: &Context, fault: Fault) -> Fault {
 pub(crate) fn can_write_in(directory: &Path) -> bool {
     let nearest = directory.ancestors().find(|ancestor| ancestor.exists());
     nearest.is_some_and(|ancestor| ancestor.is_dir() && access(ancestor, Access::WRITE_OK).is_ok())
-}
-
-fn default_directory() -> String {
-    format!("{}/holdfast/cluster", state_home())
-}
-
-fn read_config(directory: &str) -> toml::Table {
-    let text = fs::read_to_string(Path::new(directory).join(CONFIG));
-    text.ok()
-        .and_then(|text| text.parse().ok())
-        .unwrap_or_default()
 }
 
 /// Returns the directory in which a collection and later ones beside it may lie.

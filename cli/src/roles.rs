@@ -2,11 +2,13 @@
 //! binary is wired together.
 
 mod audit_log;
+mod key_file;
 mod security;
 mod signals;
 mod sources;
 
 pub use audit_log::audit_sink;
+pub use key_file::{make_key, read_key, warn_of_public_key};
 pub use security::{Security, keyed_net};
 pub use signals::{interrupted, outlast_hangup, terminated};
 
@@ -25,13 +27,11 @@ use holdfast_sql::{SqlOptions, SqlServer};
 use holdfast_types::{Fault, Locality, Millis, NodeId, WorkerId};
 use holdfast_worker::{Worker, WorkerConfig, WorkerHandle};
 use serde::{Deserialize, Serialize};
-use sources::Sources;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::sources::Sources;
 use crate::output::Output;
-use crate::typed_line;
 
 /// The minimum election timeout of a node that will never have peers.
 const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
@@ -182,38 +182,6 @@ impl RunningWorker {
     /// Shuts the worker down gracefully and returns its leases.
     pub async fn shutdown(self) {
         self.0.shutdown().await;
-    }
-}
-
-/// Reads the cluster key.
-pub async fn read_key(env: &Env, path: &str) -> Result<ClusterKey, Fault> {
-    let disk = Arc::clone(&env.disk);
-    let path = path.to_owned();
-    env.blocking(move || ClusterKey::read(disk.as_ref(), &path))
-        .await
-}
-
-/// Creates the cluster key file if it does not exist.
-pub async fn make_key(env: &Env, path: &str) -> Result<(), Fault> {
-    let disk = Arc::clone(&env.disk);
-    let entropy = Arc::clone(&env.entropy);
-    let path = path.to_owned();
-    env.blocking(move || {
-        ClusterKey::read_or_create(disk.as_ref(), entropy.as_ref(), &path).map(drop)
-    })
-    .await
-}
-
-/// Warns if the permissions of a cluster key file let every user of this machine read it.
-pub fn warn_of_public_key(output: Output, path: &str) {
-    // Ignore errors here. The code that reads the file reports them.
-    let is_public =
-        std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o004 != 0);
-    if is_public {
-        let command = typed_line::quoted(["chmod", "600", path]);
-        output.warning(&format!(
-            "every user of this machine can read the cluster key file {path}: run `{command}`"
-        ));
     }
 }
 

@@ -62,4 +62,17 @@ mod tests {
             assert_eq!(table_in("shop", typed), expected);
         }
     }
+
+    #[test]
+    fn tables_are_named_as_pg_dump_does() {
+        for (typed, expected) in [
+            ("orders", "shop.public.orders"),
+            ("audit.log", "shop.audit.log"),
+            ("audit.*", "shop.audit.*"),
+            ("shop.*", "shop.*"),
+            ("shop.public.orders", "shop.public.orders"),
+        ] {
+            assert_eq!(table_in("shop", typed), expected);
+        }
+    }
 }

@@ -4,7 +4,8 @@ use clap::{Args, Subcommand};
 use holdfast_types::{Millis, Role, Secret, SourceName};
 use std::convert::Infallible;
 
-use super::{CollectionArg, times};
+use super::collection::CollectionArg;
+use super::times;
 
 /// How a command proves who it is. Every command takes these options, so only the help of `login`
 /// and `whoami` describes them. `crate::credentials` reads their environment variables.

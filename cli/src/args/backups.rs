@@ -3,8 +3,11 @@
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, Locality};
 
+use super::calendar::CalendarArgs;
+use super::collection::CollectionArg;
 use super::help::CLUSTER;
-use super::{CalendarArgs, CollectionArg, KeyArgs, times};
+use super::keys::KeyArgs;
+use super::times;
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]

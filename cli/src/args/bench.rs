@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::RawAddress;
+use super::member::RawAddress;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {

@@ -7,8 +7,10 @@ use holdfast_types::changes::ChangeKind;
 use holdfast_types::transaction_list::TransactionList;
 use holdfast_types::undo::OnConflict;
 
+use super::choice::CollectionChoice;
 use super::help::{CLUSTER, HERE};
-use super::{CollectionChoice, RawAddress, times};
+use super::member::RawAddress;
+use super::times;
 
 /// Selects changes in a collection.
 #[derive(Debug, Args)]

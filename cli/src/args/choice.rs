@@ -3,8 +3,9 @@
 use clap::{Args, ValueHint};
 use std::num::NonZeroU64;
 
+use super::collection::CollectionArg;
 use super::help::CLUSTER;
-use super::{CollectionArg, KeyArgs};
+use super::keys::KeyArgs;
 
 /// A collection, by its place or by what it has backups of.
 #[derive(Debug, Args)]

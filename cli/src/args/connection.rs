@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueHint};
 
-use super::CollectionArg;
+use super::collection::CollectionArg;
 
 #[derive(Debug, Subcommand)]
 pub enum ConnectionCommand {

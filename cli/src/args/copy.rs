@@ -4,7 +4,7 @@ use clap::{Args, ValueHint};
 use holdfast_client::v1;
 use holdfast_types::Locality;
 
-use super::CollectionArg;
+use super::collection::CollectionArg;
 use super::help::{CLUSTER, COPYING};
 
 /// Arguments of `copy`.

@@ -2,7 +2,9 @@
 
 use clap::{Args, ValueEnum, ValueHint};
 
-use super::{CollectionChoice, RawAddress, RestoreTime, times};
+use super::choice::CollectionChoice;
+use super::member::RawAddress;
+use super::times::{self, RestoreTime};
 
 /// Selects a state of one database.
 #[derive(Debug, Args)]

@@ -1,8 +1,6 @@
 //! Additional `--help` text: command groups, option headings and examples.
 
-use clap::{Command, CommandFactory};
-
-use super::Cli;
+use clap::Command;
 
 /// Headings of options.
 pub(super) const LEFT_OUT: &str = "Exclusions";
@@ -344,15 +342,8 @@ Examples:
   holdfast audit --by ann --action SubmitRestore
   holdfast audit --result denied --limit 1000 --json";
 
-/// Returns the command line definition, with the custom help template.
-pub fn command() -> Command {
-    let command = Cli::command();
-    let template = template(&command);
-    command.help_template(template)
-}
-
 /// Builds the template of the top-level help.
-fn template(command: &Command) -> String {
+pub(super) fn template(command: &Command) -> String {
     let mut text = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in GROUPS {
         text.push_str(&format!("{heading}:\n"));
@@ -372,6 +363,8 @@ fn template(command: &Command) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::args::{Cli, command};
+    use clap::CommandFactory;
 
     #[test]
     fn the_help_of_the_program_has_every_command_and_fits_a_screen() {

@@ -1,14 +1,16 @@
 //! Arguments of the commands for backups, restores and jobs.
 
-use super::RestoreTime;
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{AsOf, Fault, Locality};
 use std::convert::Infallible;
 use std::str::FromStr;
 
+use super::collection::CollectionArg;
 use super::help::{CLUSTER, ENCRYPTION, HERE, LEFT_OUT, NAMES};
+use super::keys::KeyArgs;
+use super::member::RawAddress;
 use super::options::{BackupOptionArgs, RestoreOptionArgs};
-use super::{CollectionArg, KeyArgs, RawAddress, times};
+use super::times::{self, RestoreTime};
 
 /// The default number of streams for a job that runs without a cluster.
 pub const DEFAULT_STREAMS: u32 = 4;

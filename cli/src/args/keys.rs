@@ -2,8 +2,9 @@
 
 use clap::{Args, Subcommand, ValueHint};
 
+use super::collection::CollectionArg;
 use super::help::ENCRYPTION;
-use super::{CollectionArg, RawAddress};
+use super::member::RawAddress;
 
 /// The keys that open an encrypted chain, or that encrypt a new one. Later arguments inherit this
 /// help heading unless they set their own.

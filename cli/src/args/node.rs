@@ -5,7 +5,15 @@ use clap::{Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
 
-use super::{CollectionArg, DEFAULT_COORDINATOR, DEFAULT_MEMBER, RawAddress, StoreArgs, times};
+use super::collection::CollectionArg;
+use super::member::RawAddress;
+use super::store::StoreArgs;
+use super::times;
+
+/// The default listen address of coordinators.
+pub const DEFAULT_COORDINATOR: &str = "127.0.0.1:7420";
+/// The default listen address of mvcc members.
+pub const DEFAULT_MEMBER: &str = "127.0.0.1:7430";
 
 /// The roles that a process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -3,8 +3,9 @@
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{PointName, SourceName};
 
+use super::collection::CollectionArg;
 use super::help::CLUSTER;
-use super::{CollectionArg, KeyArgs};
+use super::keys::KeyArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum PointCommand {

@@ -3,7 +3,8 @@
 use clap::{Args, ValueHint};
 
 use super::help::{ALARMS, ENCRYPTION, NEW_CLUSTER};
-use super::{KeyArgs, RawAddress};
+use super::keys::KeyArgs;
+use super::member::RawAddress;
 
 /// Arguments of `protect`.
 #[derive(Debug, Args)]

@@ -3,10 +3,13 @@
 use clap::{Args, Subcommand, ValueHint};
 use holdfast_types::{Locality, OnFailure, OnPrevious};
 
+use super::calendar::CalendarArgs;
+use super::collection::CollectionArg;
+use super::copy::ScheduleCopyArgs;
+use super::jobs::TargetArgs;
+use super::keys::{KeyArgs, NewKeyArgs};
 use super::options::{AlterOptionArgs, BackupOptionArgs};
-use super::{
-    CalendarArgs, CollectionArg, KeyArgs, NewKeyArgs, ScheduleCopyArgs, TargetArgs, times,
-};
+use super::times;
 
 /// The subcommands of `schedule`.
 #[derive(Debug, Subcommand)]

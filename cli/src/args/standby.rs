@@ -5,9 +5,12 @@ use holdfast_types::{Fault, parse_interval};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::collection::CollectionArg;
 use super::help::CLUSTER;
+use super::jobs::{OneShotArgs, RestoreArgs, TargetArgs};
+use super::keys::KeyArgs;
+use super::member::RawAddress;
 use super::times::{self, RestoreTime};
-use super::{CollectionArg, KeyArgs, OneShotArgs, RawAddress, RestoreArgs, TargetArgs};
 
 #[derive(Debug, Subcommand)]
 pub enum StandbyCommand {

@@ -8,8 +8,7 @@ use holdfast_collection::is_full_subdir;
 use holdfast_postgres_local::server_address::is_server_address;
 use holdfast_types::Fault;
 
-use super::CollectionArg;
-use super::collection::is_collection;
+use super::collection::{CollectionArg, is_collection};
 
 /// The source of a backup, and its collection.
 pub(crate) type BackupOperands = (Option<String>, Option<String>);

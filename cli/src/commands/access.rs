@@ -4,10 +4,11 @@ use holdfast_client::{ControlApi, describe_role, read_audit_log, v1};
 use holdfast_types::Fault;
 use serde_json::json;
 
-use super::{only, wire_text};
 use crate::args::{AuditArgs, RoleCommand, StoreCommand, TokenCommand};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::name_filter::only;
+use crate::requests::fields::wire_text;
 use crate::views::{allowed_stores_text, audit_text, grants_text, security_text, tokens_text};
 
 pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Exit, Fault> {

@@ -11,19 +11,21 @@ use holdfast_types::{ErrorCode, Fault, JobState};
 
 use self::following::FollowEnd;
 use self::restore_line::RestoreLine;
-use super::backups::losses;
-use super::{place_of, print_resolved_time, table_in, typed_collection, wire_target, wire_text};
 use crate::args::{
     AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, ReplicaChoice, StoreUris,
     TargetArgs, first_and_others, read_backup, stores,
 };
+use crate::collection_uri::{place_of, typed_collection};
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{follow_to_end, report_stored};
+use crate::follow::{announce, follow_to_end, report_stored};
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, TypedRequest, open_server, read_server};
+use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
+use crate::table_name::table_in;
+use crate::unscheduled_holds::note_unscheduled;
 use crate::views::StoredView;
-use crate::{keys, typed_line};
+use crate::{keys, loss_alarms, typed_line};
 
 /// The source of a backup: a registered one, or a server by its address.
 #[derive(Debug)]
@@ -157,7 +159,7 @@ async fn run_by_cluster(
     }
     let exit = follow_to_end(context, &api, job).await?;
     if is_full {
-        super::hold::note_unscheduled(context, &api, &name).await;
+        note_unscheduled(context, &api, &name).await;
     }
     Ok(exit)
 }
@@ -309,7 +311,8 @@ async fn back_up(
         _ => None,
     };
     let exit = report_stored(context, job, stored);
-    if exit == Exit::Ok && losses::report(context, one_shot.cluster().api(), &collection).await {
+    if exit == Exit::Ok && loss_alarms::report(context, one_shot.cluster().api(), &collection).await
+    {
         return Ok(Exit::Problems);
     }
     Ok(exit)
@@ -400,24 +403,6 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
     let option = typed_line::quoted(["--database", example]);
     let note = format!("{count} databases: {list}; to back up only one: {option}");
     context.output.note(note);
-}
-
-/// Reports an accepted job: as the command's result with `detach`, otherwise as a note.
-pub(super) fn announce(context: &Context, submitted: v1::SubmitJobResponse, detach: bool) {
-    print_job_notes(context, &submitted);
-    let view = crate::views::SubmittedView(submitted);
-    if detach {
-        context.output.result(&view, || view.text());
-    } else {
-        context.output.note(view.text());
-    }
-}
-
-/// Prints the notes that came with the acceptance of a job.
-pub(super) fn print_job_notes(context: &Context, submitted: &v1::SubmitJobResponse) {
-    for note in &submitted.notes {
-        context.output.note(note);
-    }
 }
 
 fn request(

@@ -1,24 +1,22 @@
 //! `holdfast backups`.
 
-pub(super) mod losses;
 mod retention;
 
 use holdfast_client::v1;
 use holdfast_types::Fault;
 
 use self::retention::{expire, pin, remove};
-use super::backup::announce;
-use super::known_backups::find_collection;
-use super::wire_text;
 use crate::args::{
     BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ListArgs, StoreUris, first_and_others,
 };
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
-use crate::follow::follow_to_end;
-use crate::keys;
+use crate::follow::{announce, follow_to_end};
+use crate::requests::fields::wire_text;
+use crate::requests::known_backups::find_collection;
 use crate::views::{ChainsView, ResidencyView, ShownChainView};
+use crate::{keys, loss_alarms};
 
 pub(super) async fn run(context: &Context, arguments: BackupsArgs) -> Result<Exit, Fault> {
     match (arguments.command, arguments.collection) {
@@ -154,7 +152,7 @@ async fn run_on_collection(
             pin(context, api, first_and_others(uris), chain, Some(reason)).await
         }
         BackupsCommand::Confirm { .. } => {
-            losses::confirm(context, api.api(), first_and_others(uris).0).await
+            loss_alarms::confirm(context, api.api(), first_and_others(uris).0).await
         }
         BackupsCommand::Unpin(chain) => {
             pin(context, api, first_and_others(uris), chain, None).await

@@ -5,10 +5,11 @@ use holdfast_node::ClusterKey;
 use holdfast_types::{ErrorCode, Fault};
 use serde::Serialize;
 
-use super::{only, typed_collection};
 use crate::args::{InitArgs, MemberCommand, SettingCommand, WorkerCommand};
+use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::name_filter::only;
 use crate::typed_line;
 use crate::views::{MembersView, SettingsView, StatusView, WorkersView};
 

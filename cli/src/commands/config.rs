@@ -4,11 +4,11 @@ use holdfast_types::Fault;
 use serde::Serialize;
 use std::ffi::OsString;
 
-use super::start;
 use crate::args::{Command, ConfigCommand};
 use crate::config_file::{ConfigError, ConfigFile};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::start_checks;
 
 #[derive(Serialize)]
 struct CheckedFileView {
@@ -36,7 +36,7 @@ fn check(file: ConfigFile) -> Vec<ConfigError> {
         Err(errors) => return errors,
     };
     let refused = match &cli.command {
-        Command::Start(arguments) => start::check(arguments).err(),
+        Command::Start(arguments) => start_checks::check(arguments).err(),
         _ => None,
     };
     let errors = refused.map(|fault| ConfigError::whole(fault.to_string()));

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::args::{CollectionArg, ConnectionArgs, ConnectionCommand, first_and_others};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::requests::repeated_add::accept_if_same;
 use crate::text_file::read_uri;
 use crate::views::{CheckedStoresView, ConnectionsView};
 
@@ -70,7 +71,7 @@ async fn put(
                 connection: Some(request.clone()),
                 ..v1::CompareRequest::default()
             };
-            super::repeated_add::accept_if_same(context, api, refusal, compared).await?;
+            accept_if_same(context, api, refusal, compared).await?;
             api.list_connections(&request.name).await?.connections
         }
     };

@@ -3,12 +3,12 @@
 use holdfast_client::v1;
 use holdfast_types::Fault;
 
-use super::backup::announce;
-use super::wire_text;
 use crate::args::{CopyArgs, first_and_others};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
+use crate::follow::announce;
+use crate::requests::fields::wire_text;
 
 pub(super) async fn run(context: &Context, arguments: CopyArgs) -> Result<Exit, Fault> {
     let from = [vec![arguments.from], arguments.also].concat();

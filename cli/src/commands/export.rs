@@ -7,8 +7,8 @@ use holdfast_types::{ArchiveFormat, Digest, ExportPart, Fault};
 use std::io::IsTerminal;
 use std::path::Path;
 
-use super::backup_state::{BackupState, with_state};
 use crate::args::{ExportArgs, ExportFormat};
+use crate::backup_state::{BackupState, with_state};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::{ExportOutput, ResultStyle, SpooledResult};

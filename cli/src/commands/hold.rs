@@ -3,10 +3,10 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
 
-use super::only;
 use crate::args::HoldCommand;
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::name_filter::only;
 use crate::views::{DroppedHoldView, HoldsView};
 
 pub(super) async fn run(context: &Context, command: HoldCommand) -> Result<Exit, Fault> {
@@ -26,34 +26,4 @@ pub(super) async fn run(context: &Context, command: HoldCommand) -> Result<Exit,
     let view = HoldsView::from(status);
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
-}
-
-/// Names the holds that a source keeps although it has no schedule. They would otherwise retain its
-/// WAL unnoticed.
-pub(super) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, source: &str) {
-    // The command has succeeded, so an error here must not fail it.
-    let (Ok(status), Ok(listed)) = (api.cluster_status().await, api.list_schedules().await) else {
-        return;
-    };
-    if listed
-        .schedules
-        .iter()
-        .any(|schedule| schedule.source == source)
-    {
-        return;
-    }
-    let is_kept =
-        |hold: &&v1::Hold| hold.source == source && !hold.chain.is_empty() && !hold.is_releasing();
-    let kept: Vec<_> = status.holds.iter().filter(is_kept).collect();
-    // An older chain keeps its hold only for its last incremental.
-    let is_ending = |hold: &v1::Hold| {
-        kept.iter()
-            .any(|other| other.collection == hold.collection && other.chain > hold.chain)
-    };
-    for hold in kept.iter().filter(|hold| !is_ending(hold)) {
-        context.output.note(format!(
-            "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold remove {}",
-            hold.chain, hold.id
-        ));
-    }
 }

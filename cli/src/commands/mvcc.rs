@@ -1,19 +1,18 @@
 //! `holdfast mvcc`: serve a member of the embedded store, and use one by hand.
 
 use bytes::Bytes;
-use holdfast_env::Net;
 use holdfast_mvcc::{Mutation, MvccClient};
-use holdfast_node::{LogFormat, Tls, init_logging};
+use holdfast_node::{LogFormat, init_logging};
 use holdfast_source::Change;
 use holdfast_types::{AsOf, ByteCount, ErrorCode, Fault, Hlc, Millis, TableName};
 use serde::Serialize;
-use std::sync::Arc;
 
-use super::print_resolved_time;
 use crate::args::{MemberArg, MvccCommand};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::output::Table;
+use crate::requests::fields::print_resolved_time;
+use crate::requests::members::member_net;
 use crate::roles::{self, MemberRole, Security, StartedView};
 use crate::rows::RowCursor;
 use crate::views::readable;
@@ -146,21 +145,6 @@ async fn client(context: &Context, member: &MemberArg) -> Result<MvccClient, Fau
         None => member_net(context).await?,
     };
     MvccClient::new(net, &member.member)
-}
-
-/// Returns the network on which this command reaches members.
-pub(super) async fn member_net(context: &Context) -> Result<Arc<dyn Net>, Fault> {
-    let env = &context.env;
-    if let Some(path) = &context.credentials.key_file {
-        return roles::keyed_net(env, path).await;
-    }
-    // Release 0.1.0 ignored the variable here, so a member without this key must still work.
-    let key = match std::env::var("HOLDFAST_KEY_FILE") {
-        Ok(path) => roles::read_key(env, &path).await.ok(),
-        Err(_) => None,
-    };
-    let net = key.map(|key| Tls::of_key(env, &key).lenient_net());
-    Ok(net.unwrap_or_else(|| Arc::clone(&env.net)))
 }
 
 async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::args::{ChannelArgs, NotifyCommand};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::requests::repeated_add::accept_if_same;
 use crate::text_file::{read_file, read_line};
 use crate::views::channels_text;
 
@@ -23,7 +24,7 @@ pub(super) async fn run(context: &Context, command: NotifyCommand) -> Result<Exi
                         channel: Some(request.clone()),
                         ..v1::CompareRequest::default()
                     };
-                    super::repeated_add::accept_if_same(context, &api, refusal, compared).await?;
+                    accept_if_same(context, &api, refusal, compared).await?;
                     let mut channels = api.list_channels().await?.channels.into_iter();
                     channels
                         .find(|channel| channel.name == request.name)

@@ -4,9 +4,9 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, JobKind, printable};
 use std::collections::BTreeSet;
 
-use super::typed_collection;
 use crate::args::{CreatePointArgs, PointCommand, first_and_others};
 use crate::collection_api::CollectionApi;
+use crate::collection_uri::typed_collection;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
 use crate::keys;

@@ -1,23 +1,24 @@
 //! `holdfast protect`. Each step finds what an earlier run has done, so the command can be repeated.
 
+mod agreement;
 mod earlier_run;
 mod first_runs;
 mod limits;
 mod passphrase;
 mod plan;
+mod registration;
 mod replica;
 mod report;
 mod standby;
-
-pub(crate) use earlier_run::run_incremental;
 
 use holdfast_client::setup::{keep_store, test_store};
 use holdfast_client::{ControlApi, SourceState, v1};
 use holdfast_types::Fault;
 
 use self::plan::ProtectPlan;
-use super::place_of;
+use self::registration::register;
 use crate::args::{ONLY_MEMBER, ProtectArgs};
+use crate::collection_uri::place_of;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::{LOCAL_SOURCE, OneShot};
@@ -172,7 +173,7 @@ async fn set_up(
     plan: &mut ProtectPlan<'_>,
     is_agreed: bool,
 ) -> Result<bool, Fault> {
-    let is_new = earlier_run::register(api, &plan.protection.source, &plan.server).await?;
+    let is_new = register(api, &plan.protection.source, &plan.server).await?;
     let scheduling = async {
         let known = earlier_run::find_schedule(api, plan).await?;
         plan.is_repeated = known.is_some();

@@ -5,8 +5,8 @@ use holdfast_postgres_local::{Contents, ScratchDatabase};
 use holdfast_types::Fault;
 use std::io::{self, IsTerminal};
 
-use super::backup_state::{BackupState, with_state};
 use crate::args::{OpenArgs, QueryArgs, QueryFormat};
+use crate::backup_state::{BackupState, with_state};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::{ExportOutput, ResultStyle, SpooledResult};

@@ -6,7 +6,6 @@ use holdfast_source::MemberCheck;
 use holdfast_types::Fault;
 use std::time::Duration;
 
-use super::{print_resolved_time, wire_target, wire_text};
 use crate::args::{
     AlterScheduleArgs, CollectionArg, CreateScheduleArgs, ScheduleCommand, ScheduleCopyArgs,
     first_and_others, read_backup, stores,
@@ -14,6 +13,9 @@ use crate::args::{
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::keys;
+use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
+use crate::requests::repeated_add::find_same_schedule;
+use crate::unscheduled_holds::note_unscheduled;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
 
 /// How long the command waits for the members, after it has created a schedule.
@@ -35,7 +37,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
                 encryption,
                 ..create(context, *arguments)?
             };
-            let schedules = super::repeated_add::find_same_schedule(&api, &request).await?;
+            let schedules = find_same_schedule(&api, &request).await?;
             let label = label.or_else(|| Some(schedules.first()?.label.clone()));
             let made = if schedules.is_empty() {
                 api.create_schedule(request).await?
@@ -127,7 +129,7 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
         }),
     }
     if let (Some(dropped), "drop") = (found.last(), verb) {
-        super::hold::note_unscheduled(context, &api, &dropped.source).await;
+        note_unscheduled(context, &api, &dropped.source).await;
     }
     Ok(Exit::Ok)
 }

@@ -5,10 +5,12 @@ use holdfast_postgres_local::server_address::{SettingOrigin, is_same_login};
 use holdfast_types::Fault;
 use serde::Serialize;
 
-use super::{kind_of, only, read_members};
 use crate::args::{LimitArgs, MemberAddress, RawAddress, ReplicaChoice, SourceArgs, SourceCommand};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::name_filter::only;
+use crate::requests::members::{kind_of, read_members};
+use crate::requests::repeated_add::accept_if_same;
 use crate::views::{CheckView, SourceView, SourcesView};
 
 #[derive(Serialize)]
@@ -29,7 +31,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
                         source: Some(request.clone()),
                         ..v1::CompareRequest::default()
                     };
-                    super::repeated_add::accept_if_same(context, &api, refusal, compared).await?;
+                    accept_if_same(context, &api, refusal, compared).await?;
                     let mut sources = api.list_sources().await?.sources.into_iter();
                     sources
                         .find(|source| source.name == request.name)

@@ -1,22 +1,23 @@
 //! `holdfast standby`.
 
+mod address;
 mod cutover;
 
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_types::{Fault, JobState, printable};
 
-use super::restore::{RestoreInvocation, TO_CONNECT, read_invocation};
-use crate::args::{RestoreArgs, StandbyCommand};
-use crate::commands::backup::announce;
-use crate::commands::place_of;
+use self::address::split_address;
+use crate::args::StandbyCommand;
+use crate::collection_uri::place_of;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::{WaitCondition, detached, follow, report};
+use crate::follow::{WaitCondition, announce, detached, follow, report};
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, open_server};
 use crate::output::Table;
+use crate::requests::restore::{RestoreInvocation, read_invocation};
 
 /// What a command does with the restore that its arguments describe.
 enum StandbyAction {
@@ -99,20 +100,6 @@ async fn run_by_cluster(
             }
         },
     )
-}
-
-/// Takes the standby's name from its server's address, and returns an address outside it.
-fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) -> ServerAddress {
-    if arguments.new_db_name.is_none() {
-        arguments.new_db_name = server
-            .database
-            .clone()
-            .filter(|name| !TO_CONNECT.contains(&name.as_str()));
-    }
-    if server.database.is_some() && server.database == arguments.new_db_name {
-        return server.with_database(MAINTENANCE);
-    }
-    server
 }
 
 /// Runs the jobs in this process.

@@ -19,6 +19,7 @@ use crate::roles::{
     self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker, Security,
     StartedView, WorkerRole,
 };
+use crate::start_checks::{check, data_dir, no_key};
 
 /// The interval between attempts to register a member with a single-node cluster.
 const REGISTER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -68,30 +69,6 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
     let ended = running.wait_for_shutdown(interrupted).await;
     running.stop().await;
     ended.map(|()| Exit::Ok)
-}
-
-/// Validates the arguments before anything is started.
-pub(super) fn check(arguments: &StartArgs) -> Result<(), Fault> {
-    let has_coordinator = arguments.single || arguments.role != NodeRole::Worker;
-    if has_coordinator {
-        data_dir(arguments)?;
-    } else if arguments.sql_addr.is_some() || arguments.metrics_addr.is_some() {
-        return Err(Fault::invalid(
-            "only coordinators serve SQL and metrics, and this process is only a worker",
-        )
-        .hint("give --sql-addr and --metrics-addr to a process with a coordinator"));
-    } else if arguments.http_addr.is_some() {
-        return Err(Fault::invalid("a worker has no console")
-            .hint("give --http-addr to a process with a coordinator"));
-    } else if arguments.audit_log.is_some() {
-        return Err(Fault::invalid("a worker has no audit log")
-            .hint("give --audit-log to a process with a coordinator"));
-    }
-    if arguments.key_file.is_some() || arguments.single {
-        Ok(())
-    } else {
-        Err(no_key())
-    }
 }
 
 async fn start(
@@ -194,13 +171,6 @@ fn sql_options(arguments: &StartArgs) -> Option<SqlOptions> {
     Some(options)
 }
 
-fn data_dir(arguments: &StartArgs) -> Result<String, Fault> {
-    arguments.data_dir.clone().ok_or_else(|| {
-        Fault::invalid("a coordinator needs a directory for its log")
-            .hint("give it with --data-dir DIR")
-    })
-}
-
 /// Returns the worker's name: as given, or else derived from the number of this process's
 /// coordinator.
 fn worker_id(arguments: &StartArgs) -> Result<WorkerId, Fault> {
@@ -232,12 +202,6 @@ async fn key_file(env: &Env, arguments: &StartArgs) -> Result<String, Fault> {
         }
         _ => Err(no_key()),
     }
-}
-
-fn no_key() -> Fault {
-    Fault::invalid("this process needs the cluster key",
-    )
-    .hint("give --key-file the file that the cluster's other processes use; for a new cluster, create it with `holdfast init --key-file FILE`")
 }
 
 /// Registers the members of a single-node cluster as sources. A member that is already registered

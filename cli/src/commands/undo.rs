@@ -9,11 +9,10 @@ use holdfast_types::Fault;
 use holdfast_types::undo::OnConflict;
 use std::io::{Write, stdout};
 
-use super::backup::announce;
 use crate::args::UndoArgs;
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::follow_to_end;
+use crate::follow::{announce, follow_to_end};
 use crate::one_shot::LOCAL_SOURCE;
 use crate::views::undo_plan_text;
 

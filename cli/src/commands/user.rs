@@ -5,11 +5,12 @@ use holdfast_node::verifier_of;
 use holdfast_types::{Fault, UserName};
 use serde::Serialize;
 
-use super::only;
 use crate::args::{UserArgs, UserCommand};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::name_filter::only;
 use crate::password;
+use crate::requests::repeated_add::accept_if_same;
 use crate::views::UsersView;
 
 #[derive(Serialize)]
@@ -70,7 +71,7 @@ async fn put(
                 user: Some(plain),
                 ..v1::CompareRequest::default()
             };
-            super::repeated_add::accept_if_same(context, api, refusal, compared).await?;
+            accept_if_same(context, api, refusal, compared).await?;
             let users = api.list_users().await?.users.into_iter();
             users.filter(|user| user.name == request.name).collect()
         }

@@ -3,14 +3,13 @@
 use holdfast_client::v1;
 use holdfast_types::Fault;
 
-use super::backup::announce;
-use super::{print_resolved_time, wire_text};
 use crate::args::{StoreUris, VerifyArgs, first_and_others, read_collection, stores};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
-
+use crate::follow::announce;
 use crate::keys;
+use crate::requests::fields::{print_resolved_time, wire_text};
 
 pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<Exit, Fault> {
     let collection = stores(

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-use super::wrong;
+use super::faults::wrong;
 
 pub(super) const DATABASE: &str = "bank";
 pub(super) const TABLE: &str = "accounts";

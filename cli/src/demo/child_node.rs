@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::{local_error, wrong};
+use super::faults::{local_error, wrong};
 use crate::roles::StartedView;
 
 /// How long a process may take to start listening.

@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use holdfast_types::{AsOf, Fault, Hlc, TableName};
 
 use super::bank::{Bank, Branch, TABLE, balance_of};
-use super::wrong;
+use super::faults::wrong;
 use crate::rows::RowCursor;
 
 /// Compares the restored accounts with the original ones as of a position, row by row on each

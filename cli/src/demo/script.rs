@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::bank::{Bank, DATABASE};
 use super::compare::compare;
+use super::faults::wrong;
 use super::report::DemoReport;
 use super::world::{LOCALITIES, SOURCE, World};
-use super::wrong;
 use crate::args::DemoArgs;
 use crate::context::Context;
 

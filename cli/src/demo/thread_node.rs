@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-use super::{local_error, wrong};
+use super::faults::{local_error, wrong};
 
 /// How long a killed node's thread waits for blocking work that cannot be dropped, so that nothing
 /// writes to the demo's directory after its removal.

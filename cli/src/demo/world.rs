@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::child_node::ChildNode;
+use super::faults::wrong;
 use super::thread_node::{Start, ThreadNode};
-use super::wrong;
 use crate::roles::{self, CoordinatorRole, MemberRole, Security, WorkerRole};
 
 /// The localities, each with a coordinator, a member and two workers.

@@ -9,7 +9,7 @@ use holdfast_types::{Fault, Role};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-pub(super) use self::schedule::{DeclaredSchedule, list_default_databases};
+use super::declared_schedule::DeclaredSchedule;
 use super::entries::{AlarmEntry, List, ServerEntry, StandbyEntry, StoreEntry, UserEntry};
 use super::file::{FleetFile, Named};
 use super::secrets::{SecretForm, SecretReader};

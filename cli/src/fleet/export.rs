@@ -6,7 +6,7 @@ use holdfast_types::{Fault, OnFailure, OnPrevious};
 use serde::Serialize;
 use toml::{Table, Value};
 
-use super::declaration::list_default_databases;
+use super::declared_schedule::list_default_databases;
 use super::entries::{
     AlarmEntry, CopyEntry, List, ScheduleEntry, ServerEntry, StandbyEntry, StoreEntry, UserEntry,
 };

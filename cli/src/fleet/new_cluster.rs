@@ -4,7 +4,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, Locality};
 use std::time::Duration;
 
-use super::Declaration;
+use super::declaration::Declaration;
 use crate::context::Context;
 
 /// How long the workers get to find the leader.

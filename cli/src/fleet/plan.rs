@@ -6,16 +6,18 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, count_of, parse_interval};
 use std::time::Duration;
 
-use super::declaration::{Declaration, DeclaredSchedule, DeclaredStandby, DeclaredUser};
+use super::declaration::{Declaration, DeclaredStandby, DeclaredUser};
+use super::declared_schedule::DeclaredSchedule;
 use super::file::Named;
 use super::schedule_change::plan_update;
 use super::server_checks::{
     check_collection, check_login, describe_lack, review_server, test_stores,
 };
 use super::state::{FleetState, spell_role};
-use super::steps::{Call, Change, Step, describe_difference};
+use super::steps::{Call, Change, Step};
 use crate::args::ONLY_MEMBER;
-use crate::commands::place_of;
+use crate::collection_uri::place_of;
+use crate::views::describe_difference;
 
 /// The number of entries that are checked side by side. A worker runs only a few checks at once.
 const AT_ONCE: usize = 4;

@@ -6,7 +6,8 @@ use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
 use holdfast_types::check::Lack;
 
-use super::declaration::{Declaration, DeclaredSchedule};
+use super::declaration::Declaration;
+use super::declared_schedule::DeclaredSchedule;
 
 /// Checks that a worker can log in to each member.
 pub(super) async fn check_login(

@@ -4,7 +4,7 @@ use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, ScheduledLayer};
 
-use crate::commands::place_of;
+use crate::collection_uri::place_of;
 
 /// Room in a list for the jobs that start after they were counted.
 const SPARE_JOBS: u64 = 100;

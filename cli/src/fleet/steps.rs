@@ -7,8 +7,10 @@ use serde::Serialize;
 use std::time::Duration;
 
 use super::declaration::DeclaredStandby;
-use crate::commands::{remove_source, run_incremental};
 use crate::context::Context;
+use crate::requests::incremental::run_incremental;
+use crate::source_removal::remove_source;
+use crate::views::describe_difference;
 
 /// The interval at which a new standby looks for its first backup.
 const BACKUP_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,24 +60,6 @@ pub(super) enum Call {
     RemoveHold(u64),
     RemoveServer,
     RemoveStore,
-}
-
-pub(crate) fn describe_difference(difference: &v1::Difference) -> String {
-    let v1::Difference {
-        setting,
-        present,
-        wanted,
-    } = difference;
-    if present.is_empty() && wanted.is_empty() {
-        return format!("{setting}: another secret");
-    }
-    let unset = match setting.as_str() {
-        "databases" | "tables" => "all",
-        _ => "none",
-    };
-    let [present, wanted] =
-        [present, wanted].map(|value| if value.is_empty() { unset } else { value });
-    format!("{setting}: {present} → {wanted}")
 }
 
 impl Step {

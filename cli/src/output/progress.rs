@@ -9,8 +9,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 use tokio::time::Instant;
 
-use super::Output;
-use crate::views::step_text;
+use super::printer::Output;
 
 /// The number of steps in the bar, enough for a wide terminal.
 const BAR_STEPS: u64 = 10_000;
@@ -224,6 +223,34 @@ fn moving_text(job: &Job) -> String {
     match step(job) {
         Some(step) => format!("{text}  {}, {}", state_text(job), step_text(step)),
         None => format!("{text}  {}", state_text(job)),
+    }
+}
+
+/// Formats the step, for example `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index
+/// a, index b`.
+pub(crate) fn step_text(step: &TaskStep) -> String {
+    let bytes = match (step.bytes_done, step.bytes_total) {
+        (0, 0) => String::new(),
+        (done, 0) => ByteCount(done).to_string(),
+        (done, total) => format!("{} of {}", ByteCount(done), ByteCount(total)),
+    };
+    let steps = match step.total {
+        0 => String::new(),
+        total => format!("{} of {total}", step.done),
+    };
+    let now = if step.now.is_empty() {
+        String::new()
+    } else {
+        format!("now {}", step.now.join(", "))
+    };
+    let parts: Vec<String> = [steps, bytes, now]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect();
+    if parts.is_empty() {
+        step.phase.clone()
+    } else {
+        format!("{}: {}", step.phase, parts.join(", "))
     }
 }
 

@@ -5,7 +5,8 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::{ErrorCode, Fault, Secret};
 use std::path::Path;
 
-use super::{OwnCluster, PASSWORD, USER};
+use super::files::PASSWORD;
+use super::{OwnCluster, USER};
 use crate::context::Context;
 use crate::profile::Profile;
 

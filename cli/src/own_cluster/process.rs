@@ -10,8 +10,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use super::OwnCluster;
+use super::files::{CONFIG, LOG, PID};
 use super::service::Service;
-use super::{CONFIG, LOG, OwnCluster, PID};
 use crate::context::Context;
 use crate::programs::find_holdfast;
 
@@ -22,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl OwnCluster {
     /// Starts the process unless it runs, and waits for its worker. `own` has the cluster's key.
     pub(super) async fn run_process(&self, own: &Context) -> Result<(), Fault> {
-        let service = Service::find(self);
+        let service = Service::find(&self.directory);
         let mut child = None;
         if !own.is_listening(&self.listen).await {
             match &service {
@@ -106,7 +107,7 @@ impl OwnCluster {
             while self.find_process().is_some() && context.env.clock.monotonic() < deadline {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-        } else if let Some(service) = Service::find(self) {
+        } else if let Some(service) = Service::find(&self.directory) {
             service.control("stop")?;
         }
         if context.is_listening(&self.listen).await {

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::{CONFIG, ENVIRONMENT, OwnCluster, SERVICE, default_directory};
+use super::files::{
+    CONFIG, ENVIRONMENT, SERVICE, default_directory, list_allowed_directories, path_in,
+};
 use crate::programs::find_holdfast;
 
 /// The digits that tell the services of several directories apart.
@@ -25,12 +27,12 @@ impl Service {
     }
 
     /// Returns a cluster's service, if it is installed.
-    pub(super) fn find(cluster: &OwnCluster) -> Option<Self> {
-        let own = Self::named(name_service(cluster)).filter(|service| service.file.exists());
+    pub(super) fn find(directory: &str) -> Option<Self> {
+        let own = Self::named(name_service(directory)).filter(|service| service.file.exists());
         // Release 0.3.0 had users link the unit in the cluster's directory.
         let is_linked = |service: &Self| {
             fs::read_link(&service.file)
-                .is_ok_and(|target| target == Path::new(&cluster.path(SERVICE)))
+                .is_ok_and(|target| target == Path::new(&path_in(directory, SERVICE)))
         };
         own.or_else(|| Self::named(SERVICE.to_owned()).filter(is_linked))
     }
@@ -41,15 +43,15 @@ impl Service {
     }
 
     /// Installs and enables a cluster's service, without starting it.
-    pub(super) fn install(cluster: &OwnCluster) -> Result<Self, Fault> {
+    pub(super) fn install(directory: &str) -> Result<Self, Fault> {
         let failed = |reason: String| {
             Fault::precondition(format!("cannot install the service: {reason}"))
                 .hint("leave --service out, and have your own supervisor run `holdfast protect`")
         };
-        let service = Self::named(name_service(cluster))
+        let service = Self::named(name_service(directory))
             .ok_or_else(|| failed("this user has no home".to_owned()))?;
         run_systemctl(&["daemon-reload"]).map_err(failed)?;
-        let unit = write_unit(cluster)?;
+        let unit = write_unit(directory)?;
         let made = service.file.parent().map_or(Ok(()), fs::create_dir_all);
         made.and_then(|()| fs::write(&service.file, unit))
             .map_err(|error| failed(format!("{}: {error}", service.file.display())))?;
@@ -101,7 +103,7 @@ impl Service {
 }
 
 /// Returns the text of a cluster's unit.
-pub(super) fn write_unit(cluster: &OwnCluster) -> Result<String, Fault> {
+pub(super) fn write_unit(directory: &str) -> Result<String, Fault> {
     let literal = |text: &str| text.replace('%', "%%");
     let quote = |text: &str| {
         format!(
@@ -110,8 +112,8 @@ pub(super) fn write_unit(cluster: &OwnCluster) -> Result<String, Fault> {
         )
     };
     let program = find_holdfast()?.to_string_lossy().into_owned();
-    let mut places = vec![cluster.directory.clone(), program.clone()];
-    places.extend(cluster.list_allowed_directories());
+    let mut places = vec![directory.to_owned(), program.clone()];
+    places.extend(list_allowed_directories(directory));
     let mounts = places
         .iter()
         .map(|place| quote(place))
@@ -139,18 +141,18 @@ pub(super) fn write_unit(cluster: &OwnCluster) -> Result<String, Fault> {
          \n\
          [Install]\n\
          WantedBy={target}.target\n",
-        literal(&cluster.directory),
-        literal(&cluster.path(ENVIRONMENT)),
+        literal(directory),
+        literal(&path_in(directory, ENVIRONMENT)),
         quote(&program),
-        quote(&cluster.path(CONFIG)).replace('$', "$$"),
+        quote(&path_in(directory, CONFIG)).replace('$', "$$"),
     ))
 }
 
-fn name_service(cluster: &OwnCluster) -> String {
-    if cluster.directory == default_directory() {
+fn name_service(directory: &str) -> String {
+    if directory == default_directory() {
         return "holdfast-protect.service".to_owned();
     }
-    let mut digits = Digest::of(cluster.directory.as_bytes()).to_string();
+    let mut digits = Digest::of(directory.as_bytes()).to_string();
     digits.truncate(NAME_DIGITS);
     format!("holdfast-protect-{digits}.service")
 }

@@ -6,6 +6,8 @@ use holdfast_types::Fault;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::key_file::read_key;
+
 /// The options that all roles of a process share.
 #[derive(Debug, Clone, Default)]
 pub struct Security {
@@ -63,7 +65,7 @@ impl Security {
 
 /// Returns the network on which a client with this key file reaches members, only over TLS.
 pub async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>, Fault> {
-    let key = super::read_key(env, key_file).await?;
+    let key = read_key(env, key_file).await?;
     Ok(Tls::of_key(env, &key).net(PlaintextPolicy::refused()))
 }
 

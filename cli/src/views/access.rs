@@ -2,7 +2,7 @@
 
 use holdfast_client::{describe_role, v1};
 
-use super::{nonzero, sheet};
+use super::values::{nonzero, sheet};
 use crate::output::Table;
 
 fn roles_text(roles: &[v1::RoleGrant]) -> String {

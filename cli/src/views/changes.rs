@@ -7,7 +7,7 @@ use holdfast_client::changes::{
 use holdfast_client::{Zone, v1};
 use holdfast_types::printable;
 
-use super::nonzero;
+use super::values::nonzero;
 use crate::output::Table;
 
 /// The lines that one of several transactions gets.

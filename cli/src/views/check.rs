@@ -6,7 +6,7 @@ use holdfast_source::{CheckLevel, MemberCheck};
 use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
 
-use super::some;
+use super::values::some;
 use crate::output::Table;
 
 /// The result of checking a source.

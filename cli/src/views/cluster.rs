@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::health::{ProblemView, ProtectionView};
 use super::hold::holds_table;
-use super::{nonzero, sheet};
+use super::values::{nonzero, sheet};
 use crate::output::Table;
 
 fn coordinator_state(coordinator: &v1::Coordinator) -> String {

@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_types::ByteCount;
 use serde::Serialize;
 
-use super::some;
+use super::values::some;
 use crate::output::Table;
 
 /// Connections, without their secrets.

@@ -4,7 +4,7 @@ use holdfast_client::{Level, Problem, TableAdvice, part_protected_until, v1};
 use holdfast_types::{Fault, Timestamp, printable};
 use serde::Serialize;
 
-use super::{seconds, some};
+use super::values::{seconds, some};
 use crate::output::Table;
 
 /// The number of statements that the text advises.

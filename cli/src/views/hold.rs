@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_types::ByteCount;
 use serde::Serialize;
 
-use super::{nonzero, seconds, some};
+use super::values::{nonzero, seconds, some};
 use crate::output::Table;
 
 const STANDING_HEADER: [&str; 7] = [

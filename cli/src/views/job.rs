@@ -10,8 +10,8 @@ use super::follow_job::followed_text;
 use super::hold::standings_table;
 use super::restored_objects;
 use super::stored_backup::StoredView;
-use super::{readable, seconds, sheet};
-use crate::output::{Table, title};
+use super::values::{readable, seconds, sheet};
+use crate::output::{Table, step_text, title};
 
 /// A job.
 #[derive(Debug, Clone, Serialize)]
@@ -33,34 +33,6 @@ fn expired_text(chain: &v1::ExpiredChain) -> String {
     let objects = chain.objects;
     let bytes = ByteCount(chain.bytes);
     format!("{}: {objects} objects, {bytes}{stayed}", chain.subdir)
-}
-
-/// Formats the step, for example `indexes of database bank: 1 of 3, 2.0 GiB of 3.0 GiB, now index
-/// a, index b`.
-pub(crate) fn step_text(step: &v1::TaskStep) -> String {
-    let bytes = match (step.bytes_done, step.bytes_total) {
-        (0, 0) => String::new(),
-        (done, 0) => ByteCount(done).to_string(),
-        (done, total) => format!("{} of {}", ByteCount(done), ByteCount(total)),
-    };
-    let steps = match step.total {
-        0 => String::new(),
-        total => format!("{} of {total}", step.done),
-    };
-    let now = if step.now.is_empty() {
-        String::new()
-    } else {
-        format!("now {}", step.now.join(", "))
-    };
-    let parts: Vec<String> = [steps, bytes, now]
-        .into_iter()
-        .filter(|part| !part.is_empty())
-        .collect();
-    if parts.is_empty() {
-        step.phase.clone()
-    } else {
-        format!("{}: {}", step.phase, parts.join(", "))
-    }
 }
 
 impl From<v1::Job> for JobView {

@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use serde::Serialize;
 
-use super::some;
+use super::values::some;
 use crate::output::Table;
 
 /// The keys of one chain.

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 
-use super::nonzero;
+use super::values::nonzero;
 use crate::output::Table;
 
 /// Formats the channels, their errors, and the notifications.

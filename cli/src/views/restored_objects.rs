@@ -3,7 +3,7 @@
 use holdfast_client::{Zone, v1};
 use holdfast_types::{AsOf, Timestamp};
 
-use super::sheet;
+use super::values::sheet;
 
 /// The maximum number of databases or tables that are listed by name. The rest are counted.
 const MAX_LISTED_NAMES: usize = 5;

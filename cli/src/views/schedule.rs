@@ -5,7 +5,7 @@ use holdfast_types::ByteCount;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use super::{nonzero, sheet, some};
+use super::values::{nonzero, sheet, some};
 use crate::output::Table;
 
 /// A schedule.

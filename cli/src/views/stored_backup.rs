@@ -4,7 +4,7 @@ use holdfast_client::v1;
 use holdfast_types::{ByteCount, Timestamp};
 use serde::Serialize;
 
-use super::{seconds, sheet};
+use super::values::{seconds, sheet};
 
 /// The path prefix of an incremental.
 const INCREMENTALS: &str = "incrementals/";

@@ -5,8 +5,10 @@
 
 mod chart;
 mod list;
+mod notices;
 mod plan;
 mod scope;
+mod transaction;
 
 use axum::Router;
 use axum::extract::Path;
@@ -16,9 +18,9 @@ use holdfast_types::Fault;
 use maud::{Markup, html};
 
 use crate::context::Context;
+use crate::layout::choose_section;
 use crate::reply::{self, Reply};
-use crate::source;
-use crate::ui::{self, Tone};
+use crate::ui;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -26,23 +28,6 @@ pub(crate) fn routes() -> Router {
         .route("/sources/{name}/activity", get(show_activity))
         .route("/sources/{name}/undo", get(show_plan).post(show_plan))
         .route("/sources/{name}/undo/apply", post(plan::apply))
-}
-
-fn path_of(source: &str, page: &str) -> String {
-    format!("/sources/{}/{page}", ui::segment(source))
-}
-
-/// The region above a source's timeline. The script fills it with the changes of the timeline's
-/// period, because a worker must read them first.
-pub(crate) fn render_activity(source: &str) -> Markup {
-    html! {
-        div.chart id="activity" data-load=(path_of(source, "activity")) { p.muted { "Reading the changes…" } }
-    }
-}
-
-/// The link from a source's timeline to its transactions.
-pub(crate) fn render_link(source: &str) -> Markup {
-    html! { a.button.small href=(path_of(source, "changes")) { "Find an accident" } }
 }
 
 async fn show_activity(cx: Context, Path(name): Path<String>) -> Reply {
@@ -83,26 +68,9 @@ fn frame(cx: &Context, source: &str, content: Result<Markup, Fault>) -> Response
             }
         }
     };
-    let mut response = cx.page(
-        source::choose_section(cx),
-        &format!("Changes of {source}"),
-        page,
-    );
+    let mut response = cx.page(choose_section(cx), &format!("Changes of {source}"), page);
     if let Some(status) = status {
         *response.status_mut() = status;
     }
     response
-}
-
-/// Takes the place of an answer that a worker is still working on.
-fn render_waiting(href: &str) -> Markup {
-    ui::callout(
-        Tone::Busy,
-        "A worker is still reading",
-        html! { a href=(href) data-step data-follow { "Keep waiting" } },
-    )
-}
-
-fn render_notes(notes: &[String]) -> Markup {
-    html! { @if !notes.is_empty() { (ui::card("Notes", html! { ul.lines { @for note in notes { li { (ui::sentence(note)) } } } })) } }
 }

@@ -9,33 +9,9 @@ use http::request::Parts;
 use maud::{Markup, html};
 use std::sync::Arc;
 
-use crate::layout::{self, NavigationEntry};
 use crate::reply::{self, PageError};
 use crate::session::{Browser, Cookie};
-
-/// The fields of a request's form and query, in that order.
-#[derive(Clone, Default)]
-pub(crate) struct Params(Vec<(String, String)>);
-
-impl Params {
-    pub(crate) fn parse(form: &[u8], query: &str) -> Self {
-        let pairs = [form, query.as_bytes()].map(url::form_urlencoded::parse);
-        let pairs = pairs.into_iter().flat_map(|pairs| pairs.into_owned());
-        Self(pairs.collect())
-    }
-
-    /// Returns the first value of a field, or the empty text.
-    pub(crate) fn first(&self, name: &str) -> &str {
-        let found = self.0.iter().find(|(key, _)| key == name);
-        found.map_or("", |(_, value)| value)
-    }
-
-    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
-            .iter()
-            .map(|(key, value)| (key.as_str(), value.as_str()))
-    }
-}
+use crate::ui::values::{distance, nothing};
 
 /// A request of a caller who has been let in.
 #[derive(Clone)]
@@ -121,11 +97,6 @@ impl Context {
         )
     }
 
-    /// Puts the content of a page into the console's frame.
-    pub(crate) fn page(&self, section: NavigationEntry, title: &str, content: Markup) -> Response {
-        reply::html(layout::page(self, Some(section), title, &content))
-    }
-
     /// Sends the browser to a path of the console, which then shows the notice once.
     pub(crate) fn redirect(&self, path: &str, notice: &str) -> Response {
         let mut response = reply::see_other(path);
@@ -147,7 +118,7 @@ impl Context {
 
     /// Shows how far a time is from now: `3 min ago`, `in 2 h`.
     pub(crate) fn relative(&self, time: impl MaybeTime) -> Markup {
-        self.show(time, |time| crate::ui::distance(time, self.now))
+        self.show(time, |time| distance(time, self.now))
     }
 
     /// Shows when something is due, which is now if that time has passed.
@@ -156,14 +127,14 @@ impl Context {
             if time <= self.now {
                 "due now".to_owned()
             } else {
-                crate::ui::distance(time, self.now)
+                distance(time, self.now)
             }
         })
     }
 
     fn show(&self, time: impl MaybeTime, text: impl Fn(Timestamp) -> String) -> Markup {
         let Some(time) = time.timestamp() else {
-            return crate::ui::nothing();
+            return nothing();
         };
         let mut title = time.format("%Y-%m-%d %H:%M:%S UTC");
         if self.zone != Zone::utc() {

@@ -1,12 +1,13 @@
 //! The frame around every page.
 
+use axum::response::Response;
 use holdfast_types::{ErrorCode, Fault, Role};
 use maud::{DOCTYPE, Markup, html};
 
-use crate::assets;
 use crate::context::Context;
 use crate::session::Cookie;
 use crate::ui::{self, Tone};
+use crate::{assets, reply};
 
 /// An entry of the navigation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,12 +84,14 @@ pub(crate) fn bare_page(title: &str, content: &Markup) -> Markup {
     document(title, &body)
 }
 
-pub(crate) fn page(
-    cx: &Context,
-    section: Option<NavigationEntry>,
-    title: &str,
-    content: &Markup,
-) -> Markup {
+impl Context {
+    /// Puts the content of a page into the console's frame.
+    pub(crate) fn page(&self, section: NavigationEntry, title: &str, content: Markup) -> Response {
+        reply::html(page(self, Some(section), title, &content))
+    }
+}
+
+fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &Markup) -> Markup {
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         header.sidebar {
@@ -173,4 +176,13 @@ pub(crate) fn error_page(cx: &Context, fault: &Fault) -> Markup {
         }
     };
     page(cx, None, title, &content)
+}
+
+/// Returns the entry of the navigation that all pages of a source belong to.
+pub(crate) fn choose_section(cx: &Context) -> NavigationEntry {
+    if cx.may_somewhere(Role::Restorer) {
+        NavigationEntry::Restore
+    } else {
+        NavigationEntry::Overview
+    }
 }

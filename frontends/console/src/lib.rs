@@ -10,16 +10,24 @@
 //! | `guard` | refuses foreign hosts, other sites and unencrypted connections |
 //! | `session` | cookies, form tokens, logging in and out |
 //! | `routes` | builds the `Context` of the request, and calls the page |
-//! | `layout`, `ui`, `chart` | the frame of a page, and the components that pages share |
+//! | `layout`, `ui`, `chart` | the frame of a page, and its plain elements |
+//! | `components` | the parts that several pages show |
+//! | `lookup`, `backup_access` | find the objects, stores and keys that a request names |
+//!
+//! No page imports another page.
 
 mod assets;
+mod backup_access;
 mod changes;
 mod chart;
+mod components;
 mod context;
 mod guard;
 mod layout;
+mod lookup;
 mod overview;
 mod pages;
+mod params;
 mod reply;
 mod restore;
 mod routes;

@@ -9,14 +9,15 @@ use holdfast_client::{Health, SourceState, SourceStatus, v1};
 use holdfast_types::{JobState, Millis, Role};
 use maud::{Markup, html};
 
+use crate::components::empty_states::no_sources;
+use crate::components::history::SourcePast;
+use crate::components::standby_lag::describe_lag;
+use crate::components::storage::{CollectedLogs, list_remembered_jobs};
+use crate::components::{acknowledgements, jobs, standbys, status};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
-use crate::pages::jobs;
+use crate::lookup::find;
 use crate::reply::Reply;
-use crate::source::history::SourcePast;
-use crate::source::storage::{CollectedLogs, list_remembered_jobs};
-use crate::source::{self, acknowledgements, status};
-use crate::standbys;
 use crate::ui::{self, Tone};
 
 /// The running jobs that are shown. The list of jobs has the others.
@@ -89,7 +90,7 @@ async fn render_histories(
         .iter()
         .filter(|source| source.protected_until.is_some());
     let cards = backed_up.take(MAX_HISTORIES).map(|status| async move {
-        let source = source::find(&health.sources, &status.name).ok()?;
+        let source = find(&health.sources, &status.name).ok()?;
         let history = SourcePast::load(cx, health, source, jobs).await.ok()??;
         Some(history_card::render(cx, &source.name, &history))
     });
@@ -149,7 +150,7 @@ fn sources(
     let rows = html! {
         @for source in sources {
             @let name = source.name.as_str();
-            @let listed = source::find(&health.sources, name).ok();
+            @let listed = find(&health.sources, name).ok();
             @let advice = status::advice(cx, source);
             tr.has-advice[advice.is_some()] id={ "source-" (name) } {
                 td.name { (ui::source_link(name)) (status::render_parts(source)) }
@@ -173,20 +174,6 @@ fn sources(
         }
     };
     ui::table("Sources", &columns, rows)
-}
-
-/// The empty state of a list of sources.
-pub(crate) fn no_sources(cx: &Context) -> Markup {
-    if !cx.is_admin() {
-        let advice =
-            html! { "Ask an admin of the cluster to add one, or to give you a role on one." };
-        return ui::empty("You see no sources", advice);
-    }
-    let advice = html! {
-        p { "Holdfast checks your server, and sets up encrypted, tested backups. It takes five minutes." }
-        a.button.primary href="/setup" { "Protect a server" }
-    };
-    ui::empty("Nothing is protected yet", advice)
 }
 
 fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
@@ -234,7 +221,7 @@ fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
                     @if is_moving { (ui::size(job.rate as u64)) "/s" } @else { (ui::nothing()) }
                 }
                 td.num {
-                    @if is_moving && job.eta_seconds >= 0.0 && job.standby.as_ref().and_then(standbys::describe_lag).is_none() {
+                    @if is_moving && job.eta_seconds >= 0.0 && job.standby.as_ref().and_then(describe_lag).is_none() {
                         (ui::duration(Millis((job.eta_seconds * 1000.0) as u64)))
                     } @else { (ui::nothing()) }
                 }

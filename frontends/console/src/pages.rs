@@ -3,15 +3,14 @@
 mod audit;
 mod chain;
 mod collections;
+mod edit_restore_test;
 mod edit_schedule;
 mod job;
-pub(crate) mod jobs;
+mod jobs;
 pub(crate) mod login;
 mod new_schedule;
 mod notifications;
-pub(crate) mod restore_tests;
-pub(crate) mod schedules;
-mod storage_estimate;
+mod schedules;
 mod tokens;
 mod users;
 mod workers;
@@ -19,7 +18,6 @@ mod workers;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::{get, post};
-use holdfast_types::Fault;
 
 use crate::context::Context;
 use crate::reply;
@@ -41,7 +39,7 @@ pub(crate) fn routes() -> Router {
             "/schedules/{id}/edit",
             get(edit_schedule::show_form).post(edit_schedule::save),
         )
-        .route("/schedules/{id}/set-test", post(restore_tests::change))
+        .route("/schedules/{id}/set-test", post(edit_restore_test::change))
         .route("/schedules/{id}/{verb}", post(schedules::control))
         .route("/collections", get(collections::list))
         .route("/collections/chains", get(collections::chains))
@@ -67,16 +65,4 @@ async fn choose_zone(cx: Context) -> Response {
     let mut response = reply::see_other(cx.param("next"));
     cx.browser.set(&mut response, Cookie::Utc, cx.param("utc"));
     response
-}
-
-/// Parses the id of a job or schedule in an address.
-pub(crate) fn parse_id(kind: &str, text: &str) -> Result<u64, Fault> {
-    text.parse().map_err(|_| {
-        let message = format!("there is no such {kind}");
-        Fault::not_found(message).hint(format!("the id of a {kind} is a number"))
-    })
-}
-
-fn no_such_action() -> Fault {
-    Fault::not_found("the console has no such action")
 }

@@ -29,22 +29,27 @@ mod timeline;
 mod tracks;
 
 use axum::Router;
+use axum::extract::Path;
 use axum::routing::{get, post};
-use holdfast_client::protected_until;
+use holdfast_client::{Health, protected_until, v1};
+use holdfast_types::{Role, SourceKind};
 use maud::html;
 
+use self::form::render_form;
+use crate::components::change_links;
+use crate::components::empty_states::no_sources;
+use crate::components::source_frame::{fetch_health, render_page};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
-use crate::overview::no_sources;
+use crate::lookup::find;
 use crate::reply::{self, Reply};
 use crate::ui;
-pub(crate) use backups::{first_and_others, keys, known_collections, without_secrets};
-pub(crate) use form::render_form;
 
 pub(crate) fn routes() -> Router {
     let backup = get(catch_up::progress).post(catch_up::start);
     Router::new()
         .route("/restore", get(choose_source))
+        .route("/sources/{name}", get(show))
         .route("/sources/{name}/contents", post(contents::show))
         .route("/sources/{name}/plan", post(plan::dry_run))
         .route("/sources/{name}/restore", post(plan::start))
@@ -82,4 +87,24 @@ async fn choose_source(cx: Context) -> Reply {
         (ui::card("Which source lost data?", list))
     };
     Ok(cx.page(NavigationEntry::Restore, "Restore", content))
+}
+
+async fn show(cx: Context, Path(name): Path<String>) -> Reply {
+    let health = fetch_health(&cx).await?;
+    let source = find(&health.sources, &name)?;
+    let activity = html! { @if shows_changes(&cx, source, &health) { (change_links::render_activity(&name)) } };
+    let content = render_form(&cx, source, &health.sources, &activity);
+    Ok(render_page(&cx, (&health, source), "Restore", content))
+}
+
+/// Whether a source's backups keep transactions that the caller may list.
+fn shows_changes(cx: &Context, source: &v1::Source, health: &Health) -> bool {
+    let has_log = source.protection.iter().any(|part| part.log.is_some());
+    let has_history = health
+        .schedules
+        .iter()
+        .any(|schedule| schedule.source == source.name && schedule.revision_history);
+    (has_log || has_history)
+        && source.kind.parse().is_ok_and(SourceKind::is_logged)
+        && (cx.may(Role::Restorer, &source.name) || cx.may(Role::Operator, &source.name))
 }

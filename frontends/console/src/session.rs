@@ -12,8 +12,8 @@ use http::{HeaderValue, Method, Uri, header};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
-use crate::context::Params;
-use crate::ui;
+use crate::params::Params;
+use crate::ui::links::segment;
 
 /// The field of a form that holds its token.
 const FORM_TOKEN: &str = "csrf";
@@ -118,7 +118,7 @@ impl Browser {
             Cookie::Zone | Cookie::Utc => "; Max-Age=31536000",
             Cookie::Session | Cookie::Visitor => "",
         };
-        let value = ui::segment(&value.chars().take(MAX_NOTICE_CHARS).collect::<String>());
+        let value = segment(&value.chars().take(MAX_NOTICE_CHARS).collect::<String>());
         let secure = if self.is_tls() { "; Secure" } else { "" };
         let name = self.cookie_name(cookie);
         let line = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}{lifetime}");

@@ -1,22 +1,24 @@
-//! The components that pages share. `maud` escapes every value, so users' text stays text.
+//! The plain elements of all pages. `maud` escapes every value, so users' text stays text.
 
 mod blocks;
 mod forms;
-mod links;
+pub(crate) mod links;
 mod lists;
 mod messages;
-mod values;
+pub(crate) mod remedy;
+pub(crate) mod values;
 
 pub(crate) use blocks::{
     callout, card, empty, facts, fault, heading, list, live, report, table, tabs,
 };
 pub(crate) use forms::{
-    ActionButton, checkbox, command, copyable, equivalent, field, folded_equivalent, input, secret,
-    select,
+    ActionButton, checkbox, command, copyable, equivalent, field, folded_equivalent, hidden, input,
+    secret, select,
 };
 pub(crate) use links::{href, job_link, segment, source_link};
 pub(crate) use lists::{Filter, filters, matches, paged, paged_by};
-pub(crate) use messages::{collection_name, details, gist, message, without_ids};
+pub(crate) use messages::{collection_name, gist, message, without_ids};
+pub(crate) use remedy::hint;
 pub(crate) use values::{
-    Tone, count, distance, duration, meter, nothing, sentence, size, status, text,
+    Tone, count, distance, duration, meter, nothing, sentence, size, some_of, status, text,
 };

@@ -3,8 +3,8 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 
-use super::typed_collection;
 use crate::args::{BackupArgs, StoreUris};
+use crate::collection_uri::typed_collection;
 use crate::typed_line::{self, without_secrets};
 
 /// The suffix that distinguishes a restored database from the original.

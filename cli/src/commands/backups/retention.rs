@@ -5,11 +5,11 @@ use holdfast_types::Fault;
 
 use crate::args::{ExpireArgs, NamedChainArgs, RemoveArgs, StoreUris};
 use crate::collection_api::CollectionApi;
-use crate::commands::print_resolved_time;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{WaitCondition, follow, follow_to_end, report};
 use crate::keys;
+use crate::requests::fields::print_resolved_time;
 use crate::views::ExpiryView;
 
 pub(super) async fn expire(

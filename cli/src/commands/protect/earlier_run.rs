@@ -2,48 +2,15 @@
 
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
-use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_postgres_local::server_address::is_same_login;
-use holdfast_types::{Age, Fault, MemberName, ScheduledLayer};
+use holdfast_types::{Age, Fault};
 
 use super::limits::{ServerLimits, find_source};
 use super::plan::ProtectPlan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
-use crate::commands::place_of;
+use crate::collection_uri::place_of;
 use crate::context::Context;
-
-/// Registers the source, unless the cluster has it. Returns whether it is new.
-pub(super) async fn register(
-    api: &dyn ControlApi,
-    name: &str,
-    server: &ServerAddress,
-) -> Result<bool, Fault> {
-    if let Some(known) = api
-        .list_sources()
-        .await?
-        .sources
-        .iter()
-        .find(|source| source.name == *name)
-    {
-        let is_same = known
-            .members
-            .iter()
-            .any(|member| is_same_login(&member.address, &server.address));
-        return is_same.then_some(false).ok_or_else(|| {
-                Fault::precondition(format!("source {name} already is another server or role"))
-                    .hint(format!(
-                        "if this server replaces it, run `holdfast unprotect {name} --server-is-lost` first; or choose another --name"
-                    ))
-            });
-    }
-    let member = MemberAddress::nowhere(ONLY_MEMBER.parse::<MemberName>()?, server.clone());
-    let request = v1::RegisterSourceRequest {
-        name: name.to_owned(),
-        kind: server.kind.to_string(),
-        members: vec![member.wire()],
-    };
-    api.register_source(request).await.map(|_| true)
-}
+use crate::requests::incremental::run_incremental;
 
 /// Returns the full schedule, if it exists. Fails if it is for something else.
 pub(super) async fn find_schedule(
@@ -287,24 +254,4 @@ pub(super) async fn change(
         run_incremental(api, &pair).await?;
     }
     Ok(())
-}
-
-/// Starts an incremental, because a follower takes its options from its chain's newest backup.
-pub(crate) async fn run_incremental(
-    api: &dyn ControlApi,
-    pair: &[v1::Schedule],
-) -> Result<(), Fault> {
-    let is_incremental = |schedule: &&v1::Schedule| schedule.layer() == ScheduledLayer::Incremental;
-    let Some(schedule) = pair
-        .iter()
-        .find(is_incremental)
-        .filter(|schedule| !schedule.is_paused())
-    else {
-        return Ok(());
-    };
-    let request = v1::ControlScheduleRequest {
-        schedule: schedule.id,
-        verb: "run".to_owned(),
-    };
-    api.control_schedule(request).await.map(drop)
 }

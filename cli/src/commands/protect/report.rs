@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 use super::limits::ServerLimits;
 use super::plan::ProtectPlan;
 use super::standby::PlannedStandby;
-use crate::commands::typed_collection;
+use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::views::sheet;
 

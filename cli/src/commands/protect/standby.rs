@@ -6,7 +6,7 @@ use holdfast_client::{ControlApi, find_schedules, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_types::{Fault, SourceName, printable};
 
-use super::earlier_run::register;
+use super::registration::register;
 use crate::args::ProtectArgs;
 use crate::context::Context;
 use crate::exit::Exit;

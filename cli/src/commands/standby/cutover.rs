@@ -12,16 +12,14 @@ use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
 use holdfast_types::{ByteCount, Fault};
 
-use self::promotions::Promotions;
+use self::promotions::{Promotions, WITHOUT_CLUSTER};
 use self::run::CutoverRun;
-use super::split_address;
+use super::address::split_address;
 use crate::args::{CutoverArgs, RestoreArgs, RestoreTime, StandbyArgs};
-use crate::commands::restore::{RestoreInvocation, read_invocation};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::{OneShot, open_server, read_server};
-
-const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection instead of --into-source, and give the collection's key";
+use crate::requests::restore::{RestoreInvocation, read_invocation};
 
 /// Returns the address of another database on the same server.
 fn step_outside(server: ServerAddress, database: &str) -> ServerAddress {

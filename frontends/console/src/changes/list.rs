@@ -5,20 +5,20 @@ use holdfast_types::changes::ChangeKind;
 use holdfast_types::{Fault, Millis, Role, Timestamp};
 use maud::{Markup, html};
 
+use super::chart;
+use super::notices::{render_notes, render_waiting};
 use super::scope::SourceChanges;
-use super::{chart, path_of, render_notes, render_waiting};
+use super::transaction::render_changes;
+use crate::backup_access::without_secrets;
 use crate::chart::Period;
+use crate::components::change_links::path_of;
 use crate::context::Context;
-use crate::restore::without_secrets;
-use crate::ui::{self, Tone};
+use crate::ui;
 
 const TRANSACTIONS: u32 = 20;
 
 /// How often a chart is read again, to begin closer to its first change.
 const MAX_FITS: usize = 2;
-
-/// The tables that a line of the list names.
-const MAX_TABLES: usize = 6;
 
 /// The periods that take one click, in hours.
 const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"), (168, "Week")];
@@ -249,40 +249,6 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
                 div { button.button { "Plan" } }
             }
         } }
-    }
-}
-
-/// Lists what a transaction has changed, the most first.
-pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
-    let mut tables: Vec<_> = transaction.tables.iter().collect();
-    tables.sort_by_key(|table| {
-        std::cmp::Reverse((
-            table.truncated,
-            table.inserted + table.updated + table.deleted,
-        ))
-    });
-    let more = tables.len().saturating_sub(MAX_TABLES)
-        + transaction.schema_changes.len().saturating_sub(MAX_TABLES);
-    html! {
-        ul.lines.changed {
-            @for table in tables.into_iter().take(MAX_TABLES) {
-                li {
-                    span.mono { (table.table) }
-                    @for (count, tone, word) in [(table.inserted, Tone::Ok, "inserted"), (table.updated, Tone::Busy, "updated"), (table.deleted, Tone::Bad, "deleted")] {
-                        @if count > 0 { (ui::status(tone, &format!("{} {word}", ui::count(count)))) }
-                    }
-                    @if table.truncated { (ui::status(Tone::Warn, "truncated")) }
-                    @if transaction.id.is_empty() { span.muted { "net change" } }
-                }
-            }
-            @for object in transaction.schema_changes.iter().take(MAX_TABLES) {
-                li {
-                    span.mono { (object.object) } (ui::status(Tone::Warn, &object.change))
-                    @if !object.alterations.is_empty() { span.wrap { (object.alterations.join("; ")) } }
-                }
-            }
-            @if more > 0 { li.muted { "and " (more) " more" } }
-        }
     }
 }
 

@@ -9,9 +9,10 @@ use holdfast_client::v1;
 use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
-use super::list::render_changes;
+use super::notices::{render_notes, render_waiting};
 use super::scope::SourceChanges;
-use super::{path_of, render_notes, render_waiting};
+use super::transaction::render_changes;
+use crate::components::change_links::path_of;
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui::{self, Tone};

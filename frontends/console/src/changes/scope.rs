@@ -3,9 +3,9 @@
 use holdfast_client::{has_recovery_point, v1};
 use holdfast_types::{Fault, Role};
 
+use crate::backup_access::{first_and_others, keys, known_collections, without_secrets};
 use crate::context::Context;
-use crate::restore::{first_and_others, keys, known_collections, without_secrets};
-use crate::source;
+use crate::lookup::find;
 
 /// A source's changes.
 pub(super) struct SourceChanges {
@@ -22,7 +22,7 @@ impl SourceChanges {
     pub(super) async fn find(cx: &Context, name: &str) -> Result<Self, Fault> {
         let (sources, schedules) =
             tokio::try_join!(cx.api.list_sources(), cx.api.list_schedules())?;
-        let source = source::find(&sources.sources, name)?;
+        let source = find(&sources.sources, name)?;
         let mut schedules = schedules.schedules;
         schedules.retain(|schedule| schedule.source == name);
         let known = known_collections(source, &schedules);

@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 
 use crate::chart::BarPlace;
+use crate::components::history::{Interval, RunKind, SourcePast};
+use crate::components::lag_chart::render_lag;
+use crate::components::storage_chart::{name_interval, render_stored};
 use crate::context::Context;
-use crate::source::history::{Interval, RunKind, SourcePast};
-use crate::source::lag_chart::render_lag;
-use crate::source::trends::{name_interval, render_stored};
 use crate::ui;
 
 /// The rows of marks below the chart, each with its label.

@@ -4,10 +4,10 @@ use holdfast_client::{quote_text, v1};
 use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
+use crate::backup_access::keys;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
-use crate::restore::keys;
 use crate::ui::{self, ActionButton, Tone};
 
 /// Returns the keys for a chain if it is encrypted, and whether the reader must type them.

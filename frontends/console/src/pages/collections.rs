@@ -5,7 +5,8 @@ use holdfast_types::{Role, ScheduledLayer};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::schedules::describe_target;
+use crate::components::collections::{link, may_list};
+use crate::components::schedules::describe_target;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::Reply;
@@ -16,28 +17,6 @@ use crate::ui::{self, Filter};
 struct CollectionUse<'a> {
     sources: BTreeSet<&'a str>,
     schedules: Vec<&'a v1::Schedule>,
-}
-
-fn may_list(cx: &Context, source: &str) -> bool {
-    cx.may(Role::Operator, source) || cx.may(Role::Restorer, source)
-}
-
-/// Names a collection, as a link if the caller may look into backups of the source.
-pub(super) fn link(cx: &Context, source: &str, uri: &str) -> Markup {
-    html! {
-    @if !uri.is_empty() && may_list(cx, source) {
-        a href=(ui::href("/collections/chains", &[("uri", uri)])) { (ui::collection_name(uri)) } } @else { (ui::collection_name(uri)) } }
-}
-
-/// Returns the name that other pages have for the collection at an address, such as that of its connection.
-pub(super) fn name_as_given<'a>(sources: &'a [v1::Source], address: &'a str) -> &'a str {
-    let known = sources
-        .iter()
-        .flat_map(|source| &source.collections)
-        .find(|collection| collection.address == address);
-    known
-        .and_then(|collection| collection.stores.first())
-        .map_or(address, String::as_str)
 }
 
 pub(super) async fn list(cx: Context) -> Reply {

@@ -7,9 +7,10 @@ use holdfast_types::{ErrorCode, Fault};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
-use super::schedules::{fetch_pair, may_change};
+use crate::components::schedules::may_change;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
+use crate::lookup::{fetch_pair, parse_id};
 use crate::reply::{self, Reply};
 use crate::ui;
 
@@ -65,7 +66,7 @@ pub(super) async fn show_form(cx: Context, Path(id): Path<String>) -> Reply {
 }
 
 pub(super) async fn save(cx: Context, Path(id): Path<String>) -> Reply {
-    let schedule = super::parse_id("schedule", &id)?;
+    let schedule = parse_id("schedule", &id)?;
     match async { cx.api.alter_schedule(read_request(&cx, schedule)?).await }.await {
         Ok(changed) => {
             let full = changed.schedules.last().map_or(schedule, |full| full.id);

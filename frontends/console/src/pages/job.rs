@@ -5,11 +5,11 @@ use holdfast_client::v1;
 use holdfast_types::{AsOf, ControlVerb, EventOutcome, JobEvent, JobKind, JobState, Millis, Role};
 use maud::{Markup, Render, html};
 
-use super::{collections, jobs};
+use crate::components::{collections, jobs};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
+use crate::lookup::parse_id;
 use crate::reply::Reply;
-use crate::source::status;
 use crate::ui::{self, ActionButton, Tone};
 
 /// Each verb with its name, and what it does.
@@ -32,7 +32,7 @@ const VERBS: [(ControlVerb, &str, &str); 3] = [
 ];
 
 pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
-    let job = cx.api.get_job(super::parse_id("job", &id)?).await?;
+    let job = cx.api.get_job(parse_id("job", &id)?).await?;
     let title = jobs::title(&job);
     let subtitle = jobs::state(&job);
     let sources = cx.api.list_sources().await.unwrap_or_default().sources;
@@ -58,7 +58,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
 }
 
 pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
-    let job = super::parse_id("job", &id)?;
+    let job = parse_id("job", &id)?;
     let reason = cx.param("reason").to_owned();
     let request = v1::ControlJobRequest { job, verb, reason };
     let notice = if cx.api.control_job(request).await?.no_op {
@@ -110,7 +110,7 @@ fn lines(texts: impl IntoIterator<Item = impl Render>, is_cut: bool) -> Markup {
 
 fn alerts(cx: &Context, job: &v1::Job) -> Markup {
     html! {
-        @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, status::hint(&error.hint))) }
+        @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, ui::hint(&error.hint))) }
         @if !job.problems.is_empty() {
             (ui::callout(
                 Tone::Warn,

@@ -1,14 +1,16 @@
 //! The form for a new schedule, with a preview of its runs, its storage and its SQL.
 
+mod storage_estimate;
+
 use holdfast_client::{Cron, quote_name, quote_text, v1};
 use holdfast_types::{ErrorCode, Fault, Role};
 use maud::{Markup, html};
 
-use super::{restore_tests, storage_estimate};
+use crate::backup_access::without_secrets;
+use crate::components::restore_tests;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
-use crate::restore::without_secrets;
 use crate::ui;
 
 /// The number of upcoming runs in the preview.

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::layout::NavigationEntry;
+use crate::lookup::no_such_action;
 use crate::reply::Reply;
-use crate::source::status;
 use crate::ui::{self, ActionButton, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
@@ -47,7 +47,7 @@ pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
             }
             format!("The receiver of {name} accepted the test message.")
         }
-        _ => return Err(super::no_such_action().into()),
+        _ => return Err(no_such_action().into()),
     };
     Ok(cx.redirect("/notifications", &notice))
 }
@@ -217,7 +217,7 @@ fn notifications(cx: &Context, notifications: &[v1::Notification]) -> Markup {
                 _ => (Tone::Warn, "Warning"),
             };
             tr id={ "notification-" (notification.id) } {
-                td.wrap { (ui::message(&notification.summary)) small { (status::hint(&notification.remedy)) } }
+                td.wrap { (ui::message(&notification.summary)) small { (ui::hint(&notification.remedy)) } }
                 td { (ui::status(tone, label)) }
                 td.wide-only { (ui::text(&notification.pending_channels.join(", "))) }
                 td.num.wide-only { (cx.relative(&notification.since)) }

@@ -1,13 +1,15 @@
 //! The list of schedules, and one schedule with its partner.
 
 use axum::extract::Path;
-use holdfast_client::{Cron, describe_copy, describe_retention, has_recovery_point, v1};
-use holdfast_types::{Fault, Role, ScheduledLayer, Timestamp};
+use holdfast_client::{describe_copy, describe_retention, has_recovery_point, v1};
+use holdfast_types::{Role, ScheduledLayer, Timestamp};
 use maud::{Markup, html};
 
-use super::{collections, jobs, restore_tests};
+use crate::components::schedules::{describe_target, in_words, may_change, run_action};
+use crate::components::{collections, jobs, restore_tests};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
+use crate::lookup::{fetch_pair, no_such_action, parse_id};
 use crate::reply::Reply;
 use crate::ui::{self, ActionButton, Filter, Tone};
 
@@ -132,21 +134,6 @@ fn row(cx: &Context, pair: &[&v1::Schedule]) -> Markup {
     }
 }
 
-/// Returns a schedule with its partner. The full schedule, which has their settings, comes last.
-pub(super) async fn fetch_pair(
-    cx: &Context,
-    id: &str,
-) -> Result<(Vec<v1::Schedule>, v1::Schedule), Fault> {
-    let id = super::parse_id("schedule", id)?;
-    let mut pair = cx.api.list_schedules().await?.schedules;
-    pair.retain(|schedule| schedule.id == id || (schedule.partner == id && id != 0));
-    let full = pair.last().cloned().ok_or_else(|| {
-        Fault::not_found(format!("there is no schedule {id}"))
-            .hint("it was dropped, or your roles do not cover its source")
-    })?;
-    Ok((pair, full))
-}
-
 pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
     let (pair, full) = &fetch_pair(&cx, &id).await?;
     let request = v1::ListJobsRequest {
@@ -181,7 +168,7 @@ pub(super) async fn show(cx: Context, Path(id): Path<String>) -> Reply {
 }
 
 pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)>) -> Reply {
-    let schedule = super::parse_id("schedule", &id)?;
+    let schedule = parse_id("schedule", &id)?;
     let own = if cx.flag("next") {
         cx.param("next").to_owned()
     } else {
@@ -199,7 +186,7 @@ pub(super) async fn control(cx: Context, Path((id, verb)): Path<(String, String)
             "/schedules",
             "The schedule is dropped. Its backups are kept.",
         ),
-        _ => return Err(super::no_such_action().into()),
+        _ => return Err(no_such_action().into()),
     };
     let request = v1::ControlScheduleRequest { schedule, verb };
     cx.api.control_schedule(request).await?;
@@ -225,25 +212,10 @@ fn state(schedule: &v1::Schedule) -> Markup {
     ui::status(tone, &ui::sentence(label))
 }
 
-pub(super) fn in_words(recurrence: &str) -> String {
-    Cron::read(recurrence).map_or_else(|_| recurrence.to_owned(), |cron| cron.in_words())
-}
-
 fn last_run(cx: &Context, schedule: &v1::Schedule) -> Markup {
     html! {
         @if schedule.last_job == 0 { (ui::nothing()) }
         @else { a href={ "/jobs/" (schedule.last_job) } { (cx.relative(&schedule.last_due)) } }
-    }
-}
-
-pub(super) fn describe_target(target: Option<&v1::Target>) -> String {
-    let target = target.cloned().unwrap_or_default();
-    match (target.databases.as_slice(), target.tables.as_slice()) {
-        ([], []) => "all databases".to_owned(),
-        ([database], _) => format!("database {database}"),
-        ([], [table]) => format!("table {table}"),
-        ([], tables) => format!("tables {}", tables.join(", ")),
-        (databases, _) => format!("databases {}", databases.join(", ")),
     }
 }
 
@@ -345,34 +317,6 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
         ("Owner", html! { (full.owner) }),
         ("Created", cx.time(&full.created)),
     ])
-}
-
-/// The button that runs a schedule now, if the caller may and the schedule can.
-pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
-    if !schedule.is_active() || !cx.may(Role::Operator, &schedule.source) {
-        return html! {};
-    }
-    let (kind, keyword) = match schedule.layer() {
-        ScheduledLayer::Full => ("A full", "FULL "),
-        ScheduledLayer::Incremental => ("An incremental", ""),
-    };
-    let action = ActionButton {
-        label: "Run now",
-        title: "Start the backup",
-        effect: &format!("{kind} backup of {} starts now.", schedule.source),
-        path: &format!("/schedules/{}/run", schedule.id),
-        sql: &format!(
-            "ALTER BACKUP SCHEDULE {} EXECUTE {keyword}IMMEDIATELY;",
-            schedule.id
-        ),
-        ..ActionButton::default()
-    };
-    action.render(cx)
-}
-
-pub(super) fn may_change(cx: &Context, schedule: &v1::Schedule) -> bool {
-    let is_own = cx.owns(&schedule.owner) && cx.may(Role::Operator, &schedule.source);
-    is_own || cx.may(Role::Admin, &schedule.source)
 }
 
 fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {

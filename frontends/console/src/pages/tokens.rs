@@ -4,14 +4,14 @@ use holdfast_client::{describe_role, quote_name, v1};
 use holdfast_types::{Age, Fault};
 use maud::{Markup, html};
 
-use super::users;
+use crate::components::access;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui::{self, ActionButton, Filter, Tone};
 
 pub(super) async fn list(cx: Context) -> Reply {
-    let role_controls = users::role_controls(&cx).await?;
+    let role_controls = access::role_controls(&cx).await?;
     let mut tokens = cx.api.list_tokens().await?.tokens;
     tokens.retain(|token| {
         let kind = if token.user.is_empty() {
@@ -66,7 +66,7 @@ pub(super) async fn list(cx: Context) -> Reply {
     let subtitle = html! { "Credentials of programs, and the sessions of users." };
     let content = html! {
         (ui::heading("Tokens", subtitle, html! { @if cx.is_admin() { (create.render(&cx)) } }))
-        (users::tabs("/tokens"))
+        (access::tabs("/tokens"))
         (ui::filters(
             &cx,
             "Search tokens",

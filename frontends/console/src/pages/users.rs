@@ -2,11 +2,13 @@
 
 use axum::extract::Path;
 use holdfast_client::{describe_role, quote_name, v1};
-use holdfast_types::{Fault, Role};
+use holdfast_types::Role;
 use maud::{Markup, html};
 
+use crate::components::access::{role_controls, tabs};
 use crate::context::Context;
 use crate::layout::NavigationEntry;
+use crate::lookup::no_such_action;
 use crate::reply::Reply;
 use crate::ui::{self, ActionButton, Filter};
 
@@ -98,38 +100,9 @@ pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
             cx.api.revoke_role(role()).await?;
             format!("User {name} is no longer {described}.")
         }
-        _ => return Err(super::no_such_action().into()),
+        _ => return Err(no_such_action().into()),
     };
     Ok(cx.redirect("/users", &notice))
-}
-
-pub(super) fn tabs(current: &str) -> Markup {
-    html! {
-        nav.tabs aria-label="Users and tokens" {
-            @for (path, label) in [("/users", "Users"), ("/tokens", "Tokens")] {
-                a href=(path) aria-current=[(path == current).then_some("page")] { (label) }
-            }
-        }
-    }
-}
-
-/// The menus for a role and its scope. Only admins need them.
-pub(super) async fn role_controls(cx: &Context) -> Result<Markup, Fault> {
-    if !cx.is_admin() {
-        return Ok(html! {});
-    }
-    let sources = cx.api.list_sources().await?.sources;
-    let scopes = sources
-        .iter()
-        .map(|source| (source.name.as_str(), source.name.as_str()));
-    let scopes = std::iter::once(("", "The whole cluster")).chain(scopes);
-    let roles = Role::ALL.map(|role| (role.as_str(), role.as_str()));
-    Ok(html! {
-        div.fields {
-            (ui::field("Role", "", ui::select("role", "", roles)))
-            (ui::field("Scope", "", ui::select("source", "", scopes)))
-        }
-    })
 }
 
 fn password_field() -> Markup {

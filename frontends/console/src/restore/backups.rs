@@ -5,8 +5,9 @@ use holdfast_client::{has_recovery_point, v1};
 use holdfast_types::{Digest, Fault, Role};
 
 use super::tracks::{Track, TrackChain};
+use crate::backup_access::{first_and_others, keys, known_collections, without_secrets};
 use crate::context::Context;
-use crate::source;
+use crate::lookup::find;
 
 /// The backups of one source.
 pub(super) struct SourceBackups {
@@ -22,7 +23,7 @@ impl SourceBackups {
     pub(super) async fn load(cx: &Context, name: &str) -> Result<Self, Fault> {
         let (sources, schedules) =
             tokio::try_join!(cx.api.list_sources(), cx.api.list_schedules())?;
-        let source = source::find(&sources.sources, name)?.clone();
+        let source = find(&sources.sources, name)?.clone();
         let mut schedules = schedules.schedules;
         schedules.retain(|schedule| schedule.source == name);
         let collections = match typed_stores(cx) {
@@ -146,29 +147,6 @@ impl SourceBackups {
     }
 }
 
-/// The collections with backups of a source, and those of its schedules. A new cluster has no
-/// record of the backups that its schedules' collections already hold.
-pub(crate) fn known_collections(
-    source: &v1::Source,
-    schedules: &[v1::Schedule],
-) -> Vec<Vec<String>> {
-    let mut all: Vec<Vec<String>> = source
-        .collections
-        .iter()
-        .map(|collection| collection.stores.clone())
-        .collect();
-    for schedule in schedules {
-        if all
-            .iter()
-            .all(|stores| stores.first() != Some(&schedule.into))
-        {
-            let stores = std::iter::once(&schedule.into).chain(schedule.locality_stores.values());
-            all.push(stores.cloned().collect());
-        }
-    }
-    all
-}
-
 async fn list(cx: &Context, source: &str, stores: &[String]) -> Result<Vec<Track>, Fault> {
     let (collection, _) = first_and_others(stores);
     let request = |revisions| v1::ListBackupsRequest {
@@ -213,33 +191,6 @@ pub(super) fn typed_stores(cx: &Context) -> Option<Vec<String>> {
         .map(str::to_owned)
         .collect();
     (!stores.is_empty()).then_some(stores)
-}
-
-/// The keys that the reader has typed, or else those of `schedule` if that is not 0.
-pub(crate) fn keys(cx: &Context, schedule: u64) -> Option<v1::EncryptionKeys> {
-    let mut keys = v1::EncryptionKeys::default();
-    match (cx.raw_param("passphrase"), cx.param("kms")) {
-        ("", "") if schedule == 0 => return None,
-        ("", "") => keys.schedule = schedule,
-        ("", kms) => keys.kms = vec![kms.to_owned()],
-        (passphrase, _) => keys.passphrase = passphrase.to_owned(),
-    }
-    Some(keys)
-}
-
-pub(crate) fn first_and_others(stores: &[String]) -> (String, Vec<String>) {
-    let mut stores = stores.iter().cloned();
-    (stores.next().unwrap_or_default(), stores.collect())
-}
-
-/// Returns a URI without its parameters. A mistyped one may have credentials in its path.
-pub(crate) fn without_secrets(uri: &str) -> &str {
-    let address = uri.split('?').next().unwrap_or_default();
-    if address.contains(['@', '&']) && !address.starts_with("file:") {
-        "URI"
-    } else {
-        address
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_types::{Fault, JobKind, JobState, ScheduledLayer};
 use maud::{Markup, html};
 
-use super::backups::{SourceBackups, first_and_others, keys};
+use super::backups::SourceBackups;
+use crate::backup_access::{first_and_others, keys};
 use crate::context::Context;
 use crate::reply::{self, Reply};
 use crate::ui::{self, Tone};

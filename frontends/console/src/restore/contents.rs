@@ -7,16 +7,15 @@ use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 use super::backups::{SourceBackups, track_key, typed_stores};
-use super::form::hidden;
 use super::object_list::{self, ServerCheck};
 use super::objects::RestorableObject;
 use super::resolution::{ChainSet, ReaderChoice, Resolution};
 use super::timeline;
 use super::tracks::Track;
+use crate::components::storage::{CollectedLogs, list_remembered_jobs};
 use crate::context::Context;
 use crate::reply::{self, Reply};
-use crate::source::storage::{CollectedLogs, list_remembered_jobs};
-use crate::ui::{self, Tone};
+use crate::ui::{self, Tone, hidden};
 
 /// The value of the field `at` that stands for the end of the newest backup.
 pub(super) const LAST_BACKUP: &str = "last-backup";

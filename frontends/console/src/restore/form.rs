@@ -7,8 +7,9 @@ use maud::{Markup, html};
 use super::contents::LAST_BACKUP;
 use super::request::SWITCHES;
 use super::timeline::RANGES;
+use crate::components::change_links;
 use crate::context::Context;
-use crate::{changes, ui};
+use crate::ui::{self, hidden};
 
 /// The instants that take one click.
 const QUICK_TIMES: [&str; 3] = ["1 minute ago", "10 minutes ago", "1 hour ago"];
@@ -17,10 +18,6 @@ const QUICK_TIMES: [&str; 3] = ["1 minute ago", "10 minutes ago", "1 hour ago"];
 pub(super) fn has_definitions(source: &v1::Source) -> bool {
     let kind = source.kind.parse::<SourceKind>();
     kind.is_ok_and(|kind| kind.descriptor().has_definitions)
-}
-
-pub(super) fn hidden(name: &str, value: &str) -> Markup {
-    html! { input type="hidden" name=(name) value=(value); }
 }
 
 /// The form that restores `source`. `sources` are all that the caller sees. `activity` is the region
@@ -70,7 +67,7 @@ fn when(cx: &Context, source: &v1::Source, stores: &str, activity: &Markup) -> M
         section.card {
             div.step-title {
                 h2 { span.step aria-hidden="true" { "1" } "Choose a time" }
-                @if !activity.0.is_empty() { (changes::render_link(&source.name)) }
+                @if !activity.0.is_empty() { (change_links::render_link(&source.name)) }
                 div.segments role="radiogroup" aria-label="Period shown" {
                     @for (value, label, _) in RANGES {
                         label {

@@ -6,11 +6,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::backups::track_key;
-use super::form::hidden;
 use super::objects::{Fate, ObjectEntry, RestorableObject};
 use super::tracks::Track;
 use crate::context::Context;
-use crate::ui;
+use crate::ui::{self, hidden};
 
 /// The rows of the list. A search finds the others.
 const MAX_ROWS: usize = 300;

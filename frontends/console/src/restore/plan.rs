@@ -6,14 +6,14 @@ use holdfast_types::{ErrorCode, Fault, with_ending};
 use maud::{Markup, html};
 use serde::Deserialize;
 
-use super::form::{has_definitions, hidden};
+use super::form::has_definitions;
 use super::object_list::lacking;
 use super::objects::RestorableObject;
 use super::request;
 use crate::context::Context;
+use crate::lookup::find;
 use crate::reply::{self, Reply};
-use crate::source;
-use crate::ui::{self, Tone};
+use crate::ui::{self, Tone, hidden};
 
 /// The names with a number that are tried for a database.
 const MAX_NUMBER: u32 = 20;
@@ -131,7 +131,7 @@ async fn propose_name(cx: &Context, request: &v1::SubmitRestoreRequest, own: &st
 
 pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
     let sources = cx.api.list_sources().await?.sources;
-    let source = source::find(&sources, &name)?;
+    let source = find(&sources, &name)?;
     let proposed = match read(&cx, source, "")? {
         (RestorableObject::Database(own), request) if !cx.flag("new_name") => {
             propose_name(&cx, &request, &own).await
@@ -267,7 +267,7 @@ fn finding_row(finding: &PlanFinding, level: &str) -> Markup {
 /// Starts the restore of the last dry run. Its request key makes a second click harmless.
 pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
     let sources = cx.api.list_sources().await?.sources;
-    let source = source::find(&sources, &name)?;
+    let source = find(&sources, &name)?;
     let (_, mut request) = read(&cx, source, cx.raw_param("proposed"))?;
     request.request_key = cx.param("request_key").to_owned();
     // If the name was taken after the dry run, fail rather than restore under another one.

@@ -3,8 +3,9 @@
 use holdfast_client::{quote_name, quote_text, v1};
 use holdfast_types::Fault;
 
-use super::backups::{first_and_others, keys, typed_stores, without_secrets};
+use super::backups::typed_stores;
 use super::objects::RestorableObject;
+use crate::backup_access::{first_and_others, keys, without_secrets};
 use crate::context::Context;
 use crate::ui;
 

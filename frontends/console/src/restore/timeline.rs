@@ -4,9 +4,10 @@ use holdfast_client::v1;
 use holdfast_types::{Millis, Timestamp};
 use maud::{Markup, html};
 
-use super::backups::{track_key, without_secrets};
+use super::backups::track_key;
 use super::log::ObjectGap;
 use super::tracks::{GapReason, Track, TrackChain, TrackGap};
+use crate::backup_access::without_secrets;
 use crate::chart::Period;
 use crate::context::Context;
 use crate::ui;

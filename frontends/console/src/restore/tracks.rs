@@ -4,7 +4,7 @@ use holdfast_client::{RestorableTimes, parse_instant, v1};
 use holdfast_types::{Hlc, Timestamp};
 
 use super::log::{LogPeriod, ObjectGap};
-use crate::source::status::some_of;
+use crate::ui::some_of;
 
 /// Returns the latest restorable instant that is not after `at`. A later one might include the
 /// mistake that the restore is to undo.

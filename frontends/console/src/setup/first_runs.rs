@@ -5,11 +5,10 @@ use holdfast_client::{find_schedules, v1};
 use holdfast_types::{Fault, JobState};
 use maud::{Markup, html};
 
-use super::render_step;
+use crate::components::setup_steps::render_step;
+use crate::components::{jobs, restore_tests};
 use crate::context::Context;
-use crate::pages::{jobs, restore_tests};
 use crate::reply::Reply;
-use crate::source::status;
 use crate::ui::{self, Tone};
 
 pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
@@ -66,7 +65,7 @@ fn render_job(job: &v1::Job) -> Markup {
             @if !job.has_ended() { (jobs::progress(job)) }
             @if let Some(wait) = jobs::describe_wait(job) { p.muted { (ui::gist(&wait)) } }
             @for note in &job.notes { p.muted { (ui::sentence(note)) } }
-            @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, status::hint(&error.hint))) }
+            @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, ui::hint(&error.hint))) }
         }
     }
 }

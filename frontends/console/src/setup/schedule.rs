@@ -7,7 +7,7 @@ use holdfast_types::Fault;
 use holdfast_types::check::Need;
 use maud::{Markup, html};
 
-use super::{link, path, read_protection, render_step};
+use crate::components::setup_steps::{link, path, read_protection, render_step};
 use crate::context::Context;
 use crate::reply::{self, Reply};
 use crate::ui;

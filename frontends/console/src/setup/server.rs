@@ -7,10 +7,10 @@ use holdfast_types::check::{DatabaseSize, Need};
 use holdfast_types::{ByteCount, Fault};
 use maud::{Markup, html};
 
-use super::{DATABASE, link, path, read_protection, render_step};
+use crate::components::check_findings::{render_missing, render_weak_tables};
+use crate::components::setup_steps::{DATABASE, link, path, read_protection, render_step};
 use crate::context::Context;
 use crate::reply::{self, Reply};
-use crate::source::servers::{render_missing, render_weak_tables};
 use crate::ui::{self, Tone};
 
 const TLS_MODES: [(&str, &str); 3] = [

@@ -5,7 +5,7 @@ use holdfast_client::setup::{keep_store, test_store};
 use holdfast_types::Fault;
 use maud::html;
 
-use super::{link, render_step};
+use crate::components::setup_steps::{link, render_step};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui;

@@ -1,15 +1,16 @@
 //! The charts of a source's history. They all cover the same period.
 
 use axum::extract::Path;
-use holdfast_types::Timestamp;
 use maud::{Markup, html};
 
-use super::history::{Interval, RunKind, SourcePast, period_of};
-use super::lag_chart::render_lag;
-use super::storage::list_remembered_jobs;
-use super::{fetch_health, find, render_page};
-use crate::chart::{Bar, BarChart, BarPart, Period, Unit, render_key};
+use crate::chart::{Bar, BarChart, BarPart, Period, Unit};
+use crate::components::history::{RunKind, SourcePast, period_of};
+use crate::components::lag_chart::render_lag;
+use crate::components::source_frame::{fetch_health, render_page};
+use crate::components::storage::list_remembered_jobs;
+use crate::components::storage_chart::{name_day, name_interval, render_stored};
 use crate::context::Context;
+use crate::lookup::find;
 use crate::reply::Reply;
 use crate::ui;
 
@@ -53,51 +54,6 @@ fn render_charts(cx: &Context, history: &SourcePast) -> Markup {
             @if history.is_daily { "Each bar is a day in UTC. " }
             "The cluster keeps 13 weeks. The past size of the log is an estimate."
         }
-    }
-}
-
-/// Names the time of a bar.
-pub(crate) fn name_interval(cx: &Context, history: &SourcePast, interval: &Interval) -> String {
-    if history.is_daily {
-        name_day(interval.period.from)
-    } else {
-        cx.zone.format(interval.period.to, "%-d %b, %H:%M:%S")
-    }
-}
-
-fn name_day(start: Timestamp) -> String {
-    start.format("%-d %b")
-}
-
-/// Draws the stored bytes with their legend, and without the time axis.
-pub(crate) fn render_stored(cx: &Context, history: &SourcePast) -> Markup {
-    let bars = history.intervals.iter().map(|interval| {
-        let size = interval.stored;
-        let segments = [("backups", size.backups), ("log", size.log)];
-        let segments = segments.map(|(class, value)| BarPart { class, value });
-        let time = name_interval(cx, history, interval);
-        let title = format!("{time}: {}", ui::size(size.total()));
-        Bar::new(interval.period, segments.into(), title)
-    });
-    let chart = BarChart {
-        label: "Stored bytes over time",
-        unit: Unit::Bytes,
-        period: history.period,
-        bars: bars.collect(),
-    };
-    let size = history.stored;
-    html! {
-        div.chart-title {
-            span { strong.latest { (ui::size(size.total())) } " stored" }
-            div.keys-of-chart {
-                (render_key("backups", &format!("Backups: {}", ui::size(size.backups))))
-                @if let Some(start) = history.logs.start() {
-                    @let since = cx.zone.format(start, "%-d %b");
-                    (render_key("log", &format!("Log since {since}: {}", ui::size(size.log))))
-                }
-            }
-        }
-        (chart.render(cx))
     }
 }
 

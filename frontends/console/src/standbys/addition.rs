@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 use super::request;
+use crate::components::standby_options;
 use crate::context::Context;
 use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
@@ -151,7 +152,7 @@ fn render_form(cx: &Context, sources: &[v1::Source], destinations: &[&v1::Source
                     summary { "More options" }
                     div.stack {
                         (ui::field("Member", "If a source has several: NAME or NAME=MEMBER.", input("member", "")))
-                        (request::render_options(request::read_switches(cx)))
+                        (standby_options::render_options(standby_options::read_switches(cx)))
                     }
                 }
                 div.actions { button.button.primary { "Add the standby" } }

@@ -1,58 +1,16 @@
-//! The dialog that promotes a standby.
+//! Handles the form that promotes a standby.
 
 use axum::extract::Path;
-use holdfast_client::standbys::{has_vanished, name_member};
+use holdfast_client::standbys::name_member;
 use holdfast_client::v1;
 use holdfast_types::changes::TransactionSide;
-use holdfast_types::{AsOf, Fault, PointName, Role};
-use maud::{Markup, html};
+use holdfast_types::{AsOf, Fault, PointName};
 
-use super::{find_collection, request};
+use super::request;
+use crate::components::standbys::find_collection;
 use crate::context::Context;
-use crate::pages::parse_id;
+use crate::lookup::parse_id;
 use crate::reply::Reply;
-use crate::ui::{self, ActionButton};
-
-const EFFECT: &str = "It opens for the application, and stops following the backups. This cannot be undone. \
-    The old database is not closed: if it still runs, both accept writes. To move a live database, use \
-    holdfast standby cutover.";
-
-pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Markup {
-    if !cx.may(Role::Promoter, &job.source) || has_vanished(standby) {
-        return html! {};
-    }
-    let is_delayed = standby.delay_seconds > 0.0;
-    let help = if is_delayed {
-        "A delayed standby needs a time: one before the accident, a named point, or latest."
-    } else {
-        "A time such as 14:30, or a named point."
-    };
-    let fields = html! {
-        div.stack data-keep {
-            input type="hidden" name="request_key" value=(cx.request_key());
-            (ui::field("As of", help, html! {
-                input name="as_of" placeholder=(if is_delayed { "" } else { "The latest state" })
-                    required[is_delayed] autocomplete="off" spellcheck="false";
-            }))
-            details.fold {
-                summary { "More options" }
-                div.stack {
-                    (request::render_options([standby.no_owner, standby.no_grants, standby.skip_missing_roles]))
-                }
-            }
-        }
-    };
-    ActionButton {
-        label: "Promote",
-        title: &format!("Promote {} on {}", standby.database, job.source),
-        effect: EFFECT,
-        path: &format!("/standbys/{}/promote", job.id),
-        fields,
-        is_destructive: true,
-        ..ActionButton::default()
-    }
-    .render(cx)
-}
 
 /// Promotes the standby of a job. That job may have ended, because another has taken over since.
 pub(super) async fn promote(cx: Context, Path(id): Path<String>) -> Reply {

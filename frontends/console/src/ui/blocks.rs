@@ -3,7 +3,9 @@
 use holdfast_types::Fault;
 use maud::{Markup, html};
 
-use super::{Tone, details, gist};
+use super::messages::{details, gist};
+use super::remedy::hint;
+use super::values::Tone;
 
 /// The top of a page: its title, a line below it, and its buttons.
 pub(crate) fn heading(title: &str, subtitle: Markup, actions: Markup) -> Markup {
@@ -80,7 +82,7 @@ pub(crate) fn report(tone: Tone, message: &str, advice: Markup) -> Markup {
 
 /// An error with its hint.
 pub(crate) fn fault(fault: &Fault) -> Markup {
-    let hint = crate::source::status::hint(fault.hint.as_deref().unwrap_or_default());
+    let hint = hint(fault.hint.as_deref().unwrap_or_default());
     html! { div role="alert" { (report(Tone::Bad, &fault.message, hint)) } }
 }
 

@@ -136,3 +136,7 @@ impl ActionButton<'_> {
         }
     }
 }
+
+pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+    html! { input type="hidden" name=(name) value=(value); }
+}

@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 use url::form_urlencoded::{Serializer, byte_serialize};
 
+use super::values::nothing;
+
 /// Appends a query to a path. Empty values are left out.
 pub(crate) fn href(path: &str, query: &[(&str, &str)]) -> String {
     let pairs = query.iter().filter(|(_, value)| !value.is_empty());
@@ -20,7 +22,7 @@ pub(crate) fn segment(name: &str) -> String {
 
 pub(crate) fn source_link(name: &str) -> Markup {
     html! {
-        @if name.is_empty() { (super::nothing()) }
+        @if name.is_empty() { (nothing()) }
         @else { a href={ "/sources/" (segment(name)) } { (name) } }
     }
 }
@@ -28,7 +30,7 @@ pub(crate) fn source_link(name: &str) -> Markup {
 /// Links to a job. 0 stands for none.
 pub(crate) fn job_link(job: u64) -> Markup {
     html! {
-        @if job == 0 { (super::nothing()) } @else { a href={ "/jobs/" (job) } { "see the job" } }
+        @if job == 0 { (nothing()) } @else { a href={ "/jobs/" (job) } { "see the job" } }
     }
 }
 

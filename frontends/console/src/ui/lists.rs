@@ -2,7 +2,8 @@
 
 use maud::{Markup, html};
 
-use super::{count, href};
+use super::links::href;
+use super::values::{count, sentence};
 use crate::context::Context;
 
 /// The rows on one page of a list.
@@ -46,7 +47,7 @@ pub(crate) fn filters(cx: &Context, label: &str, menus: &[Filter<'_>]) -> Markup
                 aria-label=(label) aria-keyshortcuts="/" autocomplete="off";
             @for menu in menus {
                 @let current = cx.param(menu.name);
-                select name=(menu.name) aria-label=(super::sentence(menu.name)) {
+                select name=(menu.name) aria-label=(sentence(menu.name)) {
                     option value="" { (menu.any) }
                     @for value in &menu.values { option selected[*value == current] { (value) } }
                     @if !current.is_empty() && !menu.values.contains(&current) {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::sentence;
+use super::values::sentence;
 
 /// The digits from which a number is the id of a job, a schedule or a hold.
 const ID_DIGITS: usize = 15;

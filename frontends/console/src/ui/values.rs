@@ -104,6 +104,16 @@ pub(crate) fn distance(time: Timestamp, now: Timestamp) -> String {
     }
 }
 
+/// Names the first two entries, and counts the others.
+pub(crate) fn some_of(names: &[String]) -> String {
+    match names {
+        [first, second, others @ ..] if !others.is_empty() => {
+            format!("{first}, {second} and {} more", others.len())
+        }
+        few => few.join(", "),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

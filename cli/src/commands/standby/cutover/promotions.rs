@@ -153,7 +153,7 @@ impl<'a> Promotions<'a> {
 
     fn offer_own_jobs(&self, fault: Fault) -> Fault {
         if self.is_by_cluster && fault.is_retryable() {
-            return fault.hint(super::WITHOUT_CLUSTER);
+            return fault.hint(WITHOUT_CLUSTER);
         }
         fault
     }
@@ -223,3 +223,5 @@ fn explain_failure(job: &v1::Job) -> Option<Fault> {
     let fault = fault.unwrap_or_else(|| Fault::precondition("it was cancelled"));
     Some(fault.context(format!("job {}", job.id)))
 }
+
+pub(super) const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection instead of --into-source, and give the collection's key";

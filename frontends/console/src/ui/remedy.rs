@@ -3,7 +3,8 @@
 use holdfast_types::{HintAction, HintCommand, HintPart, Timestamp, split_hint};
 use maud::{Markup, html};
 
-use crate::ui;
+use super::links::{href, segment};
+use super::values::sentence;
 
 /// A link that takes the place of a command in a sentence.
 struct PageLink<'a> {
@@ -29,7 +30,7 @@ impl<'a> PageLink<'a> {
         let (first, rest) = arguments.split_once(' ').unwrap_or((arguments, ""));
         let job = || Some(format!("/jobs/{}", command.id()?));
         let schedule = || Some(format!("/schedules/{}", command.id()?));
-        let source_page = |name, page| format!("/sources/{}/{page}", ui::segment(name));
+        let source_page = |name, page| format!("/sources/{}/{page}", segment(name));
         Some(match (command.action, first) {
             (Some(HintAction::OpenJob), "show") => link("open", "the job", job()?),
             (Some(HintAction::OpenJob), "resume") => link("resume", "the job", job()?),
@@ -45,7 +46,7 @@ impl<'a> PageLink<'a> {
                 link("see", "the schedule's runs", path)
             }
             (Some(HintAction::CreateSchedule), source) => {
-                let path = ui::href("/schedules/new", &[("source", source)]);
+                let path = href("/schedules/new", &[("source", source)]);
                 link("create", "a schedule", path)
             }
             (Some(HintAction::ShowCluster), "") => {
@@ -74,7 +75,7 @@ impl<'a> PageLink<'a> {
             label = format!("{} {label}", self.verb);
         }
         if before.is_empty() {
-            label = ui::sentence(&label);
+            label = sentence(&label);
         }
         html! { a href=(self.path) { (label) } @if !self.rest.is_empty() { " " (self.rest) } }
     }
@@ -87,8 +88,8 @@ fn is_name(word: &str) -> bool {
 
 /// Shows a remedy as a sentence. A command becomes a link if a page does the same, and else code
 /// that can be copied.
-pub(super) fn render(text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
-    let text = ui::sentence(text);
+pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
+    let text = sentence(text);
     let mut before = String::new();
     let mut parts = Vec::new();
     for part in split_hint(&text) {
@@ -114,6 +115,11 @@ fn render_command(command: HintCommand<'_>) -> Markup {
             button.button.needs-script type="button" data-copy { "Copy" }
         }
     }
+}
+
+/// Shows the hint of an error.
+pub(crate) fn hint(text: &str) -> Markup {
+    render(text, |time| html! { (time) })
 }
 
 #[cfg(test)]

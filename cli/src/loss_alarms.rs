@@ -1,10 +1,10 @@
-//! The alarms of a source that was emptied or replaced, and `holdfast backups confirm`.
+//! Reports and confirms the alarms of a source that was emptied or replaced.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, LossAlarm};
 use serde_json::json;
 
-use crate::commands::typed_collection;
+use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::exit::Exit;
 
@@ -24,11 +24,7 @@ async fn list_alarms(
 }
 
 /// Prints a collection's unconfirmed losses after a backup, and returns whether there are any.
-pub(in crate::commands) async fn report(
-    context: &Context,
-    api: &dyn ControlApi,
-    collection: &str,
-) -> bool {
+pub(crate) async fn report(context: &Context, api: &dyn ControlApi, collection: &str) -> bool {
     // The backup has succeeded, whether or not its collection can be listed.
     let alarms = list_alarms(api, collection).await.unwrap_or_default();
     for (_, alarm) in &alarms {
@@ -42,7 +38,7 @@ pub(in crate::commands) async fn report(
 }
 
 /// Ends every alarm of a collection. A chain that was pinned before stays pinned.
-pub(super) async fn confirm(
+pub(crate) async fn confirm(
     context: &Context,
     api: &dyn ControlApi,
     collection: String,

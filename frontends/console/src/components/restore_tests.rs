@@ -1,13 +1,11 @@
 //! The restore test of a schedule.
 
-use axum::extract::Path;
 use holdfast_client::v1;
 use holdfast_types::{Millis, Role};
 use maud::{Markup, html};
 
-use super::schedules::in_words;
+use super::schedules::{in_words, may_change};
 use crate::context::Context;
-use crate::reply::Reply;
 use crate::ui::{self, ActionButton, Tone};
 
 /// The cadences that forms offer.
@@ -19,7 +17,7 @@ const CADENCES: [(&str, &str); 4] = [
 ];
 
 /// The fields `test` and `scratch`, with the current cadence and scratch source.
-pub(super) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Markup {
+pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Markup {
     let is_custom = !test.is_empty() && CADENCES.iter().all(|(value, _)| *value != test);
     let cadences = CADENCES
         .into_iter()
@@ -41,31 +39,15 @@ pub(super) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch
 }
 
 /// Returns the cadence and the scratch source of a form. Both are empty if there is no test.
-pub(super) fn chosen(cx: &Context) -> (String, String) {
+pub(crate) fn chosen(cx: &Context) -> (String, String) {
     match cx.param("test") {
         "" | "never" => Default::default(),
         cadence => (cadence.to_owned(), cx.param("scratch").to_owned()),
     }
 }
 
-pub(super) async fn change(cx: Context, Path(id): Path<String>) -> Reply {
-    let schedule = super::parse_id("schedule", &id)?;
-    let (cadence, scratch) = chosen(&cx);
-    let request = v1::AlterScheduleRequest {
-        schedule,
-        restore_test: Some(cadence),
-        restore_test_into: Some(scratch),
-        ..v1::AlterScheduleRequest::default()
-    };
-    cx.api.alter_schedule(request).await?;
-    Ok(cx.redirect(
-        &format!("/schedules/{schedule}"),
-        "The schedule is changed.",
-    ))
-}
-
 /// The card on the page of a pair, whose full schedule has the test.
-pub(super) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
+pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
     let content = html! {
         @if let Some(test) = &full.restore_test { (facts(cx, test)) }
         @else { p.pad.muted { "None. Only a test shows that these backups can be restored." } }
@@ -136,7 +118,7 @@ pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Marku
 }
 
 fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
-    if !super::schedules::may_change(cx, full) || !cx.may(Role::Restorer, &full.source) {
+    if !may_change(cx, full) || !cx.may(Role::Restorer, &full.source) {
         return html! {};
     }
     let id = full.id;

@@ -3,15 +3,14 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Fault, MemberName};
 
-use super::{print_resolved_time, wire_text};
+use super::fields::{print_resolved_time, wire_text};
 use crate::args::{ONLY_MEMBER, RawAddress, ScopeArgs};
 use crate::context::Context;
-
 use crate::one_shot::{OneShot, open_server, read_server};
 
 impl ScopeArgs {
     /// Builds the scope. `stores` are the URIs of its collection.
-    pub(super) async fn wire(
+    pub(crate) async fn wire(
         &self,
         context: &Context,
         api: &dyn ControlApi,
@@ -46,7 +45,7 @@ impl ScopeArgs {
 
     /// Starts a cluster in this process whose only source is a server. Also returns the URIs of the
     /// collection, and the database that the address names.
-    pub(super) async fn start_here(
+    pub(crate) async fn start_here(
         &self,
         context: &Context,
         server: &RawAddress,

@@ -4,9 +4,9 @@ use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatu
 use holdfast_types::{Role, Timestamp};
 use maud::{Markup, html};
 
-use super::{acknowledgements, remedy};
+use super::acknowledgements;
 use crate::context::Context;
-use crate::ui::{self, Tone};
+use crate::ui::{self, Tone, remedy, some_of};
 
 pub(crate) fn tone(state: SourceState) -> Tone {
     match state {
@@ -32,16 +32,6 @@ pub(crate) fn state(source: &SourceStatus) -> Markup {
 /// Names the backed-up parts, unless the whole source is backed up.
 pub(crate) fn render_parts(source: &SourceStatus) -> Markup {
     html! { @if !source.parts.is_empty() { span.parts { "only " (some_of(&source.parts)) } } }
-}
-
-/// Names the first two entries, and counts the others.
-pub(crate) fn some_of(names: &[String]) -> String {
-    match names {
-        [first, second, others @ ..] if !others.is_empty() => {
-            format!("{first}, {second} and {} more", others.len())
-        }
-        few => few.join(", "),
-    }
 }
 
 /// The changes that neither a backup nor the collected log has.
@@ -124,9 +114,4 @@ pub(crate) fn callout(cx: &Context, problem: &Problem) -> Markup {
         @if problem.level == Level::Warning && cx.is_admin() { " " (acknowledgements::render_action(cx, problem)) }
     };
     ui::report(tone, &problem.what, detail)
-}
-
-/// Shows the hint of an error.
-pub(crate) fn hint(text: &str) -> Markup {
-    remedy::render(text, |time| html! { (time) })
 }

@@ -1,11 +1,10 @@
 //! Acknowledging a warning until a date.
 
-use holdfast_client::{Health, Problem, v1};
-use holdfast_types::{Fault, Millis};
+use holdfast_client::{Health, Problem};
+use holdfast_types::Millis;
 use maud::{Markup, html};
 
 use crate::context::Context;
-use crate::reply::Reply;
 use crate::ui::{self, ActionButton};
 
 /// The time that the form proposes.
@@ -15,7 +14,7 @@ fn hidden_fields(cx: &Context) -> Markup {
     html! { input type="hidden" name="next" value=(cx.browser.return_path()); }
 }
 
-pub(super) fn render_action(cx: &Context, problem: &Problem) -> Markup {
+pub(crate) fn render_action(cx: &Context, problem: &Problem) -> Markup {
     let date = html! { input type="date" name="until" value=(cx.zone.format(cx.now.plus(WEEK), "%Y-%m-%d")) required; };
     let action = ActionButton {
         label: "Acknowledge",
@@ -48,24 +47,4 @@ pub(crate) fn render_list(cx: &Context, health: &Health) -> Markup {
     };
     let columns = ["Warning", "Until|num", "Actions|unseen"];
     html! { @if !rows.0.is_empty() { (ui::card("Acknowledged", ui::table("Acknowledged warnings", &columns, rows))) } }
-}
-
-pub(super) async fn change(cx: Context) -> Reply {
-    let (until, notice) = match cx.param("until") {
-        "" => (String::new(), "The warning counts again."),
-        date => (
-            cx.zone
-                .read(date, cx.now)?
-                .ok_or_else(|| Fault::invalid("this is not a date"))?
-                .to_string(),
-            "The warning is acknowledged.",
-        ),
-    };
-    cx.api
-        .acknowledge_warning(v1::Acknowledgement {
-            warning: cx.param("warning").to_owned(),
-            until,
-        })
-        .await?;
-    Ok(cx.redirect(cx.param("next"), notice))
 }

@@ -10,7 +10,7 @@ use std::io::{BufRead, Write, stderr, stdin};
 use super::destination::{NamedDatabase, TO_CONNECT};
 use super::{LATEST, RestoreInvocation};
 use crate::args::RestoreTime;
-use crate::commands::typed_collection;
+use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::output::printable_lines;
 use crate::typed_line;
@@ -100,7 +100,7 @@ fn candidates<'a>(chains: impl IntoIterator<Item = &'a ScopedChain>) -> Vec<Foun
 
 impl RestoreInvocation {
     /// Resolves everything that the command leaves unspecified.
-    pub(super) async fn resolve_choices(
+    pub(crate) async fn resolve_choices(
         mut self,
         context: &Context,
         api: &dyn ControlApi,

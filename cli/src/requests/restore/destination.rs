@@ -9,12 +9,12 @@ use crate::one_shot::open_server;
 
 /// Databases that exist only to connect to. Naming one implies nothing about what is restored. Aiven and
 /// DigitalOcean have `defaultdb` instead of `postgres`.
-pub(in crate::commands) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
+pub(crate) const TO_CONNECT: [&str; 2] = [MAINTENANCE, "template1"];
 const OTHER_MAINTENANCE: &str = "defaultdb";
 
 /// The meaning of an address's database for a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum NamedDatabase {
+pub(crate) enum NamedDatabase {
     /// The name only selects the database to connect to.
     Any,
     /// The database does not exist or has none of the user's objects, so the restore may use its name.
@@ -24,7 +24,7 @@ pub(super) enum NamedDatabase {
 }
 
 impl NamedDatabase {
-    pub(super) fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::Any => None,
             Self::Free(name) | Self::Taken(name) => Some(name),
@@ -32,7 +32,7 @@ impl NamedDatabase {
     }
 
     /// Finds out whether a database that was taken has become free.
-    pub(super) async fn look_again(
+    pub(crate) async fn look_again(
         self,
         context: &Context,
         server: ServerAddress,
@@ -46,14 +46,14 @@ impl NamedDatabase {
 
 /// The destination server, and the database that its address names.
 #[derive(Debug)]
-pub(super) struct TargetServer {
-    pub(super) server: OpenServer,
-    pub(super) database: NamedDatabase,
+pub(crate) struct TargetServer {
+    pub(crate) server: OpenServer,
+    pub(crate) database: NamedDatabase,
 }
 
 impl TargetServer {
     /// Opens a session on the server. The named database need not exist yet.
-    pub(super) async fn open(context: &Context, mut server: ServerAddress) -> Result<Self, Fault> {
+    pub(crate) async fn open(context: &Context, mut server: ServerAddress) -> Result<Self, Fault> {
         let opened = open_server(context, &mut server).await;
         let is_named = match (server.database.as_deref(), &opened) {
             (Some(MAINTENANCE), Ok(opened)) => opened.uses_maintenance_database().await?,

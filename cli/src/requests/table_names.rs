@@ -12,7 +12,7 @@ const DOTS: usize = 2;
 
 /// Qualifies each table name that matches exactly one table of the backup, and prints the result.
 /// `show` describes the backup's chain.
-pub(super) async fn complete_tables(
+pub(crate) async fn complete_tables(
     context: &Context,
     names: &mut [String],
     show: impl Future<Output = Result<v1::ShowBackupResponse, Fault>>,

@@ -1,17 +1,17 @@
 //! Asks at a terminal before a restore leaves out the collected log.
 
-use crate::args::RestoreTime;
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Timestamp};
 use std::io::{BufRead, Write, stderr, stdin};
 
 use super::RestoreInvocation;
+use crate::args::RestoreTime;
 use crate::context::Context;
 
 impl RestoreInvocation {
     /// Offers to restore whole databases as of `latest`, if the command gives no time and the log
     /// continues after the last backup.
-    pub(super) async fn offer_later_log(&mut self, context: &Context, api: &dyn ControlApi) {
+    pub(crate) async fn offer_later_log(&mut self, context: &Context, api: &dyn ControlApi) {
         let arguments = &self.arguments;
         let is_open = arguments.as_of.is_none() && arguments.target.table.is_empty();
         if !is_open || arguments.dry_run || arguments.schema_only || !context.output.can_ask() {

@@ -10,21 +10,21 @@ use crate::context::{AccessMode, Context};
 use crate::keys;
 
 /// A collection, and what a request needs to read it.
-pub(super) struct ChosenCollection {
-    pub(super) stores: StoreUris,
-    pub(super) keys: Option<v1::EncryptionKeys>,
-    pub(super) database: Option<String>,
+pub(crate) struct ChosenCollection {
+    pub(crate) stores: StoreUris,
+    pub(crate) keys: Option<v1::EncryptionKeys>,
+    pub(crate) database: Option<String>,
 }
 
 impl CollectionChoice {
     /// Returns the stores, if every word is the place of one.
-    pub(super) fn typed(&self) -> Vec<CollectionArg> {
+    pub(crate) fn typed(&self) -> Vec<CollectionArg> {
         let first = self.what.iter().cloned().map(CollectionArg::from);
         first.chain(self.from.clone()).collect()
     }
 
     /// Returns the stores. There are none if the cluster must find them by a name.
-    pub(super) fn collection(&self, context: &Context) -> Vec<CollectionArg> {
+    pub(crate) fn collection(&self, context: &Context) -> Vec<CollectionArg> {
         let is_place = |what: &String| what.contains(['/', ':']) || what.starts_with(['.', '~']);
         if self.what.as_ref().is_some_and(is_place) || context.lacks_cluster() {
             self.typed()
@@ -34,7 +34,7 @@ impl CollectionChoice {
     }
 
     /// Chooses between the cluster and this process, and runs `read` with the URIs of the stores.
-    pub(super) async fn read<T>(
+    pub(crate) async fn read<T>(
         &self,
         context: &Context,
         local: bool,
@@ -58,7 +58,7 @@ impl CollectionChoice {
     }
 
     /// Reads the keys, and asks the cluster for the stores if there are none.
-    pub(super) async fn resolve(
+    pub(crate) async fn resolve(
         &self,
         context: &Context,
         api: &dyn ControlApi,

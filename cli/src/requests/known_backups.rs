@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, has_recovery_point, v1};
 use holdfast_types::{AsOf, Fault, TableName, Target, Timestamp};
 
-use super::typed_collection;
+use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::typed_line;
 
@@ -22,7 +22,7 @@ struct BackupLocation {
 ///
 /// # Errors
 /// `NotFound` if there is none. `InvalidArgument` if there are several, with a command for each.
-pub(super) async fn find_collection(
+pub(crate) async fn find_collection(
     context: &Context,
     api: &dyn ControlApi,
     target: &v1::Target,
@@ -85,7 +85,7 @@ fn choose_only(
 ///
 /// # Errors
 /// As [`find_collection`].
-pub(super) async fn find_named(
+pub(crate) async fn find_named(
     context: &Context,
     api: &dyn ControlApi,
     name: &str,

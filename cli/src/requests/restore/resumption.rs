@@ -9,7 +9,7 @@ use crate::one_shot::TypedRequest;
 
 impl RestoreInvocation {
     /// Names the objects that the command restores, and their destination. Empty if it names none.
-    pub(super) fn name_objects(&self) -> String {
+    pub(crate) fn name_objects(&self) -> String {
         let arguments = &self.arguments;
         let new_names = [
             &arguments.new_db_name,
@@ -30,7 +30,7 @@ impl RestoreInvocation {
     }
 
     /// Describes what the command asks for at this moment.
-    pub(super) async fn describe(&self, api: &dyn ControlApi, now: Timestamp) -> TypedRequest {
+    pub(crate) async fn describe(&self, api: &dyn ControlApi, now: Timestamp) -> TypedRequest {
         let arguments = &self.arguments;
         let switches = [
             arguments.schema_only,

@@ -8,32 +8,32 @@ use parking_lot::Mutex;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use super::table_names::complete_tables;
-use super::{print_resolved_time, wire_target, wire_text};
 use crate::args::{RestoreTime, StateArgs, TableChoice, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::RemoteExport;
 use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
+use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
+use crate::requests::table_names::complete_tables;
 use crate::roles::{interrupted, terminated};
 use crate::temporary::TemporaryDirectory;
 
 /// One database of a backup at one time.
-pub(super) struct BackupState<'a> {
+pub(crate) struct BackupState<'a> {
     context: &'a Context,
     arguments: &'a StateArgs,
-    pub(super) export: RemoteExport<'a>,
-    pub(super) database: String,
+    pub(crate) export: RemoteExport<'a>,
+    pub(crate) database: String,
     requested_as_of: String,
     /// Whether Ctrl-C is meant for another program.
-    pub(super) is_at_prompt: Cell<bool>,
+    pub(crate) is_at_prompt: Cell<bool>,
     is_interrupted: Cell<bool>,
     has_problems: Cell<bool>,
 }
 
 /// Opens a state, and runs `work` on it. Prints the notes and problems that come up.
-pub(super) async fn with_state(
+pub(crate) async fn with_state(
     context: &Context,
     title: &str,
     (arguments, tables): (&StateArgs, &TableChoice),
@@ -152,7 +152,7 @@ async fn build_request(
 
 impl BackupState<'_> {
     /// Returns the time or position that the data has. Call it after a part was read.
-    pub(super) fn as_of(&self) -> String {
+    pub(crate) fn as_of(&self) -> String {
         let time = *self.export.data_time.lock();
         time.map_or_else(|| self.requested_as_of.clone(), |time| time.to_string())
     }
@@ -164,7 +164,7 @@ impl BackupState<'_> {
     }
 
     /// Clears the bar, and prints the notes so far. Problems come last, where they are noticed.
-    pub(super) fn print_notes(&self) {
+    pub(crate) fn print_notes(&self) {
         self.export.progress.finish();
         let mut notes = self.export.notes.take_all();
         let mut seen = BTreeSet::new();
@@ -181,7 +181,7 @@ impl BackupState<'_> {
     }
 
     /// Runs `work` until the user stops the command.
-    pub(super) async fn until_stopped<T>(
+    pub(crate) async fn until_stopped<T>(
         &self,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
@@ -200,7 +200,7 @@ impl BackupState<'_> {
     }
 
     /// Runs `work` on a scratch database that has the definitions, and removes that again.
-    pub(super) async fn with_scratch<T>(
+    pub(crate) async fn with_scratch<T>(
         &self,
         work: impl AsyncFnOnce(&mut ScratchDatabase<'_>, &Contents) -> Result<T, Fault>,
     ) -> Result<T, Fault> {

@@ -3,11 +3,12 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{ErrorCode, Fault};
 
+use crate::collection_uri::place_of;
 use crate::context::Context;
-use crate::fleet::describe_difference;
+use crate::views::describe_difference;
 
 /// Accepts the refusal of an `add`, if the cluster has exactly what the command asks for.
-pub(super) async fn accept_if_same(
+pub(crate) async fn accept_if_same(
     context: &Context,
     api: &dyn ControlApi,
     refusal: Fault,
@@ -51,7 +52,7 @@ pub(super) async fn accept_if_same(
 }
 
 /// Returns the pair that an earlier run of `schedule add` has made. Fails if that pair has other settings.
-pub(super) async fn find_same_schedule(
+pub(crate) async fn find_same_schedule(
     api: &dyn ControlApi,
     request: &v1::CreateScheduleRequest,
 ) -> Result<Vec<v1::Schedule>, Fault> {
@@ -72,13 +73,7 @@ pub(super) async fn find_same_schedule(
             return Ok(pair);
         }
         Ok(comparison) => comparison.differences,
-        Err(_)
-            if pair
-                .iter()
-                .any(|own| own.into == super::place_of(&request.into)) =>
-        {
-            Vec::new()
-        }
+        Err(_) if pair.iter().any(|own| own.into == place_of(&request.into)) => Vec::new(),
         Err(_) => return Ok(Vec::new()),
     };
     let is_of_other_backups =

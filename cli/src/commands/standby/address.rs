@@ -1,0 +1,20 @@
+//! Reads a standby's name from the address of its server.
+
+use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+
+use crate::args::RestoreArgs;
+use crate::requests::restore::destination::TO_CONNECT;
+
+/// Takes the standby's name from its server's address, and returns an address outside it.
+pub(super) fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) -> ServerAddress {
+    if arguments.new_db_name.is_none() {
+        arguments.new_db_name = server
+            .database
+            .clone()
+            .filter(|name| !TO_CONNECT.contains(&name.as_str()));
+    }
+    if server.database.is_some() && server.database == arguments.new_db_name {
+        return server.with_database(MAINTENANCE);
+    }
+    server
+}

@@ -1,0 +1,296 @@
+//! Removes a source with its schedules, jobs, holds and channels, for `unprotect` and `apply`.
+
+use holdfast_client::{ControlApi, quote_text, v1};
+use holdfast_types::{ErrorCode, Fault, JobKind};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::collection_uri::typed_collection;
+use crate::context::Context;
+use crate::typed_line;
+
+/// How long the jobs may take to end, and the server to drop its slots.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The same for a server that is said to be lost, and may answer after all.
+const TIMEOUT_IF_LOST: Duration = Duration::from_secs(5);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// More unfinished jobs than a cluster accepts.
+const MOST_JOBS: u32 = 10_000;
+
+/// What a cluster has of a source.
+pub(crate) struct Holdings {
+    source: v1::Source,
+    schedules: Vec<v1::Schedule>,
+    jobs: Vec<v1::Job>,
+    holds: Vec<v1::Hold>,
+    channels: Vec<v1::NotificationChannel>,
+    /// The slots of other clusters on its server, which may be a lost cluster's.
+    foreign_slots: Vec<v1::ForeignSlot>,
+    /// Whether the cluster has no other source.
+    pub(crate) is_last: bool,
+}
+
+/// Removes all that the cluster has of a source. Returns whether its server has dropped the slots.
+pub(crate) async fn remove_source(
+    context: &Context,
+    api: &dyn ControlApi,
+    name: &str,
+    is_lost: bool,
+) -> Result<bool, Fault> {
+    let clock = &context.env.clock;
+    let deadline = clock.monotonic() + TIMEOUT;
+    let lost_at = clock.monotonic() + TIMEOUT_IF_LOST;
+    let (holdings, is_clean) = loop {
+        // A job that ends in this moment may leave a hold, or start a follower.
+        let holdings = Holdings::fetch(api, name).await?;
+        holdings.stop(api).await?;
+        let is_clean = holdings.holds.is_empty();
+        let is_given_up = is_lost && clock.monotonic() > lost_at;
+        if holdings.schedules.is_empty() && holdings.jobs.is_empty() && (is_clean || is_given_up) {
+            match api.drop_source(name).await {
+                // A worker has not let go of a cancelled job yet.
+                Err(fault)
+                    if fault.code == ErrorCode::FailedPrecondition
+                        && clock.monotonic() < deadline => {}
+                Err(fault) => return Err(fault),
+                Ok(()) => break (holdings, is_clean),
+            }
+        } else if clock.monotonic() > deadline {
+            return Err(holdings.explain_wait());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    };
+    // The cluster would go on trying to reach the server.
+    for hold in api.cluster_status().await?.holds {
+        if hold.source == *name {
+            let request = v1::DropHoldRequest {
+                hold: hold.id,
+                force: true,
+            };
+            ignore_race(api.drop_hold(request).await)?;
+        }
+    }
+    for channel in &holdings.channels {
+        api.drop_channel(&channel.name).await?;
+    }
+    Ok(is_clean)
+}
+
+/// Accepts the error for a thing that has ended or gone in the meantime.
+fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
+    match result {
+        Err(fault)
+            if !matches!(
+                fault.code,
+                ErrorCode::NotFound | ErrorCode::FailedPrecondition
+            ) =>
+        {
+            Err(fault)
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Holdings {
+    pub(crate) async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
+        let sources = api.list_sources().await?.sources;
+        let Some(source) = sources.iter().find(|source| source.name == name).cloned() else {
+            let names: Vec<_> = sources.iter().map(|source| source.name.as_str()).collect();
+            let hint = match names.as_slice() {
+                [] => "nothing is protected".to_owned(),
+                names => format!("the sources are {}", names.join(", ")),
+            };
+            return Err(Fault::not_found(format!("there is no source {name}")).hint(hint));
+        };
+        let mut schedules = api.list_schedules().await?.schedules;
+        let tests_here = |schedule: &&v1::Schedule| {
+            schedule.source != name
+                && schedule
+                    .restore_test
+                    .as_ref()
+                    .is_some_and(|test| test.into_source == name)
+        };
+        if let Some(other) = schedules.iter().find(tests_here) {
+            let message = format!("schedule {} runs its restore tests on {name}", other.label);
+            let command = typed_line::command(["schedule", "alter", &other.label, "--prove-into"]);
+            return Err(Fault::precondition(message)
+                .hint(format!("choose another source for them: {command} SOURCE")));
+        }
+        schedules.retain(|schedule| schedule.source == name);
+        let request = v1::ListJobsRequest {
+            limit: MOST_JOBS,
+            ..v1::ListJobsRequest::default()
+        };
+        let mut jobs = api.list_jobs(request).await?.jobs;
+        jobs.retain(|job| job.source == name && !job.has_ended());
+        let status = api.cluster_status().await?;
+        let mut foreign_slots = status.foreign_slots;
+        foreign_slots.retain(|slot| slot.source == name);
+        let mut holds = status.holds;
+        holds.retain(|hold| hold.source == name);
+        let mut channels = api.list_channels().await?.channels;
+        channels.retain(|channel| channel.source == name);
+        Ok(Self {
+            source,
+            schedules,
+            jobs,
+            holds,
+            channels,
+            foreign_slots,
+            is_last: sources.len() == 1,
+        })
+    }
+
+    /// Refuses to interrupt somebody's restore or undo.
+    pub(crate) fn check_jobs(&self) -> Result<(), Fault> {
+        match self.jobs.iter().find(|job| is_restore(job)) {
+            None => Ok(()),
+            Some(job) => Err(Fault::precondition(format!(
+                "job {} writes to {}",
+                job.id, self.source.name
+            ))
+            .hint(format!(
+                "wait for it, or run `holdfast job cancel {}`",
+                job.id
+            ))),
+        }
+    }
+
+    /// Drops the schedules, cancels the jobs, and then releases the holds.
+    async fn stop(&self, api: &dyn ControlApi) -> Result<(), Fault> {
+        for schedule in &self.schedules {
+            let request = v1::ControlScheduleRequest {
+                schedule: schedule.id,
+                verb: "drop".to_owned(),
+            };
+            ignore_race(api.control_schedule(request).await)?;
+        }
+        for job in self.jobs.iter().filter(|job| !is_restore(job)) {
+            let request = v1::ControlJobRequest {
+                job: job.id,
+                verb: "cancel".to_owned(),
+                reason: "holdfast unprotect".to_owned(),
+            };
+            ignore_race(api.control_job(request).await)?;
+        }
+        if self.jobs.is_empty() {
+            for hold in self.holds.iter().filter(|hold| !hold.is_releasing()) {
+                let request = v1::DropHoldRequest {
+                    hold: hold.id,
+                    force: true,
+                };
+                ignore_race(api.drop_hold(request).await)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn explain_wait(&self) -> Fault {
+        let name = &self.source.name;
+        if let Some(job) = self.jobs.first() {
+            return Fault::unavailable(format!(
+                "the schedules of {name} are dropped, but job {} has not ended",
+                job.id
+            ))
+            .hint(format!(
+                "see `holdfast job show {}`, and run this command again",
+                job.id
+            ));
+        }
+        Fault::unavailable(format!("the schedules of {name} are dropped, but its server has not dropped the slots"))
+            .hint("the cluster keeps trying: run this command again when the server answers, or add --server-is-lost")
+    }
+
+    pub(crate) fn describe_removed(&self) -> Vec<String> {
+        let labels: BTreeSet<_> = self
+            .schedules
+            .iter()
+            .map(|schedule| &schedule.label)
+            .collect();
+        let mut items = vec![format!(
+            "the source {}, with the password of its server",
+            self.source.name
+        )];
+        items.extend(
+            labels
+                .iter()
+                .map(|label| format!("the schedule {label}, with the cluster's copy of its keys")),
+        );
+        items.extend(
+            self.jobs
+                .iter()
+                .map(|job| format!("job {}: {}", job.id, job.description)),
+        );
+        if !self.holds.is_empty() {
+            items.push("its replication slots and publications on the server".to_owned());
+        }
+        items.extend(
+            self.channels
+                .iter()
+                .map(|channel| format!("the channel {}", channel.name)),
+        );
+        items
+    }
+
+    pub(crate) fn describe_left(&self) -> Vec<String> {
+        let mut stores: BTreeSet<_> = self
+            .source
+            .protection
+            .iter()
+            .map(|part| &part.collection)
+            .collect();
+        if stores.is_empty() {
+            stores.extend(self.schedules.iter().map(|schedule| &schedule.into));
+        }
+        stores.extend(
+            self.schedules
+                .iter()
+                .filter_map(|schedule| schedule.copy.as_ref()?.stores.first()),
+        );
+        let backups = |store: &String| {
+            format!(
+                "the backups in {}, which nothing removes from now on",
+                typed_collection(store)
+            )
+        };
+        let mut items: Vec<_> = stores.into_iter().map(backups).collect();
+        if self
+            .schedules
+            .iter()
+            .any(|schedule| schedule.keys.is_some())
+        {
+            items.push("your passphrase or key: nobody can restore them without it".to_owned());
+        }
+        if self
+            .channels
+            .iter()
+            .any(|channel| channel.kind == "heartbeat")
+        {
+            items.push(
+                "the check at the heartbeat's monitor, which will raise an alarm: pause it there"
+                    .to_owned(),
+            );
+        }
+        for slot in self
+            .foreign_slots
+            .iter()
+            .filter_map(|foreign| foreign.slot.as_ref())
+        {
+            items.push(format!(
+                "the slot {} of another cluster, which keeps WAL on the server: if that cluster is lost, run SELECT pg_drop_replication_slot({});",
+                slot.name,
+                quote_text(&slot.name),
+            ));
+        }
+        items.push("the role on the server, and the settings that you changed for it".to_owned());
+        items
+    }
+}
+
+/// Returns whether a job is a restore or an undo that somebody asked for.
+fn is_restore(job: &v1::Job) -> bool {
+    job.kind() == Some(JobKind::Restore) && job.restore_test_of == 0
+}

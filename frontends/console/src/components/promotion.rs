@@ -1,0 +1,51 @@
+//! The button and the dialog that promote a standby.
+
+use holdfast_client::standbys::has_vanished;
+use holdfast_client::v1;
+use holdfast_types::Role;
+use maud::{Markup, html};
+
+use super::standby_options;
+use crate::context::Context;
+use crate::ui::{self, ActionButton};
+
+const EFFECT: &str = "It opens for the application, and stops following the backups. This cannot be undone. \
+    The old database is not closed: if it still runs, both accept writes. To move a live database, use \
+    holdfast standby cutover.";
+
+pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Markup {
+    if !cx.may(Role::Promoter, &job.source) || has_vanished(standby) {
+        return html! {};
+    }
+    let is_delayed = standby.delay_seconds > 0.0;
+    let help = if is_delayed {
+        "A delayed standby needs a time: one before the accident, a named point, or latest."
+    } else {
+        "A time such as 14:30, or a named point."
+    };
+    let fields = html! {
+        div.stack data-keep {
+            input type="hidden" name="request_key" value=(cx.request_key());
+            (ui::field("As of", help, html! {
+                input name="as_of" placeholder=(if is_delayed { "" } else { "The latest state" })
+                    required[is_delayed] autocomplete="off" spellcheck="false";
+            }))
+            details.fold {
+                summary { "More options" }
+                div.stack {
+                    (standby_options::render_options([standby.no_owner, standby.no_grants, standby.skip_missing_roles]))
+                }
+            }
+        }
+    };
+    ActionButton {
+        label: "Promote",
+        title: &format!("Promote {} on {}", standby.database, job.source),
+        effect: EFFECT,
+        path: &format!("/standbys/{}/promote", job.id),
+        fields,
+        is_destructive: true,
+        ..ActionButton::default()
+    }
+    .render(cx)
+}
