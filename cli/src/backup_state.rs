@@ -118,20 +118,17 @@ async fn build_request(
     };
     let mut table = tables.table.clone();
     complete_tables(context, &mut table, showing).await?;
-    let database: Vec<_> = chosen
-        .database
-        .filter(|_| table.is_empty())
-        .into_iter()
-        .collect();
+    let database = match chosen.database {
+        Some(database) if table.is_empty() => vec![database],
+        _ => Vec::new(),
+    };
+    let strict = if arguments.strict {
+        vec![true.to_string()]
+    } else {
+        Vec::new()
+    };
     let options = [
-        (
-            "strict",
-            arguments
-                .strict
-                .then(|| true.to_string())
-                .into_iter()
-                .collect::<Vec<_>>(),
-        ),
+        ("strict", strict),
         ("exclude_tables", tables.exclude_table.clone()),
         ("exclude_schemas", tables.exclude_schema.clone()),
     ];

@@ -92,7 +92,9 @@ impl Context {
             .as_ref()
             .ok()
             .and_then(|connector| connector.profile.as_ref());
-        if let (Some(profile), Cluster::Possible) = (profile, self.cluster) {
+        if let Some(profile) = profile
+            && matches!(self.cluster, Cluster::Possible)
+        {
             self.coordinators = profile.coordinators.clone();
             self.cluster = Cluster::Named;
         }
@@ -109,6 +111,14 @@ impl Context {
     pub async fn confirm(&self, question: String) -> bool {
         let answer = self.ask(format!("{question} [y/N]")).await;
         answer.is_some_and(|answer| ["y", "yes"].contains(&answer.to_lowercase().as_str()))
+    }
+
+    /// Fails unless the user answers yes to a question at the terminal.
+    pub(crate) async fn require_confirmation(&self, question: &str) -> Result<(), Fault> {
+        if self.confirm(question.to_owned()).await {
+            return Ok(());
+        }
+        Err(Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes"))
     }
 
     /// Asks for a line at the terminal. Returns `None` without one, or if the line is empty.

@@ -176,7 +176,11 @@ impl Connector {
                 _ => None,
             };
             let options = TlsOptions {
-                certs_dir: given.certs_dir.clone().filter(|_| key.is_none()),
+                certs_dir: if key.is_none() {
+                    given.certs_dir.clone()
+                } else {
+                    None
+                },
                 key,
                 user: given.user.clone(),
                 ca_file: given.ca_file.clone(),
@@ -209,7 +213,11 @@ impl Connector {
             (Some(key), Some(_), None) => authority = Some(authority_of(key)?.0),
             _ => {}
         }
-        let path = Profile::path().filter(|_| credentials.is_none() || authority.is_none());
+        let path = if credentials.is_none() || authority.is_none() {
+            Profile::path()
+        } else {
+            None
+        };
         let profile = path.map(|path| Profile::read(&path)).transpose()?.flatten();
         let profile = profile.filter(|profile| profile.covers(named));
         if let Some(profile) = &profile {
@@ -229,7 +237,10 @@ impl Connector {
     /// Returns a client. Connecting is lazy.
     pub(crate) fn client(&self, coordinators: &[String]) -> Result<GrpcClient, Fault> {
         let exposed = coordinators.iter().find(|address| !is_loopback(address));
-        if let (Some(address), Some(_), false) = (exposed, &self.credentials, self.is_verified) {
+        if let Some(address) = exposed
+            && self.credentials.is_some()
+            && !self.is_verified
+        {
             let message = format!(
                 "credentials are sent to {address} only if its certificate can be verified"
             );

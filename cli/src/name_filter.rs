@@ -12,7 +12,10 @@ pub(crate) fn only<T>(
     let Some(name) = name else {
         return Ok(all);
     };
-    let found: Vec<T> = all.into_iter().filter(|one| name_of(one) == name).collect();
+    let found: Vec<T> = all
+        .into_iter()
+        .filter(|entry| name_of(entry) == name)
+        .collect();
     if found.is_empty() {
         Err(
             Fault::not_found(format!("there is no {what} {}", name.escape_debug()))

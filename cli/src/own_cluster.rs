@@ -317,14 +317,19 @@ pub(crate) async fn explain_silence(context: &Context, fault: Fault) -> Fault {
     if fault.code != ErrorCode::Unavailable || context.lacks_cluster() {
         return fault;
     }
-    match OwnCluster::find(context, None) {
-        Ok(Some(own)) if fault.message.contains(&own.listen) && !context.is_listening(&own.listen).await => fault.hint(format!(
-            "the cluster in {} is not running, so nothing is protected: start it with `{}`, and add --service to have it start at boot",
-            own.directory,
-            own.write_command(&[]),
-        )),
-        _ => fault,
+    let own = match OwnCluster::find(context, None) {
+        Ok(Some(own)) if fault.message.contains(&own.listen) => own,
+        _ => return fault,
+    };
+    if context.is_listening(&own.listen).await {
+        return fault;
     }
+    fault.hint(format!(
+        "the cluster in {} is not running, so nothing is protected: start it with `{}`, \
+         and add --service to have it start at boot",
+        own.directory,
+        own.write_command(&[]),
+    ))
 }
 
 /// Returns whether this user can write in a directory, or make it.

@@ -61,7 +61,11 @@ fn remove_abandoned(parent: &Path) {
             && entry
                 .metadata()
                 .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user);
-        if is_own && File::open(entry.path().join(LOCK)).is_ok_and(|lock| try_lock(&lock).is_ok()) {
+        if !is_own {
+            continue;
+        }
+        let locking = File::open(entry.path().join(LOCK)).and_then(|lock| try_lock(&lock));
+        if locking.is_ok() {
             let _ = fs::remove_dir_all(entry.path());
         }
     }

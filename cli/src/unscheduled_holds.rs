@@ -8,7 +8,9 @@ use crate::context::Context;
 /// WAL unnoticed.
 pub(crate) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, source: &str) {
     // The command has succeeded, so an error here must not fail it.
-    let (Ok(status), Ok(listed)) = (api.cluster_status().await, api.list_schedules().await) else {
+    let status = api.cluster_status().await;
+    let listed = api.list_schedules().await;
+    let (Ok(status), Ok(listed)) = (status, listed) else {
         return;
     };
     if listed

@@ -42,7 +42,11 @@ fn clauses(words: &[String]) -> Result<Vec<(Option<OperandKeyword>, &str)>, Faul
     while let [word, after @ ..] = rest {
         rest = after;
         let is_name = matches!(after, [next, _, ..] if OperandKeyword::read(next).is_some());
-        let keyword = OperandKeyword::read(word).filter(|_| !is_name);
+        let keyword = if is_name {
+            None
+        } else {
+            OperandKeyword::read(word)
+        };
         match (keyword, after) {
             (None, _) => clauses.push((None, word.as_str())),
             (Some(_), [value, after @ ..]) => {

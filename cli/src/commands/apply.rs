@@ -33,10 +33,8 @@ pub(super) async fn run(context: &Context, arguments: ApplyArgs) -> Result<Exit,
     if arguments.check {
         return Ok(Exit::Problems);
     }
-    if !arguments.yes && !context.confirm("Apply these changes?".to_owned()).await {
-        return Err(
-            Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
-        );
+    if !arguments.yes {
+        context.require_confirmation("Apply these changes?").await?;
     }
     Box::pin(take_steps(context, &api, &plan.steps)).await
 }

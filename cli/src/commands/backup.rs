@@ -180,7 +180,7 @@ async fn run_here(
     let into = first_and_others(into);
     let place = place_of(&into.0);
     let mut job = vec!["backup", server.job_key.as_str(), place.as_str()];
-    if let (false, Some(database)) = (is_whole, &server.database) {
+    if !is_whole && let Some(database) = &server.database {
         narrow(&mut arguments.target, database);
         // Keep this job distinct from an interrupted backup of the whole server.
         job.push(database);
@@ -311,8 +311,11 @@ async fn back_up(
         _ => None,
     };
     let exit = report_stored(context, job, stored);
-    if exit == Exit::Ok && loss_alarms::report(context, one_shot.cluster().api(), &collection).await
-    {
+    if exit != Exit::Ok {
+        return Ok(exit);
+    }
+    let has_losses = loss_alarms::report(context, one_shot.cluster().api(), &collection).await;
+    if has_losses {
         return Ok(Exit::Problems);
     }
     Ok(exit)

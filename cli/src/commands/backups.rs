@@ -126,7 +126,9 @@ async fn run_on_collection(
             if matches!(api, CollectionApi::Here(_)) {
                 // This process has no information on the schedules or the cluster that may retain a
                 // chain.
-                list.chains.iter_mut().for_each(|chain| chain.kept.clear());
+                for chain in &mut list.chains {
+                    chain.kept.clear();
+                }
             }
             for full in &list.remains {
                 context.output.warning(&format!(

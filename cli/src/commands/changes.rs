@@ -48,9 +48,9 @@ async fn show(
         };
         let row = show_row(api, request).await?;
         output.result(&row, || versions_text(&row.versions));
-        row.notes
-            .iter()
-            .for_each(|note| output.note(format!("note: {note}")));
+        for note in &row.notes {
+            output.note(format!("note: {note}"));
+        }
         return Ok(Exit::Ok);
     }
     let request = v1::ListChangesRequest {
@@ -66,9 +66,9 @@ async fn show(
     };
     let list = list_changes(api, request).await?;
     output.result(&list, || transactions_text(&list));
-    list.notes
-        .iter()
-        .for_each(|note| output.note(format!("note: {note}")));
+    for note in &list.notes {
+        output.note(format!("note: {note}"));
+    }
     if list.has_more {
         output.note("there are more: raise --limit, or narrow the period, the tables or the kinds");
     }

@@ -43,7 +43,9 @@ struct SetView {
 
 pub(super) async fn init(context: &Context, arguments: InitArgs) -> Result<Exit, Fault> {
     let initialises = arguments.secure || !arguments.members.is_empty();
-    if let Some(path) = arguments.key_file.filter(|_| !initialises) {
+    if let Some(path) = arguments.key_file
+        && !initialises
+    {
         return make_key(context, path).await;
     }
     if let Some(collection) = arguments.collection {
@@ -136,7 +138,7 @@ pub(super) async fn worker(context: &Context, command: WorkerCommand) -> Result<
         }
     };
     let all = api.cluster_status().await?.workers;
-    let view = WorkersView::from(only(all, "worker", name, |one| one.id.clone())?);
+    let view = WorkersView::from(only(all, "worker", name, |worker| worker.id.clone())?);
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)
 }
@@ -148,7 +150,7 @@ pub(super) async fn member(context: &Context, command: MemberCommand) -> Result<
         MemberCommand::Show { node } => {
             let all = api.cluster_status().await?.coordinators;
             let node = node.map(|node| node.to_string());
-            only(all, "member", node, |one| one.node.to_string())?
+            only(all, "member", node, |member| member.node.to_string())?
         }
         MemberCommand::Add { node, replace } => {
             let request = v1::AddMemberRequest {

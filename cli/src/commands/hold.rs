@@ -22,7 +22,7 @@ pub(super) async fn run(context: &Context, command: HoldCommand) -> Result<Exit,
         }
     };
     let mut status = api.cluster_status().await?;
-    status.holds = only(status.holds, "hold", hold, |one| one.id.to_string())?;
+    status.holds = only(status.holds, "hold", hold, |hold| hold.id.to_string())?;
     let view = HoldsView::from(status);
     context.output.result(&view, || view.text());
     Ok(Exit::Ok)

@@ -80,7 +80,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
             }
         };
     }
-    if let Some(standby) = plan.standby.as_ref().filter(|_| has_backup) {
+    if has_backup && let Some(standby) = &plan.standby {
         match Box::pin(standby.set_up(&context, &api, name)).await {
             Ok(Exit::Ok) => {}
             other => exit = other.map_err(|fault| fault.context("cannot set up the standby")),
@@ -158,7 +158,11 @@ async fn start_own(
             .await?;
         let question = "Install it as a service, which starts at boot?";
         let may_ask = is_new && !plan.arguments.yes && Service::is_possible();
-        if plan.arguments.service || may_ask && context.confirm(question.to_owned()).await {
+        let mut wants_service = plan.arguments.service;
+        if !wants_service && may_ask {
+            wants_service = context.confirm(question.to_owned()).await;
+        }
+        if wants_service {
             own.install_service(context).await?;
         }
     }
@@ -194,7 +198,9 @@ async fn set_up(
             .alarms
             .put(api, &plan.protection.source, context.env.entropy.as_ref())
             .await?;
-        warning.inspect(|warning| context.output.warning(warning));
+        if let Some(warning) = warning {
+            context.output.warning(&warning);
+        }
     }
     scheduled
 }

@@ -21,10 +21,11 @@ pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<E
         (Some(QueryFormat::Json), _) => ResultStyle::Json,
     };
     let source = &mut arguments.state.source;
-    let statement = match arguments
-        .statement
-        .or_else(|| source.what.take_if(|_| !source.from.is_empty()))
-    {
+    // With --from, the only positional word is the statement and not the collection.
+    if arguments.statement.is_none() && !source.from.is_empty() {
+        arguments.statement = source.what.take();
+    }
+    let statement = match arguments.statement {
         Some(statement) => statement,
         None => read_statement(context).await?,
     };

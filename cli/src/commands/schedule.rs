@@ -128,7 +128,9 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             texts.join("\n")
         }),
     }
-    if let (Some(dropped), "drop") = (found.last(), verb) {
+    if verb == "drop"
+        && let Some(dropped) = found.last()
+    {
         note_unscheduled(context, &api, &dropped.source).await;
     }
     Ok(Exit::Ok)

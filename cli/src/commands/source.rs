@@ -48,9 +48,9 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             let mut members = read_source_members(context, &source)?;
             if clear_passwords {
                 // PGPASSWORD may be set for another purpose.
-                members
-                    .iter_mut()
-                    .for_each(|member| member.server.password = None)
+                for member in &mut members {
+                    member.server.password = None;
+                }
             } else {
                 keep_passwords(context, &api, &source.name, &mut members).await?
             }
@@ -83,7 +83,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
 
 async fn list(context: &Context, api: &dyn ControlApi, name: Option<String>) -> Result<(), Fault> {
     let mut found = api.list_sources().await?;
-    found.sources = only(found.sources, "source", name, |one| one.name.clone())?;
+    found.sources = only(found.sources, "source", name, |source| source.name.clone())?;
     let holds = api.cluster_status().await?.holds;
     let view = SourcesView::new(found, holds);
     context.output.result(&view, || view.text());

@@ -164,9 +164,11 @@ async fn perform(
     let mut ended = Box::pin(one_shot.perform(context, member, server, None, submit)).await?;
     while let Some(job) = ended {
         let next = one_shot.cluster().find_unfinished(context).await?;
-        match next.filter(|_| job.is_in(JobState::Succeeded)) {
-            Some(next) => ended = one_shot.follow_to_end(context, next.id).await?,
-            None => return Ok(report(context, job)),
+        match next {
+            Some(next) if job.is_in(JobState::Succeeded) => {
+                ended = one_shot.follow_to_end(context, next.id).await?
+            }
+            _ => return Ok(report(context, job)),
         }
     }
     context.output.note(match action {

@@ -52,7 +52,10 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
         return Err(fault);
     }
     let view = StartedView {
-        address: running.coordinator.as_ref().map(|c| c.address.clone()),
+        address: running
+            .coordinator
+            .as_ref()
+            .map(|coordinator| coordinator.address.clone()),
         sql_address: running.sql.as_ref().map(|sql| sql.address().to_owned()),
         metrics_address: running
             .metrics

@@ -103,9 +103,12 @@ async fn plan_and_submit(
         }));
     }
     let question = format!("{}?", describe_writes(&plan, |rows| rows.to_string()));
-    if !will_run && !context.confirm(question).await {
-        output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
-        return Ok(Progress::Ended(Exit::Ok));
+    if !will_run {
+        let is_confirmed = context.confirm(question).await;
+        if !is_confirmed {
+            output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
+            return Ok(Progress::Ended(Exit::Ok));
+        }
     }
     pin_to_plan(&mut request, &plan);
     let submitted = api.submit_undo(request).await?;

@@ -37,7 +37,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
         other => other?,
     };
     holdings.check_jobs()?;
-    let own = own.filter(|_| holdings.is_last);
+    let own = if holdings.is_last { own } else { None };
     let mut removed = holdings.describe_removed();
     removed.extend(own.as_ref().map(OwnCluster::describe_process));
     let mut left = holdings.describe_left();
@@ -56,10 +56,8 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     }
     context.output.note(list("This removes", &removed));
     let question = format!("Stop protecting {name}?");
-    if !arguments.yes && !context.confirm(question).await {
-        return Err(
-            Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
-        );
+    if !arguments.yes {
+        context.require_confirmation(&question).await?;
     }
     let is_clean = Box::pin(remove_source(context, &api, name, arguments.server_is_lost)).await?;
     if !is_clean {

@@ -38,7 +38,7 @@ pub(super) async fn run(context: &Context, command: UserCommand) -> Result<Exit,
 
 async fn show(context: &Context, api: &dyn ControlApi, name: Option<String>) -> Result<(), Fault> {
     let all = api.list_users().await?.users;
-    let view = UsersView::from(only(all, "user", name, |one| one.name.clone())?);
+    let view = UsersView::from(only(all, "user", name, |user| user.name.clone())?);
     context.output.result(&view, || view.text());
     Ok(())
 }

@@ -214,7 +214,9 @@ impl Writers {
 
 impl Drop for Writers {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
+        for task in &self.tasks {
+            task.abort();
+        }
     }
 }
 

@@ -72,7 +72,9 @@ impl Drop for World {
     fn drop(&mut self) {
         // Kill all nodes first. Dropping each node then waits for it.
         for nodes in [&mut self.coordinators, &mut self.workers, &mut self.members] {
-            nodes.iter_mut().for_each(DemoNode::start_to_kill);
+            for node in nodes {
+                node.start_to_kill();
+            }
         }
     }
 }
@@ -100,7 +102,7 @@ impl World {
         let addresses: Vec<String> = world
             .coordinators
             .iter()
-            .map(|c| c.address.clone())
+            .map(|coordinator| coordinator.address.clone())
             .collect();
         for locality in LOCALITIES {
             let member = world.start_member(locality).await?;

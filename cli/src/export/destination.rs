@@ -117,9 +117,11 @@ impl ExportOutput {
             let partial = self
                 .partial
                 .insert(Partial::create(&self.path, is_directory)?);
-            (!is_directory)
-                .then(|| partial.handle.try_clone())
-                .transpose()?
+            if is_directory {
+                None
+            } else {
+                Some(partial.handle.try_clone()?)
+            }
         };
         Ok(())
     }
@@ -131,13 +133,17 @@ impl ExportOutput {
     /// Begins the next file of a directory.
     pub(crate) async fn begin_file(&mut self, name: &str) -> Result<(), Fault> {
         self.flush().await?;
-        let partial = self.partial.as_ref().filter(|_| {
-            Path::new(name)
-                .file_name()
-                .is_some_and(|file_name| file_name == name)
-        });
-        let partial = partial
-            .ok_or_else(|| Fault::internal(format!("an export cannot have a file {name:?}")))?;
+        let is_plain_name = Path::new(name)
+            .file_name()
+            .is_some_and(|file_name| file_name == name);
+        let partial = match &self.partial {
+            Some(partial) if is_plain_name => partial,
+            _ => {
+                return Err(Fault::internal(format!(
+                    "an export cannot have a file {name:?}"
+                )));
+            }
+        };
         self.file =
             Some(create_file(&partial.path.join(name)).map_err(|error| self.explain(&error))?);
         Ok(())

@@ -106,14 +106,20 @@ impl SpooledResult {
                     .iter()
                     .map(|width| Some(vec![b'-'; *width]))
                     .collect();
-                let mut rows = [Ok(heading), Ok(rule)].into_iter().chain(self.read_rows()?);
-                rows.try_for_each(|row| output(table_line(&columns, &widths, &row?).as_bytes()))
+                let rows = [Ok(heading), Ok(rule)].into_iter().chain(self.read_rows()?);
+                for row in rows {
+                    output(table_line(&columns, &widths, &row?).as_bytes())?;
+                }
+                Ok(())
             }
             ResultStyle::Csv | ResultStyle::Spreadsheet => {
                 let is_safe = style == ResultStyle::Spreadsheet;
                 output(if is_safe { BYTE_ORDER_MARK } else { "" }.as_bytes())?;
-                let mut rows = std::iter::once(Ok(heading)).chain(self.read_rows()?);
-                rows.try_for_each(|row| output(&csv_line(&columns, &row?, is_safe)))
+                let rows = std::iter::once(Ok(heading)).chain(self.read_rows()?);
+                for row in rows {
+                    output(&csv_line(&columns, &row?, is_safe))?;
+                }
+                Ok(())
             }
             ResultStyle::Json => {
                 output(b"[")?;
@@ -187,7 +193,9 @@ fn is_finite(column: &QueryColumn, value: &[u8]) -> bool {
 fn csv_line(columns: &[QueryColumn], row: &Row, is_safe: bool) -> Vec<u8> {
     let mut line = Vec::new();
     for (number, (column, cell)) in columns.iter().zip(row).enumerate() {
-        line.extend((number > 0).then_some(b','));
+        if number > 0 {
+            line.push(b',');
+        }
         let Some(value) = cell else { continue };
         // A spreadsheet may also split at a semicolon or a tab.
         let is_guarded = is_safe && !is_finite(column, value);
@@ -207,7 +215,9 @@ fn csv_line(columns: &[QueryColumn], row: &Row, is_safe: bool) -> Vec<u8> {
             line.push(b'\'');
         }
         for byte in value {
-            line.extend((*byte == b'"').then_some(b'"'));
+            if *byte == b'"' {
+                line.push(b'"');
+            }
             line.push(*byte);
         }
         line.push(b'"');

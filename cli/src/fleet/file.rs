@@ -219,7 +219,9 @@ impl EntryReader<'_> {
                 {
                     default.extend(own)
                 }
-                (_, value) => drop(merged.insert(key, value)),
+                (_, value) => {
+                    merged.insert(key, value);
+                }
             }
         }
         let mut merged = Value::Table(merged);
@@ -239,7 +241,9 @@ impl EntryReader<'_> {
     fn remove_wrong<T: DeserializeOwned>(&mut self, keys: &[&str], settings: &mut Table) {
         for (key, value) in std::mem::take(settings) {
             match check_setting::<T>(&key, &value) {
-                Ok(()) => drop(settings.insert(key, value)),
+                Ok(()) => {
+                    settings.insert(key, value);
+                }
                 // A server that needs no password may say so, even without a default to take away.
                 Err(_) if key == "password" && value == Value::Boolean(false) => {}
                 Err(error) => {
@@ -291,10 +295,16 @@ fn check_setting<T: DeserializeOwned>(key: &str, value: &Value) -> Result<(), to
 fn insert_name(value: &mut Value, name: &str) {
     match value {
         Value::String(text) => *text = text.replace(NAME, name),
-        Value::Array(items) => items.iter_mut().for_each(|item| insert_name(item, name)),
-        Value::Table(table) => table
-            .iter_mut()
-            .for_each(|(_, item)| insert_name(item, name)),
+        Value::Array(items) => {
+            for element in items {
+                insert_name(element, name);
+            }
+        }
+        Value::Table(table) => {
+            for (_, setting) in table.iter_mut() {
+                insert_name(setting, name);
+            }
+        }
         _ => {}
     }
 }

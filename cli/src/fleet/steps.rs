@@ -252,7 +252,8 @@ async fn add_standby(
                 full.state
             )));
         }
-        if !std::mem::replace(&mut has_waited, true) {
+        if !has_waited {
+            has_waited = true;
             context.output.note(format!("a standby waits for the first backup of {label}; after Ctrl-C, the next run adds the standby"));
         }
         tokio::time::sleep(BACKUP_POLL_INTERVAL).await;

@@ -79,8 +79,10 @@ impl ProgressDisplay {
         let opened = notes
             .into_iter()
             .filter(|note| note.starts_with(OPEN_EARLY) || is_kept);
-        let mut lines: Vec<_> = opened.map(str::to_owned).into_iter().collect();
-        lines.extend(job.problems.iter().filter(|_| is_kept).cloned());
+        let mut lines: Vec<_> = opened.map(str::to_owned).collect();
+        if is_kept {
+            lines.extend_from_slice(&job.problems);
+        }
         lines.extend(job.followed.iter().flat_map(large_change_lines));
         for line in lines.iter().filter(|line| !self.news.contains(line)) {
             self.bar.suspend(|| self.output.note(line));

@@ -58,9 +58,10 @@ impl OwnCluster {
     fn explain_failed_start(&self, service: Option<&Service>) -> Fault {
         let log = fs::read_to_string(self.path(LOG)).unwrap_or_default();
         let error = log.lines().rfind(|line| line.starts_with("error: "));
-        let reason = error
-            .filter(|_| service.is_none())
-            .unwrap_or("it does not answer");
+        let reason = match error {
+            Some(error) if service.is_none() => error,
+            _ => "it does not answer",
+        };
         let place = service.map_or(self.path(LOG), Service::describe_log);
         Fault::precondition(format!("the cluster has not started: {reason}"))
             .hint(format!("see {place}"))
@@ -95,7 +96,7 @@ impl OwnCluster {
         let is_own = line
             .split(|byte| *byte == 0)
             .any(|word| word == config.as_bytes());
-        Pid::from_raw(number).filter(|_| is_own)
+        if is_own { Pid::from_raw(number) } else { None }
     }
 
     /// Stops the process. Its jobs continue at the next start.

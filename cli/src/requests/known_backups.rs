@@ -53,8 +53,8 @@ fn choose_only(
     option: Option<&str>,
 ) -> Result<Vec<String>, Fault> {
     if known.len() > 1 {
-        let commands = known.iter().map(|one| {
-            let place = describe_location(one);
+        let commands = known.iter().map(|location| {
+            let place = describe_location(location);
             let words = option.into_iter().chain([place.as_str()]);
             typed_line::again(&words.collect::<Vec<_>>())
         });
@@ -128,7 +128,7 @@ fn describe_location(known: &BackupLocation) -> String {
 }
 
 fn add(known: &mut Vec<BackupLocation>, stores: Vec<String>, writer: String) {
-    if known.iter().all(|one| one.stores != stores) {
+    if known.iter().all(|location| location.stores != stores) {
         known.push(BackupLocation { stores, writer });
     }
 }
@@ -235,7 +235,10 @@ mod tests {
             ),
         ] {
             let known = of_schedules(listed(), &requested);
-            let found: Vec<&str> = known.iter().map(|one| one.stores[0].as_str()).collect();
+            let found: Vec<&str> = known
+                .iter()
+                .map(|location| location.stores[0].as_str())
+                .collect();
             assert_eq!(found, places, "{requested:?}");
         }
     }

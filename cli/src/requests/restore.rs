@@ -58,7 +58,11 @@ pub(crate) async fn read_invocation(
     }
     name_target(&mut arguments, words.what, words.subdir)?;
     let server = server_of(&mut arguments, words.to)?;
-    let open = words.from.clone().filter(|_| !words.says_from);
+    let open = if words.says_from {
+        None
+    } else {
+        words.from.clone()
+    };
     let is_cluster = server.is_none() && !arguments.local;
     let is_known = is_cluster && words.from.is_none() && arguments.from.is_empty();
     let from = if is_known && is_named(&arguments.target) {
@@ -82,7 +86,10 @@ pub(crate) async fn read_invocation(
     };
     let mut encryption =
         keys::read_given_keys(context, &arguments.keys, arguments.schedule_keys).await?;
-    if let (Ok(api), Some(first)) = (context.client(), from.first().filter(|_| is_cluster)) {
+    if let Ok(api) = context.client()
+        && is_cluster
+        && let Some(first) = from.first()
+    {
         encryption = keys::choose_keys(&api, encryption, first).await;
     }
     let now = context.env.clock.now();

@@ -154,7 +154,11 @@ pub(crate) fn versions_text(versions: &[v1::RowVersion]) -> String {
             .columns
             .iter()
             .map(|column| describe_column(&change.kind, column));
-        for column in columns.chain(change.columns.is_empty().then(String::new)) {
+        let mut columns: Vec<String> = columns.collect();
+        if columns.is_empty() {
+            columns.push(String::new());
+        }
+        for column in columns {
             table.cells(
                 std::mem::replace(&mut head, vec![SAME.to_owned(); 4])
                     .into_iter()
@@ -242,29 +246,28 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     );
     let lock_time = describe_lock_time(plan);
     let unlisted = count_conflicts(plan).saturating_sub(plan.conflicts.len() as u64);
-    let lines = (unlisted > 0)
-        .then(|| format!("{unlisted} more conflicts are not listed: --all-conflicts lists all, also after the undo"))
-        .into_iter();
-    let lines = lines.chain(
-        (is_empty_plan(plan) && plan.problems.is_empty() && plan.blockers.is_empty())
-            .then(|| "nothing to undo: every row is as it was before".to_owned()),
-    );
-    let lines = lines.chain(
-        plan.notes
-            .iter()
-            .chain(&lock_time)
-            .map(|note| format!("note: {}", printable(note))),
-    );
-    let problems = plan.problems.iter();
-    let lines = lines.chain(problems.map(|problem| format!("PROBLEM: {}", printable(problem))));
-    let lines: Vec<_> = lines
-        .chain(
-            plan.blockers
-                .iter()
-                .map(|blocker| format!("BLOCKS: {}", printable(blocker))),
-        )
-        .collect();
-    parts.extend((!lines.is_empty()).then(|| lines.join("\n")));
+    let mut lines = Vec::new();
+    if unlisted > 0 {
+        lines.push(format!(
+            "{unlisted} more conflicts are not listed: --all-conflicts lists all, \
+             also after the undo"
+        ));
+    }
+    if is_empty_plan(plan) && plan.problems.is_empty() && plan.blockers.is_empty() {
+        lines.push("nothing to undo: every row is as it was before".to_owned());
+    }
+    for note in plan.notes.iter().chain(&lock_time) {
+        lines.push(format!("note: {}", printable(note)));
+    }
+    for problem in &plan.problems {
+        lines.push(format!("PROBLEM: {}", printable(problem)));
+    }
+    for blocker in &plan.blockers {
+        lines.push(format!("BLOCKS: {}", printable(blocker)));
+    }
+    if !lines.is_empty() {
+        parts.push(lines.join("\n"));
+    }
     parts.join("\n\n")
 }
 

@@ -60,7 +60,7 @@ impl ProtectionView {
     fn new(source: &str, protection: v1::Protection, now: Timestamp) -> Self {
         let until = part_protected_until(&protection);
         let is_of_log = until > protection.until.parse().ok();
-        let log = protection.log.filter(|_| is_of_log);
+        let log = if is_of_log { protection.log } else { None };
         let target = protection.target.unwrap_or_default();
         Self {
             source: source.to_owned(),

@@ -121,11 +121,11 @@ impl JobView {
     /// Returns one line for each note that is no problem.
     pub(crate) fn notes_text(&self) -> Vec<String> {
         let notes = self.job.plain_notes().map(|note| format!("note: {note}"));
-        let more = self
-            .job
-            .notes_left_out
-            .then(|| "note: further notes were omitted: see the workers' logs".to_owned());
-        notes.chain(more).collect()
+        let mut lines: Vec<String> = notes.collect();
+        if self.job.notes_left_out {
+            lines.push("note: further notes were omitted: see the workers' logs".to_owned());
+        }
+        lines
     }
 
     /// Lists the job's problems, if it has any.
@@ -152,13 +152,8 @@ impl JobView {
         }
         if self.job.standby.is_some() || is_promotion(&self.job) {
             let line = format!("{} {}", title(&self.job), self.job.state);
-            return match self
-                .job
-                .restored
-                .first()
-                .filter(|_| self.job.is_in(JobState::Succeeded))
-            {
-                Some(restored) => format!(
+            return match self.job.restored.first() {
+                Some(restored) if self.job.is_in(JobState::Succeeded) => format!(
                     "{line}\n{}",
                     restored_objects::describe_promoted(
                         restored,
@@ -166,7 +161,7 @@ impl JobView {
                         &Zone::of_machine()
                     )
                 ),
-                None => line,
+                _ => line,
             };
         }
         let line = format!(

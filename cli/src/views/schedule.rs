@@ -123,7 +123,11 @@ impl ScheduleView {
         let test = self.0.restore_test.clone().unwrap_or_default();
         let error = test.last.as_ref().and_then(|last| last.error.as_ref());
         let error = error.map(|error| error.message.clone());
-        let earlier_pass = test.last_pass.as_ref().filter(|_| error.is_some());
+        let earlier_pass = if error.is_some() {
+            test.last_pass.as_ref()
+        } else {
+            None
+        };
         let result = |result: Option<&v1::RestoreTestResult>| result.map(result_text);
         let copy = self.0.copy.as_ref();
         sheet([

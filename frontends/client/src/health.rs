@@ -234,7 +234,8 @@ impl Health {
                         found.alert_unprotected(name, &names(part).join(" "));
                     }
                 }
-                if let (Some(until), Some(most)) = (restorable_until(source, part), max_age)
+                if let Some(until) = restorable_until(source, part)
+                    && let Some(most) = max_age
                     && now.since(until) > most
                 {
                     let age = Age(Millis(now.since(until).0 / 60_000 * 60_000));

@@ -37,7 +37,10 @@ impl Credentials {
         if scheme.eq_ignore_ascii_case("bearer") {
             return Some(Self::Token(Secret::new(value.trim())));
         }
-        let encoded = Some(value.trim()).filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return None;
+        }
+        let encoded = value.trim();
         let pair = Secret::new(String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?);
         let (user, password) = pair.expose().split_once(':')?;
         Some(Self::Password {

@@ -9,11 +9,13 @@ use crate::api::ControlApi;
 #[must_use]
 pub fn describe_retention(age: &str, fulls: u32, calendar: Option<v1::Calendar>) -> String {
     let calendar = v1::Calendar::read_whole(calendar);
-    let mut rules: Vec<_> = (!age.is_empty())
-        .then(|| age.to_owned())
-        .into_iter()
-        .collect();
-    rules.extend((fulls > 0).then(|| format!("{fulls} fulls")));
+    let mut rules = Vec::new();
+    if !age.is_empty() {
+        rules.push(age.to_owned());
+    }
+    if fulls > 0 {
+        rules.push(format!("{fulls} fulls"));
+    }
     rules.extend(
         calendar
             .rules()
@@ -41,8 +43,12 @@ pub fn describe_copy(copy: &v1::ScheduleCopy) -> String {
         (_, lag) if lag < 120.0 => format!("at most {:.0} s behind", lag.ceil()),
         (_, lag) => format!("at most {:.0} min behind", (lag / 60.0).ceil()),
     };
-    text.extend((copy.running != 0).then(|| format!(", job {} is copying", copy.running)));
-    text.extend((!copy.error.is_empty()).then(|| format!(": {}", copy.error)));
+    if copy.running != 0 {
+        text += &format!(", job {} is copying", copy.running);
+    }
+    if !copy.error.is_empty() {
+        text += &format!(": {}", copy.error);
+    }
     text
 }
 

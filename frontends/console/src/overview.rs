@@ -101,7 +101,10 @@ async fn render_histories(
 
 /// Shows the size of a source's backups and log, which is unknown without `jobs`.
 fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> Markup {
-    let Some(jobs) = jobs.filter(|_| !source.protection.is_empty()) else {
+    if source.protection.is_empty() {
+        return ui::nothing();
+    }
+    let Some(jobs) = jobs else {
         return ui::nothing();
     };
     let size = CollectedLogs::of(&source.name, jobs, cx.now).add_to(source);
@@ -113,12 +116,11 @@ fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
     let protected = sources
         .iter()
         .filter(|source| source.state == SourceState::Protected);
-    let Some(worst) = sources.first().filter(|_| is_complete) else {
-        return if is_complete {
-            html! { "Nothing is backed up yet" }
-        } else {
-            ui::status(Tone::Bad, "The state of the backups is unknown")
-        };
+    if !is_complete {
+        return ui::status(Tone::Bad, "The state of the backups is unknown");
+    }
+    let Some(worst) = sources.first() else {
+        return html! { "Nothing is backed up yet" };
     };
     let text = match (protected.count(), sources.len()) {
         (1, 1) => "Your source is protected".to_owned(),

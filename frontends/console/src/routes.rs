@@ -141,8 +141,11 @@ impl Console {
         let is_open = !caller.authentication_required
             && api.cluster_status().await.is_ok_and(|status| status.open);
         let name = browser.cookie(Cookie::Zone);
-        let zone = Zone::named(name).filter(|_| browser.cookie(Cookie::Utc).is_empty());
-        let (zone, zone_name) = zone.map_or((Zone::utc(), "UTC"), |zone| (zone, name));
+        let prefers_utc = !browser.cookie(Cookie::Utc).is_empty();
+        let (zone, zone_name) = match Zone::named(name) {
+            Some(zone) if !prefers_utc => (zone, name),
+            _ => (Zone::utc(), "UTC"),
+        };
         Ok(Some(Context {
             api,
             caller,

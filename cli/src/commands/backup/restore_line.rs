@@ -85,7 +85,9 @@ impl RestoreLine {
         };
         let chains = api.list_backups(request).await.unwrap_or_default().chains;
         let chain = chains.iter().find(|chain| job.path.contains(&chain.subdir));
-        if let (Some(chain), true) = (chain, chains.len() > 1) {
+        if let Some(chain) = chain
+            && chains.len() > 1
+        {
             self.words
                 .extend(["--subdir".to_owned(), chain.subdir.clone()]);
         }

@@ -30,10 +30,10 @@ impl ProtectPlan<'_> {
             .await
             .map_err(|fault| fault.context("the store cannot be used"));
         if !review.missing.is_empty() {
-            tested
-                .iter()
-                .for_each(|_| context.output.note("the store works"));
-            tested.err().inspect(|fault| context.output.error(fault));
+            match &tested {
+                Ok(_) => context.output.note("the store works"),
+                Err(fault) => context.output.error(fault),
+            }
             return Err(report_missing(context, &review.missing));
         }
         tested?;
@@ -47,10 +47,7 @@ impl ProtectPlan<'_> {
             return Ok(false);
         }
         if !self.arguments.yes {
-            if !context.confirm("Set this up?".to_owned()).await {
-                return Err(Fault::precondition("nothing was changed")
-                    .hint("confirm at a terminal, or add --yes"));
-            }
+            context.require_confirmation("Set this up?").await?;
             self.offer_alarms(context).await;
         }
         if !self.protection.takes_up {

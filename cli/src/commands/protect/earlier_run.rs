@@ -83,7 +83,10 @@ async fn renew_login(
     };
     let sources = api.list_sources().await?.sources;
     let source = sources.into_iter().find(|source| source.name == *name);
-    let Some(mut source) = source.filter(|_| !plan.arguments.dry_run) else {
+    if plan.arguments.dry_run {
+        return Err(fault);
+    }
+    let Some(mut source) = source else {
         return Err(fault);
     };
     let typed = MemberAddress::nowhere(ONLY_MEMBER.parse()?, plan.server.clone()).wire();
@@ -240,10 +243,8 @@ pub(super) async fn change(
     if arguments.dry_run {
         return Ok(());
     }
-    if !arguments.yes && !context.confirm("Change it?".to_owned()).await {
-        return Err(
-            Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes")
-        );
+    if !arguments.yes {
+        context.require_confirmation("Change it?").await?;
     }
     plan.limits.apply(api, name).await?;
     if !changes_schedule {

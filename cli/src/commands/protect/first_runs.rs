@@ -100,11 +100,12 @@ pub(super) async fn follow(
         } else if let Some(pass) = &test.last_pass {
             // Its notes say what it did not test. The ledger forgets old jobs.
             let notes = api.get_job(pass.job).await.unwrap_or_default().notes;
-            notes
-                .iter()
-                .for_each(|note| context.output.note(format!("restore test: {note}")));
+            for note in notes {
+                context.output.note(format!("restore test: {note}"));
+            }
             return Ok(Exit::Ok);
-        } else if !std::mem::replace(&mut is_test_requested, true) {
+        } else if !is_test_requested {
+            is_test_requested = true;
             old_result = test.last;
             if test.running == 0 {
                 api.control_schedule(v1::ControlScheduleRequest {
@@ -123,7 +124,8 @@ pub(super) async fn follow(
         } else {
             test.running
         };
-        if job != 0 && std::mem::replace(&mut followed, job) != job {
+        if job != 0 && job != followed {
+            followed = job;
             match follow::follow(context, api, job, WaitCondition::Paused).await? {
                 None => return Ok(detached(context, job)),
                 Some(job) if exit_of(&job) != Exit::Ok || !job.has_ended() => {

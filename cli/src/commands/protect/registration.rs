@@ -23,12 +23,14 @@ pub(super) async fn register(
             .members
             .iter()
             .any(|member| is_same_login(&member.address, &server.address));
-        return is_same.then_some(false).ok_or_else(|| {
-                Fault::precondition(format!("source {name} already is another server or role"))
-                    .hint(format!(
-                        "if this server replaces it, run `holdfast unprotect {name} --server-is-lost` first; or choose another --name"
-                    ))
-            });
+        if is_same {
+            return Ok(false);
+        }
+        let fault = Fault::precondition(format!("source {name} already is another server or role"));
+        return Err(fault.hint(format!(
+            "if this server replaces it, run `holdfast unprotect {name} --server-is-lost` first; \
+             or choose another --name"
+        )));
     }
     let member = MemberAddress::nowhere(ONLY_MEMBER.parse::<MemberName>()?, server.clone());
     let request = v1::RegisterSourceRequest {

@@ -140,12 +140,9 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
         (Need::Log, "--recovery-point none takes only daily fulls"),
         (Need::RestoreTest, "--prove never tests nothing"),
     ] {
-        hint.extend(
-            missing
-                .iter()
-                .any(|lack| lack.need == need)
-                .then(|| format!("; or {option}")),
-        );
+        if missing.iter().any(|lack| lack.need == need) {
+            hint += &format!("; or {option}");
+        }
     }
     Fault::precondition(format!(
         "the server does not meet {}; nothing was changed",

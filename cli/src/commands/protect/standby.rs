@@ -93,9 +93,9 @@ impl PlannedStandby {
                     context
                         .output
                         .note(format!("job {id} keeps the standby: {}", self.describe()));
-                    job.problems
-                        .iter()
-                        .for_each(|problem| context.output.warning(problem));
+                    for problem in &job.problems {
+                        context.output.warning(problem);
+                    }
                     if job.problems.is_empty() {
                         Exit::Ok
                     } else {

@@ -188,7 +188,11 @@ impl RestoreInvocation {
         }
         let older = self.older_chains(api, &newest.subdir).await;
         let is_whole = |chain: &&ScopedChain| matches!(chain.what, ChainScope::Everything(_));
-        let whole = older.iter().find(is_whole).filter(|_| self.open.is_none());
+        let whole = if self.open.is_none() {
+            older.iter().find(is_whole)
+        } else {
+            None
+        };
         let wants_newest = matches!(
             self.arguments.as_of,
             None | Some(RestoreTime::At(AsOf::Latest))

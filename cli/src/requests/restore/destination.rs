@@ -59,7 +59,12 @@ impl TargetServer {
             (Some(MAINTENANCE), Ok(opened)) => opened.uses_maintenance_database().await?,
             (name, _) => name.is_some_and(|name| !TO_CONNECT.contains(&name)),
         };
-        let Some(name) = server.database.clone().filter(|_| is_named) else {
+        let name = if is_named {
+            server.database.clone()
+        } else {
+            None
+        };
+        let Some(name) = name else {
             return Ok(Self {
                 server: opened?,
                 database: NamedDatabase::Any,

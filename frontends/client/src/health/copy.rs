@@ -29,8 +29,9 @@ pub(super) fn report_jobs(jobs: &[v1::Job], now: Timestamp, found: &mut Problems
     let mut reported = BTreeSet::new();
     for job in copies {
         if let Some(problem) = job.problems.first()
-            && reported.insert(&job.collection)
+            && !reported.contains(&job.collection)
         {
+            reported.insert(&job.collection);
             found.add(
                 Level::Warning,
                 format!("job {} (COPY) had a problem: {problem}", job.id),

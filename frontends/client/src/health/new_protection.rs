@@ -176,7 +176,11 @@ fn add_protection(words: &mut Words, full: &v1::Schedule, name: &str) -> Protect
     }
     // Without a key, `protect` makes a passphrase.
     match &full.keys {
-        Some(keys) => keys.kms.iter().for_each(|uri| words.add("kms", uri)),
+        Some(keys) => {
+            for uri in &keys.kms {
+                words.add("kms", uri);
+            }
+        }
         None => words.0.push("--no-encryption".to_owned()),
     }
     protection
@@ -222,10 +226,11 @@ fn add_differences(
             (Some(_), true) | (None, false) => {}
             (None, true) => words.add(known.flag, false),
             (Some(option), false) if option.values.is_empty() => words.add(known.flag, true),
-            (Some(option), false) => option
-                .values
-                .iter()
-                .for_each(|value| words.add(known.flag, value)),
+            (Some(option), false) => {
+                for value in &option.values {
+                    words.add(known.flag, value);
+                }
+            }
         }
     }
     if let Some(store) = full.copy.as_ref().and_then(|copy| copy.stores.first()) {

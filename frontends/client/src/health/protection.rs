@@ -58,7 +58,11 @@ pub(super) fn logged_until(source: &v1::Source) -> Option<Timestamp> {
 pub fn restorable_without_gap(end: &str, gaps: &[v1::LogGap], total: u64) -> Option<Timestamp> {
     let times = gaps.iter().map(|gap| time(&gap.restorable_until));
     let earliest = times.fold(time(end), Ord::min);
-    earliest.filter(|_| total <= gaps.len() as u64)
+    if total <= gaps.len() as u64 {
+        earliest
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

@@ -32,8 +32,10 @@ fn is_marked(bucket: &ChangeBucket) -> bool {
 pub(super) fn find_later_start(buckets: &[ChangeBucket]) -> Option<Timestamp> {
     let has_changes = |bucket: &ChangeBucket| is_marked(bucket) || counts(bucket) != [0; 3];
     let first = buckets.iter().position(has_changes)?;
-    let start = buckets[first].since.parse().ok();
-    start.filter(|_| first >= buckets.len() / 2)
+    if first < buckets.len() / 2 {
+        return None;
+    }
+    buckets[first].since.parse().ok()
 }
 
 fn describe(cx: &Context, bucket: &ChangeBucket, start: Timestamp) -> String {

@@ -50,10 +50,11 @@ async fn list_changes(
     limit: u32,
 ) -> Result<v1::ListChangesResponse, Fault> {
     let given = |name| {
-        cx.flag(name)
-            .then(|| cx.param(name).to_owned())
-            .into_iter()
-            .collect::<Vec<_>>()
+        if cx.flag(name) {
+            vec![cx.param(name).to_owned()]
+        } else {
+            Vec::new()
+        }
     };
     let request = v1::ListChangesRequest {
         scope: Some(v1::ChangeScope {
@@ -98,7 +99,10 @@ impl ListedPeriod {
         let mut period = self.period;
         let mut buckets = self.answer.buckets.clone();
         for _ in 0..MAX_FITS {
-            let Some(from) = chart::find_later_start(&buckets).filter(|_| !cx.flag("since")) else {
+            if cx.flag("since") {
+                break;
+            }
+            let Some(from) = chart::find_later_start(&buckets) else {
                 break;
             };
             let shorter = Period { from, ..period };
@@ -210,13 +214,21 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
     // The collection may not have reached the end of the period.
     let mut ends = [until, &listing.answer.kept_until];
     ends.sort_by_key(|end| end.parse::<Timestamp>().ok());
-    let newest = listing.answer.transactions.first().filter(|_| is_filtered);
+    let newest = if is_filtered {
+        listing.answer.transactions.first()
+    } else {
+        None
+    };
     // The period may begin before the collection does, which would block the undo.
     let times = listing.answer.transactions.iter();
     let oldest = times
         .filter_map(|transaction| transaction.time.parse::<Timestamp>().ok())
         .min();
-    let start = oldest.filter(|_| !listing.answer.has_more);
+    let start = if listing.answer.has_more {
+        None
+    } else {
+        oldest
+    };
     let since_oldest = start.map_or(since.clone(), |start| start.minus(Millis(1)).to_string());
     if let Some(newest) = newest {
         fields.extend([

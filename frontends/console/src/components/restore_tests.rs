@@ -19,9 +19,10 @@ const CADENCES: [(&str, &str); 4] = [
 /// The fields `test` and `scratch`, with the current cadence and scratch source.
 pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Markup {
     let is_custom = !test.is_empty() && CADENCES.iter().all(|(value, _)| *value != test);
-    let cadences = CADENCES
-        .into_iter()
-        .chain(is_custom.then_some((test, test)));
+    let mut cadences = CADENCES.to_vec();
+    if is_custom {
+        cadences.push((test, test));
+    }
     let mut scratches = vec![("", "The source itself")];
     for name in sources.iter().map(|source| source.name.as_str()) {
         if name == scratch || cx.may(Role::Restorer, name) {

@@ -66,10 +66,12 @@ pub(crate) fn comparison(cx: &Context, source: &v1::Source) -> Markup {
     let oldest = all
         .map(|comparison| comparison.equal_at.parse::<Timestamp>().ok())
         .min();
-    match oldest {
-        None => ui::nothing(),
-        Some(None) => html! { span.muted { "Not yet" } },
-        Some(Some(time)) => {
+    let Some(equal_at) = oldest else {
+        return ui::nothing();
+    };
+    match equal_at {
+        None => html! { span.muted { "Not yet" } },
+        Some(time) => {
             html! { span.outcome-word { "Equal" } " " span.muted { (cx.relative(time)) } }
         }
     }

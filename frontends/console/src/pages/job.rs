@@ -78,7 +78,10 @@ fn may_control(cx: &Context, job: &v1::Job) -> bool {
 }
 
 fn actions(cx: &Context, job: &v1::Job) -> Markup {
-    let Some(state) = job.state().filter(|_| may_control(cx, job)) else {
+    if !may_control(cx, job) {
+        return html! {};
+    }
+    let Some(state) = job.state() else {
         return html! {};
     };
     html! {

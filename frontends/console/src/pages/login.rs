@@ -97,11 +97,13 @@ pub(crate) async fn log_out(logins: &dyn Logins, browser: &Browser) -> Result<Re
             api.revoke_token("").await
         }
     };
-    if browser.has_session()
-        && let Err(fault) = revoke.await
-        && fault.code != ErrorCode::Unauthenticated
-    {
-        return Err(fault.context("you are still logged in"));
+    if browser.has_session() {
+        let revoked = revoke.await;
+        if let Err(fault) = revoked
+            && fault.code != ErrorCode::Unauthenticated
+        {
+            return Err(fault.context("you are still logged in"));
+        }
     }
     let mut response = reply::see_other("/login");
     browser.set(&mut response, Cookie::Session, "");

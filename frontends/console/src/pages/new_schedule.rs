@@ -378,7 +378,9 @@ fn runs(
         .map(|time| (time, "Full"))
         .collect();
     // Incrementals wait for the first full.
-    if let (Some(cron), Some((first, _))) = (incremental, runs.first().copied()) {
+    if let Some(cron) = incremental
+        && let Some((first, _)) = runs.first().copied()
+    {
         let times = cron.occurrences(first).take(PREVIEWED_RUNS);
         runs.extend(times.map(|time| (time, "Incremental")));
     }

@@ -112,8 +112,10 @@ impl SourceBackups {
         let found = self
             .schedules_of(track)
             .find(|schedule| schedule.keys.is_some());
-        let found = found.filter(|_| cx.may(Role::Admin, &self.source.name));
-        found.map_or(0, |schedule| schedule.id)
+        match found {
+            Some(schedule) if cx.may(Role::Admin, &self.source.name) => schedule.id,
+            _ => 0,
+        }
     }
 
     /// Reads the layers of a chain.

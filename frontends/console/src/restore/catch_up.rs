@@ -43,7 +43,11 @@ pub(super) async fn start(cx: Context, Path(name): Path<String>) -> Reply {
         more_into,
         layer: Some(Layer::AppendTo(chain.listed.subdir.clone())),
         revision_history: true,
-        encryption: keys(&cx, 0).filter(|_| chain.listed.encrypted),
+        encryption: if chain.listed.encrypted {
+            keys(&cx, 0)
+        } else {
+            None
+        },
         ..v1::SubmitBackupRequest::default()
     };
     let query = format!("job={}", cx.api.submit_backup(request).await?.job);

@@ -69,9 +69,12 @@ pub(super) static SWITCHES: [Switch; 5] = [
 pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Request), Fault> {
     let object = RestorableObject::parse(cx.raw_param("object"));
     // Without these, the cluster would restore the newest backup of everything.
-    let Some(object) = object.filter(|_| cx.flag("chain") && cx.flag("as_of")) else {
-        let fault = Fault::invalid("the form is incomplete");
-        return Err(fault.hint("choose a time and an object"));
+    let object = match object {
+        Some(object) if cx.flag("chain") && cx.flag("as_of") => object,
+        _ => {
+            let fault = Fault::invalid("the form is incomplete");
+            return Err(fault.hint("choose a time and an object"));
+        }
     };
     let listed = || cx.params("store").into_iter().map(str::to_owned).collect();
     let (from, more_from) = first_and_others(&typed_stores(cx).unwrap_or_else(listed));
@@ -90,11 +93,11 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
         } else {
             source.to_owned()
         },
-        members: cx
-            .flag("member")
-            .then(|| text("member"))
-            .into_iter()
-            .collect(),
+        members: if cx.flag("member") {
+            vec![text("member")]
+        } else {
+            Vec::new()
+        },
         encryption: key_schedule.and_then(|schedule| keys(cx, schedule)),
         ..Request::default()
     };
@@ -163,11 +166,9 @@ pub(super) fn sql(object: &RestorableObject, request: &Request) -> String {
     let mut options: Vec<String> = texts
         .map(|(name, value)| format!("{name} = {}", quote_text(&value)))
         .collect();
-    options.extend(
-        request
-            .new_name_if_exists
-            .then(|| "new_name_if_exists".to_owned()),
-    );
+    if request.new_name_if_exists {
+        options.push("new_name_if_exists".to_owned());
+    }
     options.extend(switches(request).map(|switch| switch.sql.to_owned()));
     let options = if options.is_empty() {
         String::new()

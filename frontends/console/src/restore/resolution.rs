@@ -176,9 +176,11 @@ impl ChainSet {
             at,
             logged,
             follows_object: nearest.is_some() && logged.is_none(),
-            gap: gap
-                .filter(|_| reach < wanted && !is_at_end)
-                .map(str::to_owned),
+            gap: if reach < wanted && !is_at_end {
+                gap.map(str::to_owned)
+            } else {
+                None
+            },
         })
     }
 }

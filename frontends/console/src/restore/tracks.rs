@@ -42,7 +42,8 @@ impl TrackChain {
         for backup in &listed.backups {
             let previous = windows.last().map(|window| window.until);
             let (after, end) = match &backup.recorded {
-                Some(record) => (previous.filter(|_| record.revision_history), &record.end),
+                Some(record) if record.revision_history => (previous, &record.end),
+                Some(record) => (None, &record.end),
                 None => (parse_instant(&backup.revision_start), &backup.end),
             };
             let until = parse_instant(end)?;

@@ -17,14 +17,11 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
         .unwrap_or_default();
     let test = full.restore_test.clone().unwrap_or_default();
     let backup = fetch_job(&cx, full.last_job).await?;
-    let tested = fetch_job(
-        &cx,
-        test.last
-            .as_ref()
-            .filter(|_| test.running == 0)
-            .map_or(test.running, |result| result.job),
-    )
-    .await?;
+    let test_job = match &test.last {
+        Some(result) if test.running == 0 => result.job,
+        _ => test.running,
+    };
+    let tested = fetch_job(&cx, test_job).await?;
     let is_backed_up = !full.newest_backup.is_empty();
     let is_done = is_backed_up && (full.restore_test.is_none() || test.last_pass.is_some());
     let content = html! {

@@ -27,12 +27,13 @@ pub(super) async fn show_form(cx: Context, Path(name): Path<String>) -> Reply {
 async fn propose(cx: &Context, source: &str) -> Result<Protection, Fault> {
     let mut protection = read_protection(cx, source);
     let missing = protection.review(cx.api.as_ref()).await?.missing;
-    protection
-        .recovery_point
-        .take_if(|_| missing.iter().any(|lack| lack.need == Need::Log));
-    protection
-        .restore_test
-        .take_if(|_| missing.iter().any(|lack| lack.need == Need::RestoreTest));
+    let lacks = |need| missing.iter().any(|lack| lack.need == need);
+    if lacks(Need::Log) {
+        protection.recovery_point = None;
+    }
+    if lacks(Need::RestoreTest) {
+        protection.restore_test = None;
+    }
     Ok(protection)
 }
 

@@ -17,6 +17,9 @@ use crate::views::DryRunView;
 /// The name under which a restore is planned. The standby's own is taken.
 const TRIAL_NAME: &str = "holdfast_cutover";
 
+pub(super) const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection \
+    instead of --into-source, and give the collection's key";
+
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the plan of a restore says about a promotion.
@@ -77,7 +80,9 @@ impl<'a> Promotions<'a> {
             ..request.clone()
         };
         let (restore, fault) = DryRunView::new(self.api.check_restore(trial).await?);
-        fault.map_or(Ok(()), Err)?;
+        if let Some(fault) = fault {
+            return Err(fault);
+        }
         let lines = restore.list_differences();
         let find_role = |line: &String| {
             let (role, _) = line
@@ -223,5 +228,3 @@ fn explain_failure(job: &v1::Job) -> Option<Fault> {
     let fault = fault.unwrap_or_else(|| Fault::precondition("it was cancelled"));
     Some(fault.context(format!("job {}", job.id)))
 }
-
-pub(super) const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection instead of --into-source, and give the collection's key";

@@ -91,10 +91,10 @@ impl CutoverRun<'_> {
             Recovery::Start => {}
             Recovery::Complete => {
                 output.note("an earlier cutover has closed the old database, so only the promotion is left, or the traffic");
-                if self.arguments.dry_run && self.cutover.has_ended().await? {
-                    return Ok(Exit::Ok);
-                }
                 if self.arguments.dry_run {
+                    if self.cutover.has_ended().await? {
+                        return Ok(Exit::Ok);
+                    }
                     return Err(Fault::precondition(
                         "that cutover has not ended, and the application may still wait",
                     )
@@ -190,10 +190,10 @@ impl CutoverRun<'_> {
         if self.arguments.dry_run {
             return Ok(None);
         }
-        if self.arguments.yes || self.context.confirm("Move it?".to_owned()).await {
-            return Ok(Some(findings));
+        if !self.arguments.yes {
+            self.context.require_confirmation("Move it?").await?;
         }
-        Err(Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes"))
+        Ok(Some(findings))
     }
 
     /// Has the promotions do their slow work, while the application runs.

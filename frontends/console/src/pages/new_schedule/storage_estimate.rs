@@ -48,8 +48,12 @@ impl LayerSizes {
 
     /// Returns the bytes that a day adds, with a full every `interval` days.
     fn per_day(&self, interval: f64, has_incrementals: bool) -> f64 {
-        let changes = self.changes_per_day.filter(|_| has_incrementals);
-        self.full / interval + changes.unwrap_or_default()
+        let changes = if has_incrementals {
+            self.changes_per_day.unwrap_or_default()
+        } else {
+            0.0
+        };
+        self.full / interval + changes
     }
 }
 
