@@ -107,7 +107,7 @@ impl Context {
             .is_ok_and(|connector| connector.has_identity)
     }
 
-    /// Asks a question at the terminal. Without one, the answer is no.
+    /// Asks a yes-or-no question. Without a terminal, the answer is no.
     pub async fn confirm(&self, question: String) -> bool {
         let answer = self.ask(format!("{question} [y/N]")).await;
         answer.is_some_and(|answer| ["y", "yes"].contains(&answer.to_lowercase().as_str()))
@@ -121,7 +121,7 @@ impl Context {
         Err(Fault::precondition("nothing was changed").hint("confirm at a terminal, or add --yes"))
     }
 
-    /// Asks for a line at the terminal. Returns `None` without one, or if the line is empty.
+    /// Asks the user for a line. Returns `None` if there is no terminal, or if the line is empty.
     pub async fn ask(&self, question: String) -> Option<String> {
         if !self.output.can_ask() {
             return None;

@@ -1,4 +1,4 @@
-//! A fleet as one file.
+//! Describes a cluster's servers, schedules and users in one file, for `apply` and `fleet`.
 //!
 //! `file` reads the `entries`, and `declaration` turns those and their `secrets` into requests of the control API.
 //! `plan` compares the requests with the cluster, and gives the `steps` that make the two equal. `export` writes the

@@ -1,6 +1,6 @@
-//! What a command needs of a cluster, in this process and for as long as the command. It is the
-//! same code that a cluster runs, with one coordinator and one worker, so that there is no second,
-//! less tested way to back up and restore.
+//! A cluster of one coordinator and one worker that runs inside this process, for one command. It
+//! uses the same code as any cluster, so that there is no second, less tested way to back up and
+//! restore.
 
 mod open_jobs;
 mod pipes;

@@ -129,7 +129,8 @@ impl OwnCluster {
         Ok(())
     }
 
-    /// Writes its files. It may use the files that the server's address and the collection name.
+    /// Writes the cluster's files. The configuration lets the cluster use the paths that the
+    /// servers' addresses and the collection name.
     pub(crate) async fn create(
         &self,
         context: &Context,
@@ -184,7 +185,8 @@ impl OwnCluster {
         self.write(context, SERVICE, &service::write_unit(&self.directory)?)
     }
 
-    /// Gives the process the variables that it lacks. If it runs, it is stopped for that.
+    /// Adds the environment variables that the cluster's process lacks. A running process is
+    /// stopped, so that its next start reads them.
     pub(crate) async fn add_variables(
         &self,
         context: &Context,
@@ -216,7 +218,8 @@ impl OwnCluster {
         self.stop_process(context).await
     }
 
-    /// Makes the process a service, unless it is one. It is stopped for that.
+    /// Installs the cluster's service, unless the service exists. A running background process is
+    /// stopped.
     pub(crate) async fn install_service(&self, context: &Context) -> Result<(), Fault> {
         if Service::find(&self.directory).is_some() {
             return Ok(());
@@ -265,7 +268,7 @@ impl OwnCluster {
         }
     }
 
-    /// Names its service, or else its process.
+    /// Names the cluster's service, or else its background process.
     pub(crate) fn describe_process(&self) -> String {
         Service::find(&self.directory).map_or("the background process".to_owned(), |service| {
             format!("the service {}", service.name())

@@ -12,22 +12,24 @@ use crate::typed_line;
 /// How long the jobs may take to end, and the server to drop its slots.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The same for a server that is said to be lost, and may answer after all.
+/// How long to wait for the slots with `--server-is-lost`. The server may answer after all.
 const TIMEOUT_IF_LOST: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// More unfinished jobs than a cluster accepts.
+/// A limit above the number of unfinished jobs that a cluster accepts, so that the list is
+/// complete.
 const MOST_JOBS: u32 = 10_000;
 
-/// What a cluster has of a source.
+/// A source with all the objects of the cluster that belong to it.
 pub(crate) struct Holdings {
     source: v1::Source,
     schedules: Vec<v1::Schedule>,
     jobs: Vec<v1::Job>,
     holds: Vec<v1::Hold>,
     channels: Vec<v1::NotificationChannel>,
-    /// The slots of other clusters on its server, which may be a lost cluster's.
+    /// The replication slots of other clusters on the source's server. A lost cluster may have left
+    /// them.
     foreign_slots: Vec<v1::ForeignSlot>,
     /// Whether the cluster has no other source.
     pub(crate) is_last: bool,
@@ -63,7 +65,7 @@ pub(crate) async fn remove_source(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };
-    // The cluster would go on trying to reach the server.
+    // Drop the remaining holds by force, or the cluster would keep trying to reach the server.
     for hold in api.cluster_status().await?.holds {
         if hold.source == *name {
             let request = v1::DropHoldRequest {
@@ -79,7 +81,7 @@ pub(crate) async fn remove_source(
     Ok(is_clean)
 }
 
-/// Accepts the error for a thing that has ended or gone in the meantime.
+/// Ignores the error for a job, schedule or hold that has ended or was removed in the meantime.
 fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
     match result {
         Err(fault)

@@ -1,4 +1,5 @@
-//! Temporary directories that do not outlast a killed process for long: the next one removes them.
+//! Temporary directories. If a process is killed, the next process removes the directories that
+//! were left behind.
 
 use holdfast_types::Fault;
 use rustix::fs::{FlockOperation, flock};
@@ -20,7 +21,7 @@ pub struct TemporaryDirectory {
 }
 
 impl TemporaryDirectory {
-    /// Creates one in `TMPDIR`, and removes those that nobody uses.
+    /// Creates a directory in `TMPDIR`, and removes the directories that no process uses.
     pub(crate) fn create() -> Result<Self, Fault> {
         Self::create_in(&std::env::temp_dir()).map_err(|error| {
             Fault::unavailable(format!("cannot make a temporary directory: {error}"))
@@ -34,7 +35,8 @@ impl TemporaryDirectory {
             .prefix(PREFIX)
             .permissions(fs::Permissions::from_mode(0o700))
             .tempdir_in(parent)?;
-        // Nobody may see the file before it is locked.
+        // The file gets its name only after it is locked. Another process would otherwise remove
+        // the directory as abandoned.
         let lock = tempfile::NamedTempFile::new_in(&directory)?;
         try_lock(lock.as_file())?;
         let lock = lock.persist(directory.path().join(LOCK))?;

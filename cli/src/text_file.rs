@@ -25,9 +25,9 @@ pub(crate) async fn read_line(env: &Env, file: &str, what: &str) -> Result<Strin
     }
 }
 
-/// Reads a passphrase from the first line, and keeps a byte-order mark and lone carriage returns,
-/// because the keys of older chains were derived with them. `is_new` means that the passphrase has not encrypted anything yet.
-/// A mark alone is then rejected.
+/// Reads a passphrase from the first line. Keeps a byte-order mark and lone carriage returns,
+/// because the keys of older chains were derived with them. `is_new` means that the passphrase has
+/// not encrypted anything yet. A new passphrase that is only a byte-order mark is rejected.
 pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Result<String, Fault> {
     let bytes = read_bytes(env, file, "passphrase").await?;
     let mark = if without_mark(&bytes).len() < bytes.len() {

@@ -80,8 +80,9 @@ fn describe_plan(plan: &FleetPlan, file: &str) -> String {
     printable_lines(&lines.join("\n"))
 }
 
-/// New stores and servers come first, and are taken back if the cluster then refuses a schedule. After that point,
-/// a step that fails does not stop the others.
+/// Takes the steps of a plan. New stores and servers are added first, because the cluster needs
+/// them to check the schedules. They are removed again if a check fails. After the checks, a failed
+/// step does not stop the other steps.
 async fn take_steps(
     context: &Context,
     api: &dyn ControlApi,

@@ -30,7 +30,7 @@ struct KeyFileView {
     key_file: String,
     revision: u32,
     keys: Vec<KeyView>,
-    /// Only `status` shows it.
+    /// The keys that the cluster reports. Only `cluster-key status` shows this field.
     #[serde(flatten)]
     cluster: Option<v1::ClusterKeys>,
     /// `copy`, `fetch`, `wait`, `promote`, `drop` or `none`.
@@ -41,12 +41,12 @@ struct KeyFileView {
 /// What the operator does next.
 #[derive(Debug, PartialEq, Eq)]
 enum NextStep {
-    /// This process has a later revision of the file.
+    /// The named process has a later revision of the key file.
     Fetch(String),
     /// These processes have another file, or do not report theirs.
     Copy(Vec<String>),
     Promote,
-    /// An old key is still needed for this.
+    /// An old key is still in use. The text says what needs the key.
     Wait(String),
     Drop,
     None,
@@ -290,7 +290,7 @@ fn replace(disk: &dyn Disk, path: &str, text: &str) -> io::Result<()> {
         .and_then(|()| std::fs::set_permissions(&draft, before.permissions()))
         .and_then(|()| disk.rename(&draft, &path));
     if replaced.is_err() {
-        // The first error says more than this one could.
+        // A failed cleanup is ignored, so that the caller sees why the replacement failed.
         let _ = disk.remove(&draft);
     }
     replaced

@@ -16,7 +16,7 @@ pub(super) async fn run(context: &Context, arguments: CopyArgs) -> Result<Exit, 
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()
         || arguments.execution_locality.is_some();
-    // It only adds objects, which conflicts with nothing that a cluster does.
+    // A copy counts as a read. It only adds objects, so it cannot conflict with a cluster's work.
     let access = if is_of_cluster {
         AccessMode::OfCluster
     } else {

@@ -115,7 +115,7 @@ pub(super) async fn run(context: &Context, arguments: ExportArgs) -> Result<Exit
     .await
 }
 
-/// Returns the format, if the other options go with it.
+/// Returns the export's format. Fails if another option conflicts with the format.
 fn choose_format(arguments: &ExportArgs) -> Result<ExportFormat, Fault> {
     let ending = Path::new(&arguments.output)
         .extension()
@@ -203,7 +203,8 @@ async fn write_csv(
     Ok(())
 }
 
-/// Returns a name that means nothing to a shell, and that only this table has, even where case is ignored.
+/// Returns the name of a table's CSV file. The name needs no shell quoting, and is unique even on a
+/// file system that ignores case.
 fn name_csv_file(table: &str) -> String {
     let is_plain = |character: char| character.is_alphanumeric() || "_.".contains(character);
     let mut name = table

@@ -17,7 +17,8 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     let mut health = match asked {
         Ok(health) => health,
         Err(fault) if arguments.nagios => {
-            // A plugin reports on stdout, and an unreachable cluster is critical.
+            // A monitoring plugin must report on stdout, so an unreachable cluster is a critical
+            // result and not an error.
             let view = HealthView::unreachable(&fault);
             context.output.result(&view, || view.line());
             return Ok(Exit::of_plugin(Some(Level::Critical)));

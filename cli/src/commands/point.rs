@@ -60,7 +60,8 @@ async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::Nam
             .map_err(|fault| context.add_cluster_hint(fault, hint));
     }
     request.encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
-    // Its marks conflict with nothing that a cluster writes.
+    // Creating a point counts as a read, because the point's marks cannot conflict with what a
+    // cluster writes.
     let collection = &arguments.collection;
     let access = AccessMode::Read;
     let api = CollectionApi::choose(context, collection, arguments.local, access).await?;

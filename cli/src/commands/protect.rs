@@ -69,7 +69,8 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     if has_backup {
         state = match first_runs::check_health(&context, &api, name).await? {
             SourceState::Protected => "is protected",
-            // This command has just seen a backup, and the warnings are printed.
+            // A first run counts as a success despite warnings: the backup has just finished, and
+            // `check_health` has printed the warnings.
             SourceState::NeedsAttention | SourceState::Unscheduled if !plan.is_repeated => {
                 "is protected"
             }
@@ -144,7 +145,8 @@ async fn agree_without_cluster(
     agreed
 }
 
-/// Starts the process with all that the plan needs, as a service if the user wants that.
+/// Starts the cluster's process with the environment variables that the plan needs. Installs the
+/// process as a service if the user asks for a service.
 async fn start_own(
     context: &Context,
     plan: &ProtectPlan<'_>,
@@ -214,7 +216,8 @@ async fn schedule(
 ) -> Result<bool, Fault> {
     let name = plan.protection.source.clone();
     if is_agreed {
-        // This process passed the checks. The cluster's has fewer variables and rights.
+        // The checks have passed in this process. They run again in the cluster's process, which
+        // has fewer environment variables and rights.
         let checking = async {
             plan.protection.review(api).await?;
             test_store(api, &plan.into).await

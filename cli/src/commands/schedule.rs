@@ -152,7 +152,8 @@ async fn warn_of_broken_promise(
         name: schedule.source.clone(),
         ..v1::CheckSourceRequest::default()
     });
-    // Without an answer, the first backup reports it as a problem.
+    // A failed check is ignored, because the first backup also reports a recovery point that cannot
+    // be kept.
     let Ok(Ok(checked)) = tokio::time::timeout(CHECK_TIMEOUT, checking).await else {
         return;
     };

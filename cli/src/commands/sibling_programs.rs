@@ -24,7 +24,8 @@ pub(super) fn run_benchmark() -> Result<Exit, Fault> {
     )
 }
 
-/// Signals and the exit code are then the other program's own.
+/// Replaces this process with the other program, which then receives the signals and sets the exit
+/// code.
 fn replace_process(name: &str, hint: &str, arguments: Vec<OsString>) -> Result<Exit, Fault> {
     let program = find_program(name).map_err(|fault| fault.hint(hint))?;
     let error = std::process::Command::new(&program).args(arguments).exec();

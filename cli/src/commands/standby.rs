@@ -112,7 +112,8 @@ async fn run_here(
     let arguments = &mut request.arguments;
     let server = split_address(arguments, server);
     let (mut one_shot, is_resumable) = match action {
-        // The standby has the progress of a promotion, and another time must not resume an earlier one.
+        // A promotion keeps no local state, because the standby itself records the progress. A
+        // promotion to another time must also not resume the earlier job.
         StandbyAction::Promote => (
             OneShot::start_anew(context, &arguments.one_shot).await?,
             false,

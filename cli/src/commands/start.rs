@@ -88,7 +88,8 @@ async fn start(
         certs_dir: arguments.certs_dir.clone(),
     };
     for member in &arguments.mvcc {
-        // Like the coordinator, it serves released programs until the process is secure.
+        // Like the coordinator, the member accepts clients of earlier releases unless --secure is
+        // given.
         let role = MemberRole {
             directory: member.directory.clone(),
             listen: member.listen.clone(),

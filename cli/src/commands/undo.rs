@@ -25,7 +25,8 @@ enum Progress {
 }
 
 pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Exit, Fault> {
-    // The name in an address is too easily that of another database.
+    // --into-db shows that the user means another database. A database in the address does not,
+    // because an address easily names the wrong database by mistake.
     arguments.other_database |= arguments.into_db.is_some();
     let Some(server) = &arguments.to else {
         let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);

@@ -24,7 +24,8 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     let api = context.client()?;
     let name = &arguments.name;
     let holdings = match Holdings::fetch(&api, name).await {
-        // An earlier run has removed it, and only this one has started the process again.
+        // An earlier run has removed the source. This run has just started the cluster's process
+        // again, and must stop the process if no source is left.
         Err(fault) if fault.code == ErrorCode::NotFound => {
             if let Some(own) = &own
                 && !arguments.dry_run

@@ -1,4 +1,5 @@
-//! Where an export is written. It gets its name only when it is whole and durable.
+//! The file, directory or stream that an export is written to. A file or directory gets its final
+//! name only when the export is complete and durable.
 
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault};
@@ -29,14 +30,14 @@ pub(crate) struct ExportOutput {
 #[derive(Debug)]
 struct Partial {
     path: PathBuf,
-    /// It is locked.
+    /// Holds the lock that tells other exports that the path is in use.
     handle: File,
 }
 
 impl Partial {
     fn create(whole: &Path, is_directory: bool) -> io::Result<Self> {
         let path = PathBuf::from(format!("{}.partial", whole.display()));
-        // A killed export has left it.
+        // A partial file that nobody has locked was left by a killed export, and can be removed.
         if let Ok(earlier) = File::open(&path) {
             try_lock(&earlier).map_err(|_| io::Error::other("another export is writing it"))?;
             remove(&path)?;

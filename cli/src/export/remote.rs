@@ -15,7 +15,7 @@ pub(crate) struct RemoteExport<'a> {
     pub(crate) api: &'a dyn ControlApi,
     /// As in the answer to `OpenExport`.
     pub(crate) id: String,
-    /// They receive the worker's notes and problems.
+    /// Receives the worker's notes and problems.
     pub(crate) notes: Notes,
     pub(crate) progress: StepDisplay,
     /// The time that the data has, once the worker has found that it is not the requested one.

@@ -10,9 +10,9 @@ use crate::output::printable_lines;
 
 /// The width up to which the columns of a table are aligned.
 const MAX_ALIGNED_WIDTH: usize = 60;
-/// What a spreadsheet takes for the start of a formula, also in full width.
+/// The characters that start a formula in a spreadsheet, including their full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-/// It tells a spreadsheet that a file is UTF-8.
+/// The mark that tells a spreadsheet that a file is UTF-8.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

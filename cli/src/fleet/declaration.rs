@@ -15,7 +15,7 @@ use super::file::{FleetFile, Named};
 use super::secrets::{SecretForm, SecretReader};
 use crate::args::ONLY_MEMBER;
 
-/// A server takes about a hundred bytes.
+/// The maximum size of a fleet file. The entry of one server takes about a hundred bytes.
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// What a fleet file asks for, with its secrets.

@@ -114,7 +114,7 @@ pub(super) struct CopyEntry {
 pub(super) struct StandbyEntry {
     /// The server or schedule whose backups it is made from.
     pub(super) of: Option<String>,
-    /// The server that has it.
+    /// The server on which the standby is kept.
     pub(super) on: Option<String>,
     pub(super) database: Option<String>,
     pub(super) new_db_name: Option<String>,

@@ -117,7 +117,7 @@ fn quote_key(key: &str) -> String {
     let is_bare = key
         .chars()
         .all(|letter| letter.is_ascii_alphanumeric() || "_-".contains(letter));
-    // A text of JSON is a key of TOML too.
+    // A quoted JSON string is also a valid TOML key.
     if is_bare {
         key.to_owned()
     } else {

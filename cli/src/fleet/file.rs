@@ -66,7 +66,7 @@ pub(super) struct Named<T> {
 pub(super) struct FleetFile {
     pub(super) stores: Vec<Named<StoreEntry>>,
     pub(super) servers: Vec<Named<ServerEntry>>,
-    /// Those of the servers come first.
+    /// The schedules that server entries declare come first.
     pub(super) schedules: Vec<Named<ScheduleEntry>>,
     pub(super) standbys: Vec<Named<StandbyEntry>>,
     pub(super) alarms: Vec<Named<AlarmEntry>>,

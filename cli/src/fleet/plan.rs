@@ -24,11 +24,11 @@ const AT_ONCE: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct FleetPlan {
-    /// In the order in which they can be taken.
+    /// The steps, in the order in which they can be taken.
     pub(crate) steps: Vec<Step>,
     /// The removals of what the file does not have, unless those are among the steps.
     pub(crate) undeclared: Vec<Step>,
-    /// What is wrong with entries. No step may be taken then.
+    /// The errors of the entries. If there is any error, no step may be taken.
     pub(crate) faults: Vec<Fault>,
 }
 
@@ -69,7 +69,7 @@ impl FleetPlan {
         if prunes {
             plan.steps.append(&mut plan.undeclared);
         }
-        // These come last, because they wait for backups.
+        // Standbys come last, because a new standby waits for its first backup.
         plan.add_all(&fleet.standbys, async |standby| {
             planner.plan_standby(standby)
         })
@@ -483,7 +483,7 @@ impl Planner<'_> {
                 .filter(|schedule| schedule.value.request.source == hold.source)
                 .map(|schedule| schedule.name.as_str())
                 .collect();
-            // A server takes its holds along.
+            // Removing a server also removes its holds, so those holds need no step of their own.
             if !lacks(&fleet.servers, &hold.source) && state.is_spare(hold, &labels) {
                 let name = format!("of {} for {}", hold.source, hold.collection);
                 remove(&name, Call::RemoveHold(hold.id));

@@ -116,7 +116,7 @@ pub(super) async fn check_collection(
         }
         ExistingBackups::OtherContent { source, .. } => format!("of the server {source}"),
     };
-    // A hint would spell the setting as a flag.
+    // The setting is named in the message, because a hint would rewrite the name as a flag.
     let fault = Fault::precondition(format!(
         "the collection {} has backups {why}, and the entry lacks ignore_existing_backups = true",
         request.into

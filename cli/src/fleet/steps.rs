@@ -113,7 +113,7 @@ impl Step {
         })
     }
 
-    /// Returns the step that takes this one back, if this one adds something that does nothing by itself.
+    /// Returns the step that undoes this step. Only an addition that starts no work can be undone.
     pub(crate) fn reverse(&self) -> Option<Self> {
         let call = match &self.call {
             Call::PutStore(store) if !store.alter => Call::RemoveStore,
@@ -224,7 +224,7 @@ async fn control_schedule(api: &dyn ControlApi, schedule: u64, verb: &str) -> Re
 async fn drop_schedules(api: &dyn ControlApi, pair: &[u64]) -> Result<(), Fault> {
     for schedule in pair {
         match control_schedule(api, *schedule, "drop").await {
-            // It has gone with its partner.
+            // Dropping the other schedule of the pair has already removed this schedule.
             Err(fault) if fault.code == ErrorCode::NotFound => {}
             other => other?,
         }
@@ -274,7 +274,8 @@ async fn add_standby(
     wait_for_start(api, api.create_standby(request).await?.job).await
 }
 
-/// Waits until the server has accepted a new standby. Its rows may then take hours.
+/// Waits until the server has accepted a new standby. Does not wait for the rows, which may take
+/// hours to load.
 async fn wait_for_start(api: &dyn ControlApi, job: u64) -> Result<(), Fault> {
     for _ in 0..START_POLLS {
         let job = api.get_job(job).await?;

@@ -58,7 +58,8 @@ impl TypedRequest {
         job: &v1::Job,
     ) -> Option<String> {
         let disk = Arc::clone(&context.env.disk);
-        // A release before this file resumed whatever was unfinished.
+        // An earlier release did not write this file. Without the file, any unfinished job is
+        // resumed, as in that release.
         let stored = context.env.blocking(move || disk.read(&path)).await.ok()?;
         let stored = String::from_utf8_lossy(&stored);
         let (options, rest) = stored.split_once(' ')?;
@@ -87,7 +88,8 @@ impl TypedRequest {
     pub(super) async fn store(&self, context: &Context, path: String) {
         let disk = Arc::clone(&context.env.disk);
         let text = format!("{} {} {}", self.options, self.time, self.has_keys);
-        // The cluster's own files are beside it, and report a disk that cannot be written.
+        // An error is ignored. The cluster writes to the same directory, and reports a disk that
+        // cannot be written.
         let _ = context
             .env
             .blocking(move || disk.write_atomically(&path, text.as_bytes()))

@@ -70,7 +70,8 @@ impl ProgressDisplay {
     /// Prints what cannot wait for the job's end.
     fn report_news(&mut self, job: &Job) {
         let is_kept = job.standby.is_some() && !job.has_ended();
-        // A script may wait for this line, however soon the promotion ends.
+        // A script may wait for the `OPEN_EARLY` note, so the note is printed even if the promotion
+        // has already ended.
         let notes = if is_promotion(job) {
             job.notes.iter().map(String::as_str).collect::<Vec<_>>()
         } else {
@@ -152,7 +153,7 @@ impl ScratchProgress for StepDisplay {
     }
 }
 
-/// Names a job. Some are a kind of restore only to programs.
+/// Names a job for people. The protocol calls undos, standbys and promotions restores.
 pub(crate) fn title(job: &Job) -> String {
     let kind = match &job.kind {
         _ if is_undo(job) => "UNDO",

@@ -17,7 +17,7 @@ pub(super) const PID: &str = "holdfast.pid";
 
 pub(super) const PASSWORD: &str = "admin.password";
 
-/// The directory of its temporary files, unless the user has chosen one.
+/// The default directory of the cluster's temporary files.
 pub(super) const TEMPORARY: &str = "tmp";
 
 pub(super) fn default_directory() -> String {

@@ -84,7 +84,8 @@ impl OwnCluster {
             .spawn()
     }
 
-    /// Returns the background process, if it runs. After a reboot, its number may be another's.
+    /// Returns the id of the background process, if the process runs. Checks the command line,
+    /// because another process may have the stored id after a reboot.
     fn find_process(&self) -> Option<Pid> {
         let number = fs::read_to_string(self.path(PID))
             .ok()?
@@ -102,7 +103,7 @@ impl OwnCluster {
     /// Stops the process. Its jobs continue at the next start.
     pub(super) async fn stop_process(&self, context: &Context) -> Result<(), Fault> {
         if let Some(process) = self.find_process() {
-            // It may have ended just now.
+            // An error is ignored, because the process may have ended just now.
             let _ = kill_process(process, Signal::TERM);
             let deadline = context.env.clock.monotonic() + TIMEOUT;
             while self.find_process().is_some() && context.env.clock.monotonic() < deadline {

@@ -26,7 +26,7 @@ impl Service {
         Path::new("/run/systemd/system").exists() && find_unit_directory().is_some()
     }
 
-    /// Returns a cluster's service, if it is installed.
+    /// Returns the service of the cluster in `directory`, if the service is installed.
     pub(super) fn find(directory: &str) -> Option<Self> {
         let own = Self::named(name_service(directory)).filter(|service| service.file.exists());
         // Release 0.3.0 had users link the unit in the cluster's directory.

@@ -54,7 +54,7 @@ const ESCAPED: [char; 4] = ['\\', '"', '$', '`'];
 pub(crate) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
-    /// Returns those of this process that are needed to work with these stores and keys.
+    /// Returns the variables of this process that are needed to use these stores and keys.
     pub(crate) fn needed_for(uris: &[&str]) -> Self {
         let all = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -114,8 +114,8 @@ impl Variables {
         text
     }
 
-    /// Returns those that a process with `present` should get too. Once it has a `PATH`, it gets
-    /// only those of providers that it knows nothing of, so that no two logins are mixed.
+    /// Returns the variables to add to `present`. If `present` already has a `PATH`, only variables
+    /// of providers that `present` lacks entirely are added, so that two logins are never mixed.
     pub(super) fn missing_from(&self, present: &Self) -> Self {
         let mut missing = self.clone();
         missing.0.retain(|name, _| {
@@ -143,7 +143,7 @@ impl Variables {
         self.0.iter()
     }
 
-    /// Returns the names of those that belong to a provider.
+    /// Returns the names of the variables that belong to a cloud provider.
     pub(crate) fn list_of_providers(&self) -> Vec<&str> {
         let names = self.0.keys().map(String::as_str);
         names.filter(|name| !COMMON.contains(name)).collect()

@@ -102,7 +102,7 @@ pub(crate) async fn find_named(
     } else {
         target.databases.push(name.to_owned());
     }
-    // Only these keep changes.
+    // Prefer the schedules whose backups record individual changes.
     let keeps_changes =
         |schedule: &v1::Schedule| has_recovery_point(schedule) || schedule.revision_history;
     if schedules.schedules.iter().any(keeps_changes) {

@@ -1,4 +1,4 @@
-//! Lets a playbook run an `add` command again.
+//! Makes the `add` commands idempotent, so that a deployment script can repeat them.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{ErrorCode, Fault};
@@ -26,7 +26,8 @@ pub(crate) async fn accept_if_same(
     };
     let comparison = match api.compare(request).await {
         Ok(comparison) if comparison.exists => comparison,
-        // An older cluster cannot compare, and only an admin may.
+        // The comparison fails on a cluster of an earlier release, and for a caller who is not an
+        // admin. The original error then stands.
         _ => return Err(refusal),
     };
     if comparison.differences.is_empty() {

@@ -21,7 +21,7 @@ pub fn terminated() -> impl Future<Output = ()> {
     catch(SignalKind::terminate())
 }
 
-/// Lets this process go on from now on, if its terminal goes away.
+/// Catches SIGHUP from now on, so that the process continues if its terminal is closed.
 pub fn outlast_hangup() {
     drop(catch(SignalKind::hangup()));
 }

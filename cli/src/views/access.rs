@@ -102,7 +102,8 @@ pub(crate) fn audit_text(entries: &[v1::AuditEntry]) -> String {
                 count => format!("{} ({count} times)", entry.result),
             },
             nonzero(entry.job),
-            // Callers wrote parts of it. They must not forge lines or control the terminal.
+            // Callers wrote parts of this text, so it is escaped: a caller must not forge lines or
+            // control the terminal.
             texts.join(": ").replace(char::is_control, " "),
         ]);
     }

@@ -90,7 +90,7 @@ macro_rules! control_calls {
                 login(LoginRequest) -> NewToken: Change, short;
                 /// Lets callers who are not admins of the cluster name a store or a KMS key.
                 allow_store(AllowedStore) -> AllowStoreResponse: Change, short;
-                /// Takes that back.
+                /// Withdraws the permission to name a store or a KMS key.
                 disallow_store(AllowedStore) -> AllowStoreResponse: Change, short;
                 /// Entries of the audit log, newest first.
                 list_audit(ListAuditRequest) -> ListAuditResponse: Read, short;

@@ -197,7 +197,7 @@ pub fn describe_column(kind: &str, column: &v1::ColumnChange) -> String {
     }
 }
 
-/// Whether a job is an undo. Those have the kind of a restore.
+/// Returns whether a job is an undo. In the protocol, an undo has the kind of a restore.
 #[must_use]
 pub fn is_undo(job: &v1::Job) -> bool {
     job.description.starts_with("UNDO ")

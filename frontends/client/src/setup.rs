@@ -47,9 +47,10 @@ pub struct Protection {
     pub takes_up: bool,
     /// The cadence of restore tests.
     pub restore_test: Option<String>,
-    /// Their scratch source, if that is not the source itself.
+    /// The source on which restore tests run, if they do not run on the protected source.
     pub restore_test_into: Option<String>,
-    /// The MiB of rows that they may load, or 0 for all rows. `None` fits the limit to the size.
+    /// The MiB of rows that a restore test may load, or 0 for all rows. `None` derives the limit
+    /// from the size of the databases.
     pub restore_test_limit_mib: Option<u32>,
 }
 
@@ -62,11 +63,11 @@ pub struct Review {
     pub missing: Vec<Lack>,
     /// The tables that the log cannot follow, the largest first.
     pub weak_tables: Vec<Lack>,
-    /// What it will cost the servers and their store, in sentences.
+    /// The cost of the protection for the servers and their store, in sentences.
     pub costs: Vec<String>,
-    /// What it works without, but should have: rights for restores, and limits that guard the servers.
+    /// Optional improvements: rights for restores, and limits that guard the servers.
     pub advice: Vec<Lack>,
-    /// The databases that it covers.
+    /// The databases that the protection covers.
     pub databases: Vec<DatabaseSize>,
 }
 
@@ -157,7 +158,7 @@ impl Protection {
         }
     }
 
-    /// Describes it, as headings and their texts.
+    /// Describes the protection, as headings and their texts.
     #[must_use]
     pub fn describe(&self) -> [(&'static str, String); 4] {
         let (backups, at_risk) = match &self.recovery_point {

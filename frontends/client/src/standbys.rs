@@ -3,7 +3,8 @@
 use holdfast_proto::v1;
 use std::collections::BTreeMap;
 
-/// Returns each standby that is built or kept, with its job. During a rebuild, that is the earlier one.
+/// Returns each standby that is built or kept, with its job. During a rebuild, returns the earlier
+/// job.
 #[must_use]
 pub fn list_standbys(jobs: &[v1::Job]) -> Vec<(&v1::Job, &v1::Standby)> {
     let unfinished = jobs.iter().filter(|job| !job.has_ended());

@@ -1,7 +1,8 @@
 //! Finding an accident, and undoing it: a chart leads to transactions, and one of them to its plan.
 //!
-//! The state of these pages is their address, so they work without the script. Only a typed key needs
-//! it: the script then posts that key with each step, and it never appears in an address or a page.
+//! The state of these pages is in their address, so the pages work without the script. Only a typed
+//! key needs the script, which posts the key with each step. The key never appears in an address or
+//! a page.
 
 mod chart;
 mod list;

@@ -62,7 +62,7 @@ fn show_direction_marks(page: String) -> String {
     let mut shown = String::with_capacity(page.len());
     let mut is_in_tag = false;
     for letter in page.chars() {
-        // Users' text has these two escaped.
+        // These two characters always belong to tags, because they are escaped in users' text.
         is_in_tag = letter == '<' || is_in_tag && letter != '>';
         if turns(letter) && !is_in_tag {
             shown.extend(letter.escape_default())

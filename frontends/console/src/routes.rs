@@ -1,4 +1,4 @@
-//! The way of a request to its page.
+//! Checks each request, identifies the caller, and calls the page.
 
 use axum::Router;
 use axum::body::Body;

@@ -23,7 +23,8 @@ use crate::layout::NavigationEntry;
 use crate::reply::Reply;
 use crate::ui;
 
-/// More unfinished jobs than a cluster accepts.
+/// A limit above the number of unfinished jobs that a cluster accepts, so that the list is
+/// complete.
 const MAX_JOBS: u32 = 10_000;
 
 pub(crate) fn routes() -> Router {

@@ -16,7 +16,7 @@ use crate::local_cluster::LocalCluster;
 /// The recovery point of `--follow`.
 const RECOVERY_POINT: Millis = Millis(10_000);
 
-/// The interval between two looks at the incrementals of a follow job.
+/// The interval between polls of a follow job's incrementals.
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The way in which a backup, and the following of its log, has ended.
@@ -62,7 +62,8 @@ pub(super) async fn find_job_to_resume(
     };
     let is_gone = match cluster.api().list_backups(request).await {
         Ok(listed) => !listed.chains.iter().any(|chain| chain.subdir == job.path),
-        // The follower waits out an outage of the store.
+        // An unreachable store does not mean that the chain is lost. The follow job waits until the
+        // store is back.
         Err(fault) => fault.code == ErrorCode::NotFound,
     };
     if !is_gone {

@@ -72,8 +72,8 @@ impl ProtectPlan<'_> {
         }
     }
 
-    /// Refuses the collection of another source's schedule. A restore takes a collection's newest
-    /// chain, which could then be of either.
+    /// Refuses a collection that another source's schedule writes to. A restore takes the newest
+    /// chain of a collection, and could then restore the wrong source.
     async fn check_unshared(&self, api: &dyn ControlApi) -> Result<(), Fault> {
         let mut schedules = api.list_schedules().await?.schedules;
         schedules.retain(|schedule| schedule.source != self.protection.source);

@@ -70,8 +70,8 @@ pub(super) fn names_changes(arguments: &ProtectArgs) -> bool {
         || arguments.notify.is_some()
 }
 
-/// Gives the cluster the address and password that have just worked, if its own do not. Returns
-/// whether it did.
+/// Replaces the source's stored address and password with those of this command, if the stored
+/// login fails. Returns whether the login was replaced.
 async fn renew_login(
     context: &Context,
     api: &dyn ControlApi,
@@ -109,7 +109,8 @@ async fn renew_login(
     Ok(true)
 }
 
-/// Fails if the command names other keys than the backups have, which the user might keep instead.
+/// Fails if the command names other keys than the backups have. The user might otherwise keep a key
+/// that opens no backup.
 async fn check_keys(
     context: &Context,
     api: &dyn ControlApi,

@@ -17,8 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RECOVERY_TIME: Duration = Duration::from_secs(20);
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Names the problems of a source. An old backup does not show that it is protected today.
-/// Returns its state.
+/// Prints a source's problems and returns its state. An old backup alone does not prove that the
+/// source is protected today.
 pub(super) async fn check_health(
     context: &Context,
     api: &dyn ControlApi,
@@ -46,8 +46,9 @@ pub(super) async fn check_health(
     }
 }
 
-/// An object that nothing protects puts a source at risk, whether its follower or its newest backup
-/// says so. Just after a backup, only that does.
+/// Returns a source's status, and counts the source as at risk if any object is unprotected. Either
+/// the follow job or the newest backup can report such an object. Just after a backup, only the
+/// backup reports the object.
 fn judge_source(health: &Health, name: &str, now: Timestamp) -> Option<SourceStatus> {
     let sources = health.by_source(now).sources;
     let mut source = sources.into_iter().find(|source| source.name == name)?;
@@ -66,7 +67,8 @@ async fn is_paused(api: &dyn ControlApi, label: &str) -> Result<bool, Fault> {
     Ok(pair.iter().any(v1::Schedule::is_paused))
 }
 
-/// Does what is left of the two for the schedule with a label.
+/// Waits for a schedule's first backup, and then runs its restore test. Skips the steps that an
+/// earlier run has completed.
 pub(super) async fn follow(
     context: &Context,
     api: &dyn ControlApi,
@@ -82,7 +84,7 @@ pub(super) async fn follow(
             .pop()
             .unwrap_or_default();
         let test = full.restore_test.clone().unwrap_or_default();
-        // An earlier schedule may have left a backup, which says nothing about this one.
+        // A backup that an earlier schedule has left does not prove that this schedule works.
         let is_older = parse_instant(&full.newest_backup) < parse_instant(&full.created);
         let is_unseen = full.last_job == 0 || full.last_job != followed;
         let is_first = full.newest_backup.is_empty() || is_older && is_unseen && !is_test_requested;
@@ -98,7 +100,8 @@ pub(super) async fn follow(
         } else if full.restore_test.is_none() {
             return Ok(Exit::Ok);
         } else if let Some(pass) = &test.last_pass {
-            // Its notes say what it did not test. The ledger forgets old jobs.
+            // The job's notes say what the restore test has left out. An error is ignored, because
+            // the ledger forgets old jobs.
             let notes = api.get_job(pass.job).await.unwrap_or_default().notes;
             for note in notes {
                 context.output.note(format!("restore test: {note}"));

@@ -6,7 +6,8 @@ use holdfast_types::{ByteCount, Fault};
 
 use crate::args::ProtectArgs;
 
-/// Limits as a request has them: `None` keeps the member's own, and 0 removes it.
+/// Limits in the form of a request: `None` keeps the member's current limit, and 0 removes the
+/// limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct ServerLimits {
     pub(super) bytes_per_second: Option<u64>,

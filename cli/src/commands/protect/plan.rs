@@ -111,7 +111,7 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
     Ok(protection)
 }
 
-/// Makes a source's name of a database's, or of the first label of an address.
+/// Derives a source's name from a database's name, or from the first label of a host name.
 fn derive_name(text: &str) -> String {
     let first = text
         .split(['.', ':'])

@@ -119,7 +119,7 @@ fn write_remedy(lack: &Lack) -> String {
         .database
         .as_ref()
         .map_or(String::new(), |name| format!("in database {name}, "));
-    // A name must not end the comment.
+    // A line break in a name would end the SQL comment, so control characters are escaped.
     let what = holdfast_types::printable(&format!("{place}{}", lack.what));
     let remedy = lack.remedy.as_deref().unwrap_or_default();
     if remedy.starts_with(|letter: char| letter.is_ascii_lowercase()) {

@@ -16,7 +16,7 @@ use crate::one_shot::{open_server, read_server};
 
 pub(super) struct PlannedStandby {
     pub(super) server: ServerAddress,
-    /// The name under which that server is registered.
+    /// The source name under which the standby's server is registered.
     source: String,
     /// The protected database.
     database: String,
@@ -63,7 +63,7 @@ impl PlannedStandby {
         ))
     }
 
-    /// Starts its job unless it has one, and waits until it can be read.
+    /// Starts the standby's job unless the job exists, and waits until the standby can be read.
     pub(super) async fn set_up(
         &self,
         context: &Context,

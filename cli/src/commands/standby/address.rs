@@ -5,7 +5,8 @@ use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use crate::args::RestoreArgs;
 use crate::requests::restore::destination::TO_CONNECT;
 
-/// Takes the standby's name from its server's address, and returns an address outside it.
+/// Takes the standby's name from the address, unless the arguments give a name. Returns an address
+/// that does not connect to the standby's own database.
 pub(super) fn split_address(arguments: &mut RestoreArgs, server: ServerAddress) -> ServerAddress {
     if arguments.new_db_name.is_none() {
         arguments.new_db_name = server

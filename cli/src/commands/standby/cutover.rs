@@ -163,7 +163,8 @@ async fn read_options(
     let mut logins = Vec::new();
     for login in &arguments.login {
         let mut server = read_server(context, login, None).await?;
-        // A wrong password must not be taken for a fault of the new server. A closed database has checked it too.
+        // Try the login now, so that a wrong password is not blamed on the new server later. A
+        // closed database refuses the session only after the password was accepted.
         match open_server(context, &mut server).await {
             Ok(opened) => logins.push(opened.dsn),
             Err(fault) if holdfast_postgres_local::is_past_login(&fault) => {

@@ -170,8 +170,9 @@ impl RestoreInvocation {
         Ok(vec![chosen.database.clone()])
     }
 
-    /// Returns the chain that gives the scope. The one that began last may be a single backup of a
-    /// part, beside the chain that a schedule continues.
+    /// Returns the chain whose databases or tables are restored. This is not always the newest
+    /// chain: the newest may be a one-off backup of a part, while a schedule continues an older
+    /// chain.
     async fn widen(
         &mut self,
         api: &dyn ControlApi,

@@ -1,4 +1,4 @@
-//! Tells a restore command from an earlier one whose job is unfinished.
+//! Describes a restore command, so that an unfinished job is resumed only for the same request.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Timestamp};
@@ -56,7 +56,8 @@ impl RestoreInvocation {
             Some(RestoreTime::At(AsOf::Latest)) => {
                 request.as_of(&self.find_newest(api, true).await, None)
             }
-            // It means another time whenever it is typed.
+            // A relative time means a different instant in each run, so it never matches an earlier
+            // job.
             Some(RestoreTime::At(AsOf::Ago(_))) => request.as_of(&now, None),
             Some(RestoreTime::At(AsOf::Time(time))) => request.as_of(time, Some(*time)),
             Some(time) => request.as_of(&time.to_string(), None),

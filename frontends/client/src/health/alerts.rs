@@ -162,7 +162,7 @@ impl Health {
     }
 }
 
-/// Each of these makes an alert of the problem that was added last.
+/// Each of these methods turns the most recently added problem into an alert.
 impl Problems {
     fn alert(&mut self, event: Event, source: &str, subject: &str) {
         self.alerts.extend(self.all.last().map(|problem| Alert {

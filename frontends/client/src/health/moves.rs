@@ -1,5 +1,5 @@
-//! The databases that a cutover has moved. Their old backups stand still, which is no problem. The problem is
-//! that nothing backs up the new database.
+//! The health of databases that a cutover has moved. Backups of the old database are expected to
+//! stop, and are not reported. A new database without backups is reported.
 
 use holdfast_proto::v1;
 use holdfast_types::{JobKind, printable};

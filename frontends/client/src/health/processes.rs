@@ -71,7 +71,8 @@ impl Health {
         {
             let node = coordinator.node;
             let remedy = "free space on the disk of its data directory";
-            // A full leader would have handed over if any other coordinator had free space.
+            // A leader with a full disk would have handed over if any other coordinator had free
+            // space.
             if coordinator.leader {
                 found.critical(
                     format!("coordinator {node} accepts no new work: its disk is nearly full"),

@@ -14,11 +14,11 @@ const USUAL_POINT_LAG: Millis = Millis(10_000);
 pub enum SourceState {
     /// The source or the cluster has a critical problem.
     AtRisk,
-    /// It has no backup.
+    /// The source has no backup.
     NoBackup,
-    /// It has a problem that is not critical.
+    /// The source has a problem that is not critical.
     NeedsAttention,
-    /// It has backups, but no active schedule renews all of them.
+    /// The source has backups, but no active schedule renews all of them.
     Unscheduled,
     /// Active schedules renew all its backups, and it has no problem. A scratch source for restore
     /// tests needs no backups.

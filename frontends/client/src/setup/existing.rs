@@ -15,18 +15,18 @@ const CHAINS_COMPARED: usize = 8;
 pub enum ExistingBackups {
     /// The collection has no backups.
     None,
-    /// It is of the same source name and databases, and has the same keys.
+    /// The chain has the same source name, databases and keys as the protection.
     Same {
         /// The number of chains in the collection.
         chains: usize,
         /// How long they were to be kept, if the collection says so.
         retention: Option<v1::Retention>,
     },
-    /// It is encrypted, and the protection's keys do not open it.
+    /// The chain is encrypted, and the protection's keys do not open it.
     OtherKeys,
-    /// It is not encrypted, and the protection is.
+    /// The chain is not encrypted, but the protection is.
     Unencrypted,
-    /// It is of another source, or of other databases.
+    /// The chain is of another source, or of other databases.
     OtherContent {
         /// Its source.
         source: String,

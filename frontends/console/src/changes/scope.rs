@@ -9,7 +9,7 @@ use crate::lookup::find;
 
 /// A source's changes.
 pub(super) struct SourceChanges {
-    /// It has the collection and the keys.
+    /// The part of each request that names the collection and its keys.
     pub(super) scope: v1::ChangeScope,
     /// The addresses of all the source's collections, for the field `from`.
     pub(super) collections: Vec<String>,

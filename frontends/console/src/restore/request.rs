@@ -68,7 +68,8 @@ pub(super) static SWITCHES: [Switch; 5] = [
 /// Reads the form of a source's page. A database gets no new name here.
 pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Request), Fault> {
     let object = RestorableObject::parse(cx.raw_param("object"));
-    // Without these, the cluster would restore the newest backup of everything.
+    // Without an object, a chain and a time, the cluster would restore the newest backup of
+    // everything.
     let object = match object {
         Some(object) if cx.flag("chain") && cx.flag("as_of") => object,
         _ => {

@@ -102,7 +102,8 @@ impl ChainSet {
             match result {
                 Ok(shown) => chains.add(shown, cx.param("member")),
                 Err(fault) if index == selected => return Err(fault),
-                // It has other keys, or is damaged. The list counts it as not searched.
+                // The chain has other keys, or is damaged. The list counts the chain as not
+                // searched.
                 Err(_) => {}
             }
         }

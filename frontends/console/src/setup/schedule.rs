@@ -88,7 +88,7 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
     render_step(cx, "Schedule", error, content)
 }
 
-/// Each showing has a new passphrase, so that none is ever shown again.
+/// Renders the form with a new passphrase each time, so that no passphrase is shown twice.
 fn render_new_passphrase(cx: &Context, protection: &Protection) -> Markup {
     let passphrase = make_passphrase(cx.env.entropy.as_ref());
     html! {

@@ -65,7 +65,7 @@ async fn render(cx: &Context, error: Option<&Fault>) -> Result<Response, Fault> 
     sources.retain(|source| source.kind.parse().is_ok_and(SourceKind::is_logged));
     let mut destinations: Vec<_> = sources.iter().collect();
     destinations.retain(|source| cx.may(Role::Restorer, &source.name));
-    // A source without backups of its own is the likely one.
+    // A source without backups of its own is the most likely destination.
     destinations.sort_by_key(|source| !source.protection.is_empty());
     let body = if destinations.is_empty() {
         let advice = html! {

@@ -1,4 +1,4 @@
-//! The restore that an addition or a promotion of a standby asks for, and the fields that both forms have.
+//! Builds the restore request with which a standby is added or promoted.
 
 use holdfast_client::v1;
 use holdfast_types::{Fault, Role};

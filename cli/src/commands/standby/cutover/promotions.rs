@@ -14,7 +14,7 @@ use crate::follow::follow_to_end;
 use crate::output::ProgressDisplay;
 use crate::views::DryRunView;
 
-/// The name under which a restore is planned. The standby's own is taken.
+/// The database name for the dry run of a restore. The standby already occupies the real name.
 const TRIAL_NAME: &str = "holdfast_cutover";
 
 pub(super) const WITHOUT_CLUSTER: &str = "If the cluster is down, write FROM and the collection \
@@ -55,7 +55,7 @@ impl<'a> Promotions<'a> {
         }
     }
 
-    /// Plans the restore that a promotion equals.
+    /// Checks a promotion through the dry run of an equivalent restore.
     pub(super) async fn try_out(
         &self,
         index: usize,
@@ -105,7 +105,8 @@ impl<'a> Promotions<'a> {
         if !self.is_by_cluster {
             return Ok(());
         }
-        // Not every promoter may list the workers.
+        // The check is skipped after an error, because the caller may lack the right to list
+        // workers.
         let Ok(v1::ClusterStatusResponse { workers, .. }) = self.api.cluster_status().await else {
             return Ok(());
         };
@@ -136,7 +137,8 @@ impl<'a> Promotions<'a> {
         Ok(self.jobs.iter().copied().map(JobId).collect())
     }
 
-    /// Starts an ordinary promotion for each standby that has a time. Those take the place of the earlier jobs.
+    /// Starts an ordinary promotion for each standby in `times`. The new jobs replace the prepared
+    /// jobs.
     pub(super) async fn submit_as_of(
         &mut self,
         times: &BTreeMap<String, Timestamp>,
@@ -163,14 +165,15 @@ impl<'a> Promotions<'a> {
         fault
     }
 
-    /// Returns the error of the first job that fails. Until then it shows the progress of one that is at work.
+    /// Waits until a job fails, and returns its error. With `shows_progress`, shows the progress of
+    /// a busy job meanwhile.
     pub(super) async fn wait_for_failure(&self, shows_progress: bool) -> Fault {
         let mut progress = ProgressDisplay::new(self.context.output);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let mut jobs = Vec::new();
             for id in &self.jobs {
-                // The jobs go on while no coordinator answers.
+                // An error is ignored, because the jobs continue while no coordinator answers.
                 jobs.extend(self.api.get_job(*id).await.ok());
             }
             if let Some(fault) = jobs.iter().find_map(explain_failure) {
@@ -183,7 +186,8 @@ impl<'a> Promotions<'a> {
         }
     }
 
-    /// Cancels the jobs, so that giving up is no failure of theirs. They would also end by themselves.
+    /// Cancels the jobs of an abandoned cutover. The jobs would also end by themselves, but would
+    /// then count as failed.
     pub(super) async fn cancel(&mut self) {
         for job in std::mem::take(&mut self.jobs) {
             let request = v1::ControlJobRequest {

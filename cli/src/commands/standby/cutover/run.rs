@@ -1,7 +1,8 @@
 //! The order of a cutover's steps, and what happens when one of them fails.
 //!
-//! Until the move is decided, every failure goes back: the old databases open, and the traffic resumes. Afterwards
-//! every failure goes on, or leaves that to the same command.
+//! Until the move is decided, a failure rolls the cutover back: the old databases open again, and
+//! the traffic resumes. After the decision, the cutover only moves forward. If a later step fails,
+//! the user runs the same command again to complete the cutover.
 
 use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, Recovery};
 use holdfast_postgres_local::traffic::{Route, Traffic};
@@ -206,7 +207,8 @@ impl CutoverRun<'_> {
         output.note(
             "preparing the new database: roles, owners, rights, materialised views and statistics",
         );
-        // A new job would take the order of an earlier attempt for a sign that it is not wanted.
+        // Remove the order of an earlier attempt first. A new job that read the old order would
+        // conclude that the cutover does not want the job.
         self.cutover.forget_attempt().await?;
         let jobs = promotions.submit().await?;
         self.cutover.order_preparation(&jobs).await?;
@@ -266,7 +268,8 @@ impl CutoverRun<'_> {
         self.cutover.forget_attempt().await
     }
 
-    /// Opens the old databases, and resumes the traffic even if that fails: they may never have been closed.
+    /// Opens the old databases and resumes the traffic. The traffic resumes even if the opening
+    /// fails, because the databases may never have been closed.
     async fn resume_on_old(&self) -> Result<(), Fault> {
         let reopened = self.cutover.reopen().await;
         let resumed = self.traffic.resume().await;
@@ -308,7 +311,8 @@ impl CutoverRun<'_> {
             .submit_as_of(&self.cutover.list_unfinished().await?)
             .await;
         if let Err(fault) = submitted {
-            // An open database must get its traffic, even if nobody can validate its keys now.
+            // If the new database is already open, the traffic must be switched, even though no job
+            // can validate the database's keys now.
             if !self.cutover.is_open().await? {
                 return Err(fault);
             }
@@ -378,7 +382,8 @@ impl CutoverRun<'_> {
             ));
         }
         let mut exit = promotions.report().await?;
-        // The job of an earlier attempt may have completed the promotion just before this one's began.
+        // This attempt's job also fails if the job of an earlier attempt has just completed the
+        // promotion.
         if exit == Exit::Failed && self.cutover.list_unfinished().await?.is_empty() {
             output.note("another job has completed the promotion");
             exit = Exit::Ok;
@@ -394,7 +399,7 @@ impl CutoverRun<'_> {
         Ok(exit)
     }
 
-    /// Adds the way out to an error after which the traffic may still wait.
+    /// Adds a hint on how to resume the traffic, to an error that may have left the traffic paused.
     fn explain_paused(&self, fault: Fault, by_hand: &str) -> Fault {
         let mut hint = fault
             .hint
