@@ -49,9 +49,11 @@ pub(crate) async fn remove_source(
         // A job that ends in this moment may leave a hold, or start a follower.
         let holdings = Holdings::fetch(api, name).await?;
         holdings.stop(api).await?;
-        let is_clean = holdings.holds.is_empty();
-        let is_given_up = is_lost && clock.monotonic() > lost_at;
-        if holdings.schedules.is_empty() && holdings.jobs.is_empty() && (is_clean || is_given_up) {
+        // A server that the source has left is usually lost, so only the present server must answer.
+        let is_clean = holdings.holds.iter().all(|hold| !hold.left_on.is_empty());
+        let is_given_up = (is_lost || is_clean) && clock.monotonic() > lost_at;
+        let are_slots_settled = holdings.holds.is_empty() || is_given_up;
+        if holdings.schedules.is_empty() && holdings.jobs.is_empty() && are_slots_settled {
             match api.drop_source(name).await {
                 // A worker has not let go of a cancelled job yet.
                 Err(fault)
@@ -285,6 +287,23 @@ impl Holdings {
                 "the slot {} of another cluster, which keeps WAL on the server: if that cluster is lost, run SELECT pg_drop_replication_slot({});",
                 slot.name,
                 quote_text(&slot.name),
+            ));
+        }
+        let former_servers: BTreeSet<&str> = self
+            .holds
+            .iter()
+            .filter_map(|hold| hold.left_on.split_once('='))
+            .map(|(_, address)| address)
+            .collect();
+        for address in former_servers {
+            items.push(format!(
+                "the former server {address}: if it comes back, drop its replication slots that begin with holdfast_"
+            ));
+        }
+        for moved in &self.source.moved {
+            items.push(format!(
+                "the moved database {}, which has no backups unless you have run `holdfast protect` for it",
+                moved.place
             ));
         }
         items.push("the role on the server, and the settings that you changed for it".to_owned());

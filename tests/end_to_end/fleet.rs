@@ -398,6 +398,23 @@ async fn the_slots_of_a_former_collection_are_pruned() {
     fleet.apply(&moved, "--check --prune").assert_ok();
 }
 
+#[tokio::test]
+#[ignore = "long"]
+async fn a_lost_former_server_does_not_keep_a_source_from_being_removed() {
+    let (fleet, lost, shop) = start_shop();
+    fleet.apply(&shop, "--init --yes").assert_ok();
+    wait_for_follower(&fleet).await;
+    lost.kill();
+    let new = start_server(Options::default());
+    new.psql("postgres", "CREATE DATABASE shop");
+    fleet
+        .types(&format!("holdfast source update shop {}", new.dsn("shop")))
+        .assert_ok();
+
+    fleet.types("holdfast unprotect shop --yes").assert_ok();
+    assert_eq!(new.psql("shop", "TABLE pg_replication_slots"), "");
+}
+
 #[test]
 fn a_frozen_coordinator_is_waited_for() {
     let fleet = Fleet::start(1);

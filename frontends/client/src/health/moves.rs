@@ -98,6 +98,19 @@ impl Health {
         let stays = |followed: &v1::FollowedDatabase| {
             !has_left_member(source, &followed.member, &followed.database)
         };
+        // The warning about the move has the right remedy for a new server without backups.
+        let is_scheduled = |name: &str| {
+            self.schedules
+                .iter()
+                .any(|schedule| schedule.source == name)
+        };
+        if is_scheduled(name) {
+            self.sources.retain(|other| {
+                let mut places = source.moved.iter().map(NewPlace::read);
+                let is_new_server = places.any(|place| place.find_member(other).is_some());
+                !is_new_server || !other.protection.is_empty() || is_scheduled(&other.name)
+            });
+        }
         let mut rest = source.clone();
         rest.moved.clear();
         rest.protection

@@ -58,6 +58,7 @@ check_that_no_order_failed_or_was_lost() {
   says "postgres://app@localhost:6432/shop" "SHOW port" "$DB9_PORT"
   says postgres "SELECT datallowconn FROM pg_database WHERE datname = 'shop'" f
   wait_until prints "holdfast protect" holdfast health
+  test -z "$(holdfast health | grep "schedule add")"
 }
 
 check_that_no_slot_is_left() { says postgres "SELECT count(*) FROM pg_replication_slots" 0; }
