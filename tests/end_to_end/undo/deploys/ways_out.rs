@@ -90,6 +90,20 @@ async fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order() {
 }
 
 #[tokio::test]
+async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named() {
+    let deploy = Deploy::begin(&format!("{ITEMS}; ALTER TABLE items DROP label")).await;
+    let deletion = deploy.commit("DELETE FROM items WHERE id = 1");
+    deploy.commit("ALTER TABLE items ADD label text");
+    deploy.add_point();
+
+    assert_ends(
+        &deploy.undo(&deletion, MERGE),
+        0,
+        "get no old values in column label",
+    );
+}
+
+#[tokio::test]
 async fn a_required_column_comes_back_without_breaking_insertions() {
     let deploy = Deploy::begin(ITEMS).await;
     let migration = deploy.migrate(2, "ALTER TABLE items DROP amount");
