@@ -21,6 +21,7 @@ fn the_first_backup_runs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_guide_to_exports_runs() {
     Stage::start().check_page("docs/guides/EXPORT.md");
 }

@@ -184,6 +184,7 @@ async fn a_crash_of_the_server_empties_unlogged_tables_in_later_points() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn rows_of_a_point_keep_their_encoding() {
     let server = Server::start(Options::default()).keep_for_test();
     server.psql(

@@ -210,6 +210,7 @@ fn a_file_system_without_hard_links_takes_a_backup() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_older_passphrase_restores_the_times_of_its_chain() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));

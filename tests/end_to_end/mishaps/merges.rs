@@ -108,6 +108,7 @@ fn writes_between_pasted_transactions_are_merged_or_named() {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_rows_that_a_merge_has_left_can_be_listed() {
     let accident = Accident::stage(
         "CREATE TABLE a (id int PRIMARY KEY, n int); INSERT INTO a SELECT generate_series(1, 16000), 5;

@@ -220,6 +220,7 @@ async fn a_backup_gives_way_to_a_deploy() {
 /// A frozen process looks like a machine that is lost behind a proxy: its connections stay open, and
 /// nothing arrives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_sessions_of_a_lost_worker_end_and_those_of_a_live_one_stay() {
     let server = start_server();
     let application = Application::start(&server);

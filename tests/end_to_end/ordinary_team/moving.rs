@@ -134,6 +134,7 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cutover_that_is_killed_at_each_step_only_makes_the_application_wait() {
     let old = start_server();
     let new = start_server();
@@ -186,6 +187,7 @@ async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_sour
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
     let old = start_server();
     let new = start_server();

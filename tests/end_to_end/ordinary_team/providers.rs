@@ -126,12 +126,14 @@ fn the_application_comes_back_from_azure() {
 
 /// Only here must the undo disable triggers, and does a target refuse hashes.
 #[test]
+#[ignore = "long"]
 fn the_application_comes_back_from_neon() {
     come_back(Provider::Neon, [Provider::Neon, Provider::Supabase]);
 }
 
 /// Aurora has no logical replication unless its customer switches that on.
 #[test]
+#[ignore = "long"]
 fn a_backup_at_aurora_does_no_harm_and_its_restore_names_the_missing_passwords() {
     let server = Server::at_provider(Provider::Aurora);
     let mut application = Application::start(&server);

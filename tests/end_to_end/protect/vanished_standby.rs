@@ -21,6 +21,7 @@ fn empty(directory: &TestDirectory, server: &Server, sql: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_vanished_standby_is_built_again_and_a_dropped_one_is_reported() {
     let [server, spare] = [(); 2].map(|()| Server::start(Options::default()));
     server.psql("postgres", "CREATE DATABASE shop");

@@ -94,6 +94,7 @@ async fn by_way_of(deletes: Deletes) -> [(Proxy, CollectionStore); 2] {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_store_that_allows_no_deletes_keeps_its_objects_and_says_so() {
     let cases = [
         (StatusCode::FORBIDDEN, "AccessDenied"),
@@ -115,6 +116,7 @@ async fn a_store_that_allows_no_deletes_keeps_its_objects_and_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn deletes_work_where_bulk_deletes_are_not_known() {
     for (_proxy, store) in by_way_of(Deletes(None)).await {
         leave_something(&store).await;

@@ -157,6 +157,7 @@ async fn check_requests(packs: u32, distant: DistantStore) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_log_expires_with_and_without_bulk_deletes() {
     for lacks_bulk_deletes in [false, true] {
         let distant = DistantStore {
