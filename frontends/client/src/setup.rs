@@ -353,7 +353,7 @@ pub async fn keep_store(api: &dyn ControlApi, source: &str, uri: &str) -> Result
                 .uri
                 .split('?')
                 .next()
-                .map(|place| place.trim_end_matches('/'))
+                .map(|address| address.trim_end_matches('/'))
                 != Some(place.trim_end_matches('/'))
         }) {
             let message = format!("connection {source} already leads to another store");

@@ -48,7 +48,6 @@ fn is_on_source(ledger: &Ledger, test: &RestoreTestRecord, template: &BackupTemp
 fn has_older_worker(ledger: &Ledger) -> bool {
     ledger.workers().any(|worker| {
         worker.missing_since().is_none()
-            && worker.version != env!("CARGO_PKG_VERSION")
             && RELEASES_WITHOUT_SAMPLES
                 .iter()
                 .any(|release| worker.version.starts_with(release))
