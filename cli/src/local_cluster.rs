@@ -337,13 +337,15 @@ impl LocalCluster {
             let waited = context.env.clock.monotonic().saturating_sub(begun);
             if is_given_up || waited > HOLD_RELEASE_TIMEOUT {
                 context.output.note(
-                    "a server has not released the job's hold: run the same command again when it is reachable",
+                    "a server has not released the job's replication slot, which holds WAL: run \
+                     the same command again when the server is reachable",
                 );
                 return Ok(true);
             }
             if waited > WAIT_NOTICE_DELAY && !is_notified {
                 context.output.note(
-                    "waiting for the server to release the job's hold; if you press Ctrl-C, run the same command again later to release it",
+                    "waiting for the server to release the job's replication slot, if any; if \
+                     you press Ctrl-C, run the same command again later to release the slot",
                 );
                 is_notified = true;
             }

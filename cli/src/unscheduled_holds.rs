@@ -30,7 +30,9 @@ pub(crate) async fn note_unscheduled(context: &Context, api: &dyn ControlApi, so
     };
     for hold in kept.iter().filter(|hold| !is_ending(hold)) {
         context.output.note(format!(
-            "source {source} keeps its log for incrementals of the chain {}, and no schedule takes them; to end that: holdfast hold remove {}",
+            "no schedule takes incrementals of the chain {}, but source {source} keeps its log \
+             (WAL) for them, which fills the server's disk; to end the chain: holdfast hold \
+             remove {}",
             hold.chain, hold.id
         ));
     }

@@ -187,7 +187,11 @@ async fn a_cluster_checks_each_member() {
     let before = made(&server);
     let output = tokio::task::block_in_place(|| run(&[&line[..], &["--dry-run"]].concat()));
     assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
-    assert!(output.stdout.contains("member server"), "{}", output.stdout);
+    assert!(
+        output.stdout.contains("check of the server"),
+        "{}",
+        output.stdout
+    );
     server.psql("postgres", "CREATE ROLE clerk");
     let dry = [&["--json"], &line[..], &["--dry-run"]].concat();
     let output = tokio::task::block_in_place(|| run(&dry));

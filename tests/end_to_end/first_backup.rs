@@ -357,20 +357,20 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
 
     let mut whole = start_backup(&shell, &address, "whole", &[]);
     server.kill();
-    wait_for_output(&whole, "waiting: member server since 20");
+    wait_for_output(&whole, "waiting: the server since 20");
     server.launch();
     assert_eq!(whole.wait(PATIENCE), 0, "{}", whole.log_tail());
 
     let limit = ["--give-up-after", "1s"];
     let mut limited = start_backup(&shell, &address, "limited", &limit);
     server.kill();
-    wait_for_output(&limited, "(waited for member server since 20");
+    wait_for_output(&limited, "(waited for the server since 20");
     server.launch();
     assert_eq!(limited.wait(PATIENCE), 1, "{}", limited.log_tail());
 
     let mut ended = start_backup(&shell, &address, "ended", &[]);
     server.kill();
-    wait_for_output(&ended, "waiting: member server since 20");
+    wait_for_output(&ended, "waiting: the server since 20");
     press_ctrl_c(&ended);
     wait_for_output(&ended, "waiting for the server to release");
     press_ctrl_c(&ended);

@@ -230,7 +230,7 @@ async fn a_member_that_cannot_be_reached_is_named() {
         .until(job, "the member is named", |job| {
             job.waiting
                 .iter()
-                .any(|why| why.starts_with("waiting for member m1 since 20"))
+                .any(|why| why.starts_with("waiting for server m1 since 20"))
         })
         .await;
     let address = &cluster.member_addresses()[1];
@@ -244,7 +244,7 @@ async fn a_member_that_cannot_be_reached_is_named() {
         "show",
         &job.to_string(),
     ]);
-    assert!(shown.stdout.contains("member m1 since"), "{}", shown.stdout);
+    assert!(shown.stdout.contains("server m1 since"), "{}", shown.stdout);
     cluster.members[1].restart();
     let backup = cluster.succeeded(job).await;
     assert!(backup.waiting.is_empty());

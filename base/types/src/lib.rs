@@ -55,6 +55,7 @@ mod schedule_keys;
 mod scratch_mark;
 mod seal;
 mod secret;
+mod server_name;
 mod settled;
 mod source;
 mod source_kind;
@@ -125,6 +126,7 @@ pub use schedule_keys::{FormerKeys, ScheduleKeys};
 pub use scratch_mark::ScratchMark;
 pub use seal::{SealPurpose, SealedBytes};
 pub use secret::Secret;
+pub use server_name::{ONLY_MEMBER, name_server, reword_member};
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
 pub use source::{
     DatabaseName, MemberLimits, MemberRecord, Relation, ReplicaRecord, SourceRecord, TableName,

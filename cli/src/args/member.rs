@@ -8,8 +8,7 @@ use holdfast_postgres_local::server_address::{
 use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
 
-/// The member name used for a source that consists of one server.
-pub const ONLY_MEMBER: &str = "server";
+pub use holdfast_types::ONLY_MEMBER;
 
 /// The hint that shows the syntax of a member.
 const FORM: &str = "write NAME=HOST:PORT[@LOCALITY], NAME=postgres://ROLE@HOST[:PORT]/DATABASE[@LOCALITY], or NAME=\"host=HOST user=ROLE\"";

@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{SettingOrigin, is_same_login};
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault, name_server};
 use serde::Serialize;
 
 use crate::args::{LimitArgs, MemberAddress, RawAddress, ReplicaChoice, SourceArgs, SourceCommand};
@@ -71,7 +71,9 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         SourceCommand::List => list(context, &api, None).await?,
         SourceCommand::Show { name } => list(context, &api, name).await?,
         SourceCommand::Remove { name } => {
-            api.drop_source(&name).await?;
+            api.drop_source(&name)
+                .await
+                .map_err(|refusal| suggest_unprotect(refusal, &name))?;
             let view = DroppedView { dropped: name };
             context
                 .output
@@ -79,6 +81,19 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Adds `unprotect` to the hint if a job, a schedule or a chain still uses the source.
+fn suggest_unprotect(mut refusal: Fault, source: &str) -> Fault {
+    if refusal.code == ErrorCode::FailedPrecondition
+        && let Some(hint) = &mut refusal.hint
+    {
+        *hint = format!(
+            "{hint}; or, to stop backing up the source and keep its backups: \
+             holdfast unprotect {source}"
+        );
+    }
+    refusal
 }
 
 async fn list(context: &Context, api: &dyn ControlApi, name: Option<String>) -> Result<(), Fault> {
@@ -149,8 +164,8 @@ async fn keep_passwords(
         if has_one && is_from_file(member) {
             member.server.password = None;
             context.output.note(format!(
-                "member {}: the cluster keeps the stored password; to change it, set PGPASSWORD",
-                member.name
+                "{}: the cluster keeps the stored password; to change it, set PGPASSWORD",
+                name_server(member.name.as_str())
             ));
         }
     }
@@ -160,19 +175,19 @@ async fn keep_passwords(
 /// Reports the settings of registered members that came from this machine but matter elsewhere.
 fn report_setting_origins(context: &Context, members: &[MemberAddress]) {
     for member in members {
-        let name = &member.name;
+        let name = name_server(member.name.as_str());
         let server = &member.server;
         if let Some(origin) = server.origin("password")
             && server.password.is_some()
         {
             context.output.note(format!(
-                "member {name}: the password is {origin}, and the cluster stores it encrypted"
+                "{name}: the password is {origin}, and the cluster stores it encrypted"
             ));
         }
         let is_here = server.is_here();
         if is_here && server.origin("host").is_some() {
             context.output.note(format!(
-                "member {name}: each worker will connect to the server on its own machine; name the host if that is wrong"
+                "{name}: each worker will connect to the server on its own machine; name the host if that is wrong"
             ));
         }
     }

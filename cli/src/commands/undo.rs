@@ -133,7 +133,9 @@ fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), F
 
 fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> {
     if count_conflicts(plan) > 0 && on_conflict == OnConflict::Stop {
-        let hint = "--on-conflict merge sets back only the values that nobody has written since; skip leaves those rows as they are, and overwrite sets them back";
+        let hint = "--on-conflict merge sets back only the values that nobody has written since; \
+             --on-conflict skip leaves the conflicting rows as they are; --on-conflict \
+             overwrite sets those rows back, and loses the later writes";
         return Some(
             Fault::precondition("conflicts stop the undo; nothing was changed").hint(hint),
         );

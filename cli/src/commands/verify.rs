@@ -17,7 +17,7 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
         read_collection(&arguments.words)?,
         "name the collection: FROM /backups/shop",
     )?;
-    print_resolved_time(context, "the layer that ends at", arguments.layer_end);
+    print_resolved_time(context, "the backup that ends at", arguments.layer_end);
     let encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()

@@ -18,6 +18,7 @@ pub(super) fn in_flags(hint: &str) -> String {
     worded
         .replace("owners = false", "--no-owner")
         .replace("grants = false", "--no-grants")
+        .replace("AS OF", "--as-of")
 }
 
 fn has_flag(command: &Command, flag: &str) -> bool {
@@ -43,6 +44,7 @@ mod tests {
             ("raise max_wal_senders", "raise max_wal_senders"),
             ("into_db, into_db2", "--into-db, into_db2"),
             ("with owners = false", "with --no-owner"),
+            ("restore AS OF 'latest'", "restore --as-of 'latest'"),
             ("", ""),
         ] {
             assert_eq!(in_flags(hint), expected);

@@ -61,14 +61,14 @@ fn choose_only(
         let commands: Vec<String> = commands.collect();
         let names: Vec<String> = known.iter().map(describe_location).collect();
         return Err(Fault::invalid(format!(
-            "several collections have backups of it: {}",
+            "several collections have backups of that name: {}",
             names.join(", ")
         ))
         .hint(format!("choose one:\n  {}", commands.join("\n  "))));
     }
     let Some(only) = known.pop() else {
         return Err(
-            Fault::not_found("the cluster knows no collection with backups of it")
+            Fault::not_found("the cluster knows no collection with backups of that name")
                 .hint("give the name that the database has in the backups, or name the collection: FROM /backups/shop"),
         );
     };

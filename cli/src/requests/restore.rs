@@ -56,6 +56,12 @@ pub(crate) async fn read_invocation(
     if needs_collection && words.from.is_none() && arguments.from.is_empty() {
         words.from = words.what.take_if(|word| Path::new(word).is_dir());
     }
+    let missing_collection = match &words.what {
+        Some(word) if needs_collection => {
+            format!("there is no directory {word}; name the collection: FROM /backups/shop")
+        }
+        _ => "name the collection: FROM /backups/shop".to_owned(),
+    };
     name_target(&mut arguments, words.what, words.subdir)?;
     let server = server_of(&mut arguments, words.to)?;
     let open = if words.says_from {
@@ -71,7 +77,7 @@ pub(crate) async fn read_invocation(
         stores(
             std::mem::take(&mut arguments.from),
             words.from,
-            "name the collection: FROM /backups/shop",
+            &missing_collection,
         )?
     };
     print_resolved_time(context, "as of", arguments.time());

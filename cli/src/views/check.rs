@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
 use holdfast_source::{CheckLevel, MemberCheck};
-use holdfast_types::{ByteCount, Fault};
+use holdfast_types::{ByteCount, Fault, name_server, reword_member};
 use serde::Serialize;
 
 use super::values::some;
@@ -118,10 +118,13 @@ impl DryRunView {
 fn read(members: Vec<v1::CheckedMember>) -> (Vec<CheckedMemberView>, Option<Fault>) {
     let mut first = None;
     let members = members.into_iter().map(|member| {
-        let fault = member.fault.map(wire_to_fault);
+        let mut fault = member.fault.map(wire_to_fault);
+        if let Some(fault) = &mut fault {
+            fault.message = reword_member(&fault.message, &member.name);
+        }
         let error = fault.as_ref().map(ToString::to_string);
         if let Some(fault) = fault {
-            first.get_or_insert(fault.context(format_args!("member {}", member.name)));
+            first.get_or_insert(fault.context(name_server(&member.name)));
         }
         CheckedMemberView {
             name: member.name,
@@ -143,8 +146,8 @@ fn blocking(members: &[CheckedMemberView]) -> usize {
 impl CheckedMemberView {
     fn text(&self, words: &LevelLabels) -> String {
         let mut lines = vec![match &self.locality {
-            Some(locality) => format!("member {} ({locality})", self.name),
-            None => format!("member {}", self.name),
+            Some(locality) => format!("check of {} ({locality})", name_server(&self.name)),
+            None => format!("check of {}", name_server(&self.name)),
         }];
         if let Some(error) = &self.error {
             lines.push(format!("could not be checked: {error}"));

@@ -283,7 +283,7 @@ w1      -         0       4      yes                                 0.1.0
 w2      -         0       4      missing since 2026-12-23T11:00:00Z  0.1.0
 
 warning: worker w2 is missing, since 2026-12-23T11:00:00Z
-  start it, or remove it: holdfast worker remove w2
+  start the worker; if the worker is gone for good: holdfast worker remove w2
 "
         );
     }

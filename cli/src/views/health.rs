@@ -160,8 +160,12 @@ impl From<Problem> for ProblemView {
 
 impl ProblemView {
     fn since(&self) -> String {
-        let since = self.since.as_ref();
-        since.map_or_else(String::new, |since| format!(", since {since}"))
+        match &self.since {
+            None => String::new(),
+            // After SQL, the time is a comment, so that the rest of the line can be pasted into psql.
+            Some(since) if self.what.ends_with(';') => format!(" -- since {since}"),
+            Some(since) => format!(", since {since}"),
+        }
     }
 
     /// Lists the problems, each with its remedy.

@@ -44,10 +44,10 @@ impl From<v1::Source> for SourceView {
 impl SourceView {
     pub(crate) fn text(&self) -> String {
         format!(
-            "source {} ({}), {}",
+            "source {} ({}) is registered with {}",
             self.source.name,
             self.source.kind,
-            count_of(self.source.members.len(), "member")
+            count_of(self.source.members.len(), "server")
         )
     }
 }

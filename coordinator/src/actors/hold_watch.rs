@@ -21,6 +21,7 @@ use holdfast_node::{Backoff, Supervised, supervise};
 use holdfast_proto::CheckWhat;
 use holdfast_types::{
     ErrorCode, Fault, HoldId, JobState, MemberName, MemberRecord, Phase, SourceKind, SourceName,
+    name_server,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -318,8 +319,9 @@ async fn check_hold(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
                 return;
             }
             let what = format!(
-                "member {} no longer retains the WAL: the hold was dropped there, or the member is now a different server",
-                member.name
+                "the replication slot was dropped, or the address now leads to a different \
+                 server, so {} no longer retains the WAL",
+                name_server(member.name.as_str())
             );
             Fault::new(ErrorCode::HistoryGone, what)
         }

@@ -146,13 +146,13 @@ async fn forget(core: &Core, left: Vec<FormerHold>) -> Result<v1::DropHoldRespon
 fn drop_consequences(hold: &HoldRecord) -> String {
     match &hold.chain {
         Some(chain) => format!(
-            "the members of {} release the history needed to continue chain {} in {}. Its \
-             backups remain restorable, but no incremental can follow. The next full backup \
-             starts a new chain; a schedule takes one at once.",
+            "the servers of {} release the history needed to continue chain {} in {}. The \
+             chain's backups remain restorable, but no incremental can follow. The next full \
+             backup starts a new chain; a schedule takes one at once.",
             hold.source, chain.layer.full, chain.collection
         ),
         None => format!(
-            "the members of {} release the history that it retained",
+            "the servers of {} release the retained history",
             hold.source
         ),
     }

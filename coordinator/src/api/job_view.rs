@@ -5,7 +5,8 @@ use holdfast_ledger::{
 };
 use holdfast_proto::{fault_to_wire, v1};
 use holdfast_types::{
-    JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestorePurpose, RestoreSpec, Target, Timestamp,
+    Fault, JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestorePurpose, RestoreSpec, Target,
+    Timestamp, reword_member,
 };
 
 use super::follow_view::{followed, following_status};
@@ -40,10 +41,13 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         .as_ref()
         .map(|progress| waiting_reasons(ledger, job, progress, context))
         .unwrap_or_default();
-    let waits = progress
+    let mut waits = progress
         .as_ref()
         .map(|progress| job_waits(ledger, job, progress, context))
         .unwrap_or_default();
+    for wait in &mut waits {
+        wait.error = reword_members(job, &wait.error);
+    }
     let spec = job.spec();
     let hold = job.hold().and_then(|hold| ledger.hold(hold));
     let members = progress.iter().flat_map(|progress| &progress.members);
@@ -64,7 +68,12 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         started: show_time(job.started_at()),
         finished: show_time(job.finished_at()),
         fraction_completed: progress.as_ref().map_or(0.0, JobProgress::fraction),
-        error: job.fault().map(fault_to_wire),
+        error: job.fault().map(|fault| {
+            fault_to_wire(&Fault {
+                message: reword_members(job, &fault.message),
+                ..fault.clone()
+            })
+        }),
         execution_errors: execution_errors(job, context),
         pause_reason: job.reason().unwrap_or_default().to_owned(),
         bytes_read: counters.bytes_read.0,
@@ -222,7 +231,18 @@ fn execution_errors(job: &Job, context: ViewContext<'_>) -> Vec<String> {
         .into_iter()
         .flatten()
         .map(|(_, fault)| fault.to_string());
-    past.chain(present).collect()
+    past.chain(present)
+        .map(|error| reword_members(job, &error))
+        .collect()
+}
+
+/// Calls the job's members servers, in a message from the ledger or from a worker.
+fn reword_members(job: &Job, message: &str) -> String {
+    let mut message = message.to_owned();
+    for member in job.spec().members() {
+        message = reword_member(&message, member.name.as_str());
+    }
+    message
 }
 
 /// Formats notes for display. If the job has several members, each note names its member.
@@ -328,7 +348,7 @@ fn waiting_reasons(
         .sum();
     let ready = progress.members.iter().any(|member| member.ready > 0);
     if reasons.is_empty() && ready && running == 0 && job.state().may_dispatch() {
-        reasons.push("waiting for a worker with a free slot".to_owned());
+        reasons.push("waiting for a worker to take the next step".to_owned());
     }
     if matches!(
         job.state(),
@@ -356,6 +376,9 @@ fn waiting_reasons(
     }
     reasons.extend(stuck_lines(ledger, job, progress, context));
     reasons
+        .iter()
+        .map(|reason| reword_members(job, reason))
+        .collect()
 }
 
 fn stuck_lines(

@@ -62,7 +62,7 @@ fn foreign_slot(slot: &Value) -> Value {
     json!({
         "object": format!("{SLOT}{name}"),
         "level": "handled",
-        "what": format!("it belongs to no hold of this cluster, and retains {kept} of WAL on the server's disk"),
+        "what": format!("this cluster does not use the slot, which retains {kept} of WAL on the server's disk"),
         "remedy": format!(
             "unless another cluster needs it, run this in database {database}: SELECT pg_drop_replication_slot('{name}'); DROP PUBLICATION IF EXISTS {publication};"
         ),

@@ -87,8 +87,8 @@ fn layers_that_end(
     let Some(found) = exact.or_else(within) else {
         let ends: Vec<String> = ends().map(|end| end.wall.to_string()).collect();
         return Err(
-            Fault::not_found(format!("no layer of the chain ends at {end}"))
-                .hint(format!("its layers end at {}", ends.join(", "))),
+            Fault::not_found(format!("no backup of the chain ends at {end}"))
+                .hint(format!("the chain's backups end at {}", ends.join(", "))),
         );
     };
     let layers = chain.all_layers();

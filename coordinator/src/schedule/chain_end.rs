@@ -81,7 +81,7 @@ impl<'a> ChainEnds<'a> {
             .is_some_and(|full| !full.keeps_history)
         {
             return Some(format!(
-                "a member of source {} is backed up in snapshot mode, which retains no WAL",
+                "a server of source {} is backed up in snapshot mode, which retains no WAL",
                 source.name
             ));
         }

@@ -101,7 +101,7 @@ fn a_job_says_why_it_waits_and_goes_on_when_a_worker_comes() {
             job.waiting.first().cloned()
         })
         .await;
-        let why = "no live worker in locality region=us for member m2";
+        let why = "no live worker in locality region=us for server m2";
         assert!(waiting.ends_with(why), "{waiting}");
         until("it is known since when", || async {
             let waits = scene.job(job).await.waits;

@@ -76,7 +76,7 @@ fn a_member_that_keeps_failing_is_named_with_its_error() {
         })
         .await;
         let (text, rest) = waiting.split_once(" since ").expect("since when");
-        assert_eq!(text, "waiting for member m1");
+        assert_eq!(text, "waiting for server m1");
         let (since, error) = rest.split_once(", for at most 1d: ").expect("the error");
         let since: Timestamp = since.parse().expect("a time");
         assert!(since.plus(Millis(1_000)) >= began, "{waiting}");

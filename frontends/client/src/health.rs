@@ -17,7 +17,7 @@ mod source_status;
 mod standbys;
 
 use holdfast_proto::v1;
-use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Millis, Timestamp};
+use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Millis, Timestamp, name_server};
 use std::fmt;
 use std::future::Future;
 use std::time::Duration;
@@ -209,9 +209,15 @@ impl Health {
                 {
                     found.add(
                         Level::Warning,
-                        format!("the backups of database {} of {name} differed from the server", compared.database.escape_debug()),
+                        format!(
+                            "the backups of database {} of {name} differed from the server",
+                            compared.database.escape_debug()
+                        ),
                         &compared.differed_at,
-                        "the backup of that time has mended it, and names the tables; a restore to an earlier time says if it is affected".to_owned(),
+                        "the backup of that time has mended the difference, and names the \
+                         tables; a restore to an earlier time warns if those tables are \
+                         affected"
+                            .to_owned(),
                     );
                     found.alert_difference(name, compared);
                 }
@@ -275,15 +281,16 @@ impl Health {
             .clone()
             .find_map(|schedule| schedule.running.first())
         {
-            return format!("the first one is running: holdfast job show {job}");
+            return format!("the first backup is running: holdfast job show {job}");
         }
         match schedules.find(|schedule| !schedule.next_run.is_empty()) {
             Some(schedule) => format!(
-                "the first one is due at {}; to take it now: holdfast schedule run {}",
+                "the first backup is due at {}; to take the backup now: holdfast schedule run {}",
                 schedule.next_run, schedule.id
             ),
             None => format!(
-                "holdfast schedule add {source} INTO URI --recurring @daily; if it needs none: holdfast source remove {source}"
+                "holdfast schedule add {source} INTO URI --recurring @daily; if the source \
+                 needs no backup: holdfast source remove {source}"
             ),
         }
     }
@@ -382,7 +389,11 @@ impl Health {
                 };
                 found.add(
                     Level::Warning,
-                    format!("job {id} ({kind}) waits{}: {}", for_whom(wait), wait.error),
+                    format!(
+                        "job {id} ({kind}) waits{}: {}",
+                        for_whom(wait),
+                        describe_error(wait)
+                    ),
                     &wait.since,
                     format!("{limit}holdfast job show {id}"),
                 );
@@ -395,17 +406,27 @@ impl Health {
             let id = hold.id;
             if !hold.left_on.is_empty() && hold.age_seconds > LEFT_BEHIND_SECONDS {
                 found.warning(
-                    format!("hold {id} cannot be released on {}", hold.left_on),
+                    format!(
+                        "the history that Holdfast retains on the former server {} cannot be \
+                         released, and may fill that server's disk",
+                        hold.left_on
+                    ),
                     format!("holdfast hold remove {id}, if that server is gone"),
                 );
             }
             for member in &hold.missing_on {
+                let server = name_server(member);
                 found.warning(
                     format!(
-                        "hold {id} is missing on member {member} of source {}: no incremental can follow",
+                        "the replication slot of a chain is missing on {server} of source {}: \
+                         no incremental can follow",
                         hold.source
                     ),
-                    format!("check the member's address, or take a full backup of source {}", hold.source),
+                    format!(
+                        "check the server's address, or take a full backup of source {}; \
+                         `holdfast hold list` shows the chain under the number {id}",
+                        hold.source
+                    ),
                 );
                 found.alert_hold(Event::ChainEnded, hold, member);
             }
@@ -417,13 +438,18 @@ impl Health {
                 }
                 found.warning(
                     format!(
-                        "hold {id} retains {} of WAL on member {} of source {}, and will be dropped at {}",
+                        "a replication slot retains {} of WAL on {} of source {}, and will be \
+                         dropped at {}, which ends the chain",
                         ByteCount(kept),
-                        standing.member,
+                        name_server(&standing.member),
                         hold.source,
                         ByteCount(most)
                     ),
-                    format!("back up source {} soon, or more often", hold.source),
+                    format!(
+                        "back up source {} soon, or more often; `holdfast hold list` shows the \
+                         slot under the number {id}",
+                        hold.source
+                    ),
                 );
                 found.alert_hold(Event::LogBudget, hold, &standing.member);
             }
@@ -436,12 +462,13 @@ impl Health {
             }
             found.warning(
                 format!(
-                    "replication slot {} on member {} of source {source} retains {} of WAL, and belongs to no hold of this cluster",
+                    "replication slot {} on {} of source {source} retains {} of WAL, and this \
+                     cluster does not use the slot",
                     slot.name,
-                    slot.member,
+                    name_server(&slot.member),
                     ByteCount(slot.wal_retained_bytes)
                 ),
-                format!("if no other cluster needs it, drop it; holdfast source check {source} shows how"),
+                format!("drop the slot, unless another cluster needs it; holdfast source check {source} shows how"),
             );
         }
     }
@@ -524,9 +551,17 @@ fn long_wait(job: &v1::Job, now: Timestamp) -> Option<&v1::JobWait> {
 fn for_whom(wait: &v1::JobWait) -> String {
     match (wait.party.as_str(), wait.name.as_str()) {
         ("", _) => String::new(),
+        ("member", "") => " for a server".to_owned(),
+        ("member", name) => format!(" for {}", name_server(name)),
         (party, "") => format!(" for a {party}"),
         (party, name) => format!(" for {party} {name}"),
     }
+}
+
+/// Returns the error of a wait, for a sentence that has already named the party.
+fn describe_error(wait: &v1::JobWait) -> String {
+    let prefix = format!("{}: ", name_server(&wait.name));
+    wait.error.trim_start_matches(prefix.as_str()).to_owned()
 }
 
 /// Parses a protocol time, which is RFC 3339 or empty.

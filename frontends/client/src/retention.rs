@@ -24,10 +24,14 @@ pub fn describe_retention(age: &str, fulls: u32, calendar: Option<v1::Calendar>)
     let Some(last) = rules.pop() else {
         return "for ever".to_owned();
     };
-    let shed = if calendar.sheds {
-        ", without their logs and incrementals"
+    let periods: Vec<String> = calendar.rules().map(|(rule, _)| rule.to_owned()).collect();
+    let shed = if calendar.sheds && !periods.is_empty() {
+        format!(
+            "; the {} backups are full backups only",
+            periods.join(" and ")
+        )
     } else {
-        ""
+        String::new()
     };
     match rules.as_slice() {
         [] => format!("{last}{shed}"),

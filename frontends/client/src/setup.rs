@@ -269,7 +269,10 @@ impl Protection {
             format!("each full reads {size} in {}", count_of(tables, "table")),
         );
         if self.recovery_point.is_some() {
-            review.costs.push(format!("the log is decoded all the time, and complete points take up to {DEFAULT_POINT_BUDGET}% of a core"));
+            review.costs.push(format!(
+                "WAL is decoded all the time, and checks for changes that decoding misses take \
+                 up to {DEFAULT_POINT_BUDGET}% of a core"
+            ));
         }
         if self.tests_itself() {
             review.costs.push(self.describe_test_cost(size));

@@ -479,8 +479,10 @@ impl CollectionStore {
 
 /// Builds the error for an object that does not match its manifest.
 pub(crate) fn damaged(at: &Path, why: &str) -> Fault {
-    Fault::corrupted(format!("object {at} is damaged: {why}"))
-        .hint("`holdfast verify` finds all damaged objects of a chain")
+    Fault::corrupted(format!("object {at} is damaged: {why}")).hint(
+        "`holdfast verify` finds all damaged objects of a chain; restore from a copy or an \
+             older chain, and take a new full backup",
+    )
 }
 
 /// Checks that an object has the expected length.

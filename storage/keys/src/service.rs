@@ -83,7 +83,7 @@ impl KeyService {
                 info.full
             ))
             .hint(format!(
-                "it can be opened with {}; `holdfast protect` keeps its passphrase in \
+                "the chain can be opened with {}; `holdfast protect` keeps its passphrase in \
                  ~/holdfast-NAME.passphrase, and an admin of the cluster can use schedule_keys",
                 openers(info)
             )));
@@ -242,7 +242,7 @@ impl KeyService {
                 "the chain {} is not encrypted with a passphrase",
                 info.full
             ))
-            .hint(format!("it can be opened with {}", openers(info))));
+            .hint(format!("the chain can be opened with {}", openers(info))));
         }
         for spelling in spellings(passphrase) {
             for wrap in wraps.clone() {
@@ -318,7 +318,10 @@ fn wrong_passphrase(info: &KeyInfo) -> Fault {
         "the passphrase does not open the chain {}",
         info.full
     ))
-    .hint("the passphrase is wrong, or the key info object was modified")
+    .hint(
+        "the passphrase is wrong, or the key info object was modified; give the passphrase that \
+         was in use when this chain began",
+    )
 }
 
 fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
@@ -327,7 +330,7 @@ fn not_among(info: &KeyInfo, uri: &KmsUri) -> Fault {
         uri.label(),
         info.full
     ))
-    .hint(format!("it can be opened with {}", openers(info)))
+    .hint(format!("the chain can be opened with {}", openers(info)))
 }
 
 /// Combines several errors into one, which is retryable if any of them is.

@@ -14,7 +14,7 @@ use crate::week::source::{Source, target};
 const SNAPSHOT_GAP: Millis = Millis(10_000);
 
 /// The rejection message for an instant in a longer gap. Another instant is then drawn.
-const TOO_EARLY: &str = "the previous layer's final snapshot was not taken until";
+const TOO_EARLY: &str = "the previous backup's final snapshot was not taken until";
 
 /// The number of concurrent restores.
 const CONCURRENT_RESTORES: usize = 4;

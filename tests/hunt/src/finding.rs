@@ -96,7 +96,8 @@ impl fmt::Display for Finding {
 /// differs between readers: the job and its phase, the database, and the advice.
 fn find_symptom(message: &str) -> String {
     let message = message
-        .split_once(" on member ")
+        .split_once(" on server ")
+        .or_else(|| message.split_once(" on the server: "))
         .map_or(message, |(_, rest)| rest);
     let message = message
         .split_once("; to fix it")

@@ -135,9 +135,13 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
         .output
         .result(&document, || missing.iter().map(write_remedy).collect());
     let mut hint =
-        "supply them as an administrator of the server, and run this command again".to_owned();
+        "make the changes above as an administrator of the server, and run this command again"
+            .to_owned();
     for (need, option) in [
-        (Need::Log, "--recovery-point none takes only daily fulls"),
+        (
+            Need::Log,
+            "--recovery-point none takes only daily full backups",
+        ),
         (Need::RestoreTest, "--prove never tests nothing"),
     ] {
         if missing.iter().any(|lack| lack.need == need) {

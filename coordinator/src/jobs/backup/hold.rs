@@ -63,19 +63,27 @@ fn chain_hold(
         return Err(Fault::new(
             ErrorCode::ChainRule,
             format!(
-                "no incremental can follow in {chain}: a member of source {source} was backed up in snapshot mode, which retains no WAL"
+                "no incremental can follow in {chain}: a server of source {source} was backed \
+                 up in snapshot mode, which retains no WAL"
             ),
         )
         .hint(format!(
-            "see what the member lacks with `holdfast source check {source}`; a full backup in log mode then starts a new chain"
+            "see what the server lacks with `holdfast source check {source}`; a full backup in \
+             log mode then starts a new chain"
         )));
     }
     let why = match holds.find(|hold| hold.is_of_chain(collection, full)) {
         Some(hold) if hold.releasing.is_none() => return Ok(hold.id),
-        Some(hold) => format!("its hold {} was dropped", hold.id),
+        Some(hold) => format!(
+            "the history was dropped (number {} in `holdfast hold list`)",
+            hold.id
+        ),
         None if is_alone => "its full was taken without start_chain".to_owned(),
-        None => "its full was taken without start_chain, its hold was dropped, or a newer chain replaced it"
-            .to_owned(),
+        None => {
+            "its full was taken without start_chain, the history was dropped, or a newer chain \
+             has replaced this chain"
+                .to_owned()
+        }
     };
     Err(Fault::new(
         ErrorCode::ChainRule,

@@ -56,7 +56,7 @@ pub(super) fn find_departed_tables(
         .filter(|relation| is_matched(&relation.name) && !restored.contains(&relation.name));
     let reasons = departed.map(|relation| {
         format!(
-            "{} (dropped, renamed or left out in the layer)",
+            "{} (dropped, renamed or left out between two backups)",
             relation.name.to_string().escape_debug()
         )
     });
@@ -65,7 +65,7 @@ pub(super) fn find_departed_tables(
         AsOf::from(plan.at)
     );
     let hint = format!(
-        "exclude it, or restore the end of the previous layer: AS OF {}",
+        "exclude the table, or restore the end of the previous backup: AS OF {}",
         previous.manifest.ended_by().wall
     );
     accept_shortfalls(core, parsed, &lack, reasons.collect(), hint)

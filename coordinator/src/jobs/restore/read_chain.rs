@@ -514,15 +514,25 @@ impl RestoreChain {
         // The restore does not need the log, so an error must not stop it.
         let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
         let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
-        let note = latest.ok().filter(|point| !point.segments.is_empty()).and_then(|latest| {
-            let end = chain.last()?.manifest.history_until().wall;
-            let until = latest.at.time()?;
-            let lost = round_up(until.as_micros().saturating_sub(end.as_micros()).div_ceil(1000));
-            Some(format!(
-                "restoring the end of a backup, although the collected log continues until {until}: that leaves out up to {} of commits; restore as of 'latest' to get those commits too",
-                lost.in_words()
-            ))
-        });
+        let note = latest
+            .ok()
+            .filter(|point| !point.segments.is_empty())
+            .and_then(|latest| {
+                let end = chain.last()?.manifest.history_until().wall;
+                let until = latest.at.time()?;
+                let lost = round_up(
+                    until
+                        .as_micros()
+                        .saturating_sub(end.as_micros())
+                        .div_ceil(1000),
+                );
+                Some(format!(
+                    "restoring the end of a backup, although the collected log continues until \
+                 {until}: that leaves out up to {} of commits; to get those commits too, \
+                 restore as of 'latest' (--as-of latest)",
+                    lost.in_words()
+                ))
+            });
         Self { note, ..self }
     }
 

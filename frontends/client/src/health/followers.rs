@@ -1,11 +1,13 @@
 //! The problems of follow jobs.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobKind, JobState, LogGap, Millis, Timestamp, printable};
+use holdfast_types::{
+    JobKind, JobState, LogGap, Millis, ONLY_MEMBER, Timestamp, name_server, printable,
+};
 use std::collections::BTreeSet;
 
 use super::processes::place;
-use super::{Health, Level, Problems, for_whom, time};
+use super::{Health, Level, Problems, describe_error, for_whom, time};
 use crate::schedule_to_run;
 
 /// The lag beyond the recovery point that is not reported, in seconds. It covers a change of leader
@@ -48,21 +50,22 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
         0 | 1 => String::new(),
         total => format!(" and {} more", total - 1),
     };
-    let place = match database.database.as_str() {
-        "*" => String::new(),
-        name => format!(" in database {}", printable(name)),
+    let object = match database.database.as_str() {
+        "*" => gap.object.clone(),
+        name => LogGap::locate(&gap.object, name),
     };
     let what = format!(
-        "the collected log of source {} cannot restore {}{place} ({}){others}",
+        "the collected log of source {} cannot restore {} ({}){others}",
         job.source,
-        printable(&gap.object),
+        printable(&object),
         printable(&gap.reason)
     );
     let cause = match database.hindrance.as_str() {
-        "" => "a backup closes the gap of a schema change; a table without a primary key needs one"
+        "" => "after a schema change, the next backup closes the gap; if a table has no primary \
+             key, add a primary key"
             .to_owned(),
         why => format!(
-            "{}; so no recent complete point makes up for it",
+            "{}; so no recent complete point makes up for the gap",
             printable(why)
         ),
     };
@@ -107,7 +110,7 @@ fn check_unreadable(job: &v1::Job, found: &mut Problems) {
     }
 }
 
-/// Names one database with its member, or else the members of several.
+/// Names one database with its server, or else the servers of several databases.
 fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
     let members: BTreeSet<_> = databases
         .iter()
@@ -115,17 +118,64 @@ fn name_lagging(databases: &[&v1::FollowedDatabase]) -> String {
         .collect();
     let members: Vec<_> = members.into_iter().collect();
     match (databases, members.as_slice()) {
-        ([only], [member]) if only.database != "*" => {
-            format!("database {} on member {member}", printable(&only.database))
+        ([only], [ONLY_MEMBER]) if only.database != "*" => {
+            format!("database {}", printable(&only.database))
         }
-        (_, [member]) => format!("member {member}"),
-        _ => format!("members {}", members.join(", ")),
+        ([only], [member]) if only.database != "*" => format!(
+            "database {} on {}",
+            printable(&only.database),
+            name_server(member)
+        ),
+        (_, [member]) => name_server(member),
+        _ => format!("servers {}", members.join(", ")),
+    }
+}
+
+/// Why a follow job lags.
+struct LagCause {
+    /// The cause in a few words.
+    summary: String,
+    /// The job's error. Empty if the job has none.
+    error: String,
+    /// What mends the cause, if that is known.
+    remedy: Option<String>,
+}
+
+impl LagCause {
+    fn new(summary: impl Into<String>) -> Self {
+        Self {
+            summary: summary.into(),
+            error: String::new(),
+            remedy: None,
+        }
+    }
+
+    /// Recognises a refused login and an unreachable server. The protocol carries the error of a
+    /// wait only as text.
+    fn of_wait(wait: &v1::JobWait, source: &str) -> Self {
+        let server_says = |words: &str| wait.party == "member" && wait.error.contains(words);
+        let server = name_server(&wait.name);
+        let update = format!("`holdfast source update {source} ADDRESS`");
+        let mut cause = Self::new(format!("the job waits{}", for_whom(wait)));
+        cause.error = describe_error(wait);
+        if server_says("(28P01)") || server_says("(28000)") {
+            cause.summary = format!("{server} refuses the login");
+            cause.remedy = Some(format!(
+                "if the password has changed, set PGPASSWORD and run {update}"
+            ));
+        } else if server_says("cannot be reached") {
+            cause.summary = format!("{server} cannot be reached");
+            cause.remedy = Some(format!(
+                "check the server and the network; if the address has changed, run {update}"
+            ));
+        }
+        cause
     }
 }
 
 impl Health {
     /// Returns why some databases of a follow job lag.
-    fn explain_lag(&self, job: &v1::Job, lagging: &[&v1::FollowedDatabase]) -> String {
+    fn explain_lag(&self, job: &v1::Job, lagging: &[&v1::FollowedDatabase]) -> LagCause {
         let source = self.sources.iter().find(|source| source.name == job.source);
         let could_follow = |worker: &v1::Worker, database: &v1::FollowedDatabase| {
             if !database.worker.is_empty() {
@@ -142,15 +192,18 @@ impl Health {
                 .any(|database| could_follow(worker, database))
         });
         if job.state == JobState::Paused.as_str() {
-            "the job is paused".to_owned()
+            LagCause::new("the job is paused")
         } else if let Some(wait) = job.waits.first() {
-            format!("the job waits{}: {}", for_whom(wait), wait.error)
+            LagCause::of_wait(wait, &job.source)
         } else if let Some(failing) = lagging.iter().find(|database| !database.error.is_empty()) {
-            failing.error.clone()
+            LagCause {
+                error: failing.error.clone(),
+                ..LagCause::new("the job cannot collect changes")
+            }
         } else if let Some(worker) = workers.find(|worker| !worker.connected) {
-            format!("worker {} is not connected", worker.id)
+            LagCause::new(format!("worker {} is not connected", worker.id))
         } else {
-            "the follower has not caught up".to_owned()
+            LagCause::new("the job has not caught up")
         }
     }
 
@@ -172,7 +225,7 @@ impl Health {
                 found.warning(
                     format!("source {name} has a recovery point, but no job follows its log"),
                     format!(
-                        "the next backup starts one: holdfast schedule run {}",
+                        "the next backup starts that job: holdfast schedule run {}",
                         schedule.id
                     ),
                 );
@@ -245,20 +298,30 @@ impl Health {
             let lagging: Vec<_> = lagging
                 .filter(|database| excess(database) > TOLERANCE_SECONDS)
                 .collect();
+            let cause = self.explain_lag(job, &lagging);
+            let error = match cause.error.as_str() {
+                "" => String::new(),
+                error => format!("; the error: {error}"),
+            };
             let what = format!(
-                "the last {:.0} s of {} of source {} are not in the collection, and the recovery point is {} s: {}",
+                "{}, so the last {:.0} s of {} of source {} are not backed up; \
+                 the recovery point is {} s{error}",
+                cause.summary,
                 database.lag_seconds,
                 name_lagging(&lagging),
                 job.source,
-                database.recovery_point_seconds,
-                self.explain_lag(job, &lagging)
+                database.recovery_point_seconds
             );
             let verb = if job.is_in(JobState::Paused) {
                 "resume"
             } else {
                 "show"
             };
-            let remedy = format!("holdfast job {verb} {}", job.id);
+            let command = format!("holdfast job {verb} {}", job.id);
+            let remedy = match cause.remedy {
+                Some(remedy) => format!("{remedy}; see {command}"),
+                None => command,
+            };
             found.add(level, what, &database.restorable_until, remedy);
             found.alert_lag(&job.source);
         }
@@ -370,16 +433,16 @@ mod tests {
             ..v1::FollowedDatabase::default()
         };
         type Cause = fn(&mut v1::Job);
-        let cases: [(Cause, &str, &str); 4] = [
-            (|_| {}, "member eu", "has not caught up"),
+        let cases: [(Cause, &str, &str); 5] = [
+            (|_| {}, "server eu", "has not caught up"),
             (
                 |job| job.followed.truncate(1),
-                "database postgres on member eu",
+                "database postgres on server eu",
                 "caught up",
             ),
             (
                 |job| job.followed[1].error = "no store".into(),
-                "member eu",
+                "server eu",
                 ": no store",
             ),
             (
@@ -389,11 +452,23 @@ mod tests {
                         ..Default::default()
                     }]
                 },
-                "member eu",
-                "waits for a worker: ",
+                "server eu",
+                "waits for a worker, so",
+            ),
+            (
+                |job| {
+                    job.waits = vec![v1::JobWait {
+                        party: "member".into(),
+                        name: "eu".into(),
+                        error: "wrong password (28P01)".into(),
+                        ..Default::default()
+                    }];
+                },
+                "server eu",
+                "server eu refuses the login, so",
             ),
         ];
-        for (cause, place, ending) in cases {
+        for (cause, place, words) in cases {
             let mut job = v1::Job {
                 followed: vec![database("postgres"), database("shop")],
                 ..v1::Job::default()
@@ -407,7 +482,7 @@ mod tests {
             health.check_followers(&mut found);
             let what = &found.alerts[0].problem.what;
             assert!(
-                what.contains(&format!("s of {place} of")) && what.ends_with(ending),
+                what.contains(&format!("s of {place} of")) && what.contains(words),
                 "{what}"
             );
         }

@@ -1,6 +1,6 @@
 //! The problems of coordinators and workers.
 
-use holdfast_types::{ErrorCode, Locality};
+use holdfast_types::{ErrorCode, Locality, name_server};
 use std::collections::BTreeMap;
 
 use super::{Health, Level, Problems};
@@ -131,7 +131,9 @@ impl Health {
                 Level::Warning,
                 format!("worker {id} is missing"),
                 &worker.missing_since,
-                format!("start it, or remove it: holdfast worker remove {id}"),
+                format!(
+                    "start the worker; if the worker is gone for good: holdfast worker remove {id}"
+                ),
             );
         }
         let places = present.iter().map(|worker| place(&worker.locality));
@@ -148,8 +150,9 @@ impl Health {
                 };
                 found.critical(
                     format!(
-                        "no worker runs{there} for member {} of source {}",
-                        member.name, source.name
+                        "no worker runs{there} for {} of source {}",
+                        name_server(&member.name),
+                        source.name
                     ),
                     format!("holdfast start --role worker{option} …"),
                 );

@@ -163,7 +163,7 @@ fn every_problem_is_named_with_what_helps() {
         (
             |health| health.status.workers[0].locality = "region=us".to_owned(),
             Level::Critical,
-            "no worker runs in region=eu for member m of source bank",
+            "no worker runs in region=eu for server m of source bank",
             "--locality region=eu",
         ),
         (
@@ -179,7 +179,7 @@ fn every_problem_is_named_with_what_helps() {
             },
             Level::Warning,
             "source bank has no backup",
-            "the first one is due at 2026-12-23T12:00:00Z; to take it now: holdfast schedule run 7",
+            "the first backup is due at 2026-12-23T12:00:00Z; to take the backup now: holdfast schedule run 7",
         ),
         (
             |health| health.sources[0].protection[0].damaged_job = 8,
@@ -252,7 +252,7 @@ fn every_problem_is_named_with_what_helps() {
         (
             |health| job(health).waits[0].since = BEFORE.to_owned(),
             Level::Warning,
-            "job 9 (BACKUP) waits for member m: away",
+            "job 9 (BACKUP) waits for server m: away",
             "the job fails at 2026-12-24T10:00:00Z if this continues; holdfast job show 9",
         ),
         (
@@ -279,7 +279,7 @@ fn every_problem_is_named_with_what_helps() {
         (
             |health| health.status.holds[0].standings[0].wal_retained_bytes = 9 << 30,
             Level::Warning,
-            "hold 5 retains 9.0 GiB of WAL on member m of source bank",
+            "a replication slot retains 9.0 GiB of WAL on server m of source bank",
             "back up source bank",
         ),
         (
@@ -296,7 +296,7 @@ fn every_problem_is_named_with_what_helps() {
                 health.status.foreign_slots = vec![slot(1 << 20), slot(3 << 30)];
             },
             Level::Warning,
-            "slot holdfast_t_7_5 on member m of source bank retains 3.0 GiB of WAL",
+            "slot holdfast_t_7_5 on server m of source bank retains 3.0 GiB of WAL",
             "holdfast source check bank",
         ),
         (
@@ -305,13 +305,13 @@ fn every_problem_is_named_with_what_helps() {
                 health.status.holds[0].age_seconds = 1e6;
             },
             Level::Warning,
-            "hold 5 cannot be released on m=old:1",
+            "former server m=old:1 cannot be released",
             "holdfast hold remove 5",
         ),
         (
             |health| health.status.holds[0].missing_on = vec!["m".to_owned()],
             Level::Warning,
-            "hold 5 is missing on member m",
+            "slot of a chain is missing on server m",
             "take a full backup",
         ),
         (

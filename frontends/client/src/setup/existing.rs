@@ -43,7 +43,8 @@ impl ExistingBackups {
             Self::None => return String::new(),
             Self::Same { chains, .. } if is_taken_up => {
                 return format!(
-                    "the collection's chains ({chains}) are taken up, and the retention above removes them"
+                    "the collection's chains ({chains}) are taken up, and stay until they \
+                     expire under the retention above"
                 );
             }
             Self::Same { .. } => "the collection does not say how long they are to be kept",

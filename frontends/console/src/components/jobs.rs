@@ -3,7 +3,7 @@
 use holdfast_client::changes::is_undo;
 use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1;
-use holdfast_types::{JobKind, JobState, Millis, Timestamp};
+use holdfast_types::{JobKind, JobState, Millis, Timestamp, name_server};
 use maud::{Markup, html};
 
 use super::standby_lag::describe_lag;
@@ -79,6 +79,8 @@ pub(crate) fn title(job: &v1::Job) -> String {
 pub(crate) fn name_wait(wait: &v1::JobWait) -> String {
     match (wait.party.as_str(), wait.name.as_str()) {
         ("", _) => "waiting".to_owned(),
+        ("member", "") => "waiting for a server".to_owned(),
+        ("member", name) => format!("waiting for {}", name_server(name)),
         (party, "") => format!("waiting for a {party}"),
         (party, name) => format!("waiting for {party} {}", ui::collection_name(name)),
     }

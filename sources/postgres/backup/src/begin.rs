@@ -455,7 +455,7 @@ async fn continue_chain(
     if names != held.names {
         return Err(Fault::new(
             ErrorCode::ChainRule,
-            "the previous backup used a different hold than this backup",
+            "the previous backup used a different replication slot than this backup",
         ));
     }
     let fork = fork_after(member, backup, parent, identity).await?;

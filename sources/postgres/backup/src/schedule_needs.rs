@@ -106,8 +106,8 @@ pub(crate) async fn add(
     if scope.is_followed {
         lacks.extend(check_slots(&capacity, provider, databases));
         check.costs.push(format!(
-            "WAL stays in {} for a moment, and up to the budget in an outage; \
-             during a full there are {}",
+            "Holdfast uses {} ({} during a full backup); a slot retains WAL for a moment, and \
+             up to the WAL budget in an outage",
             count_of(databases, "replication slot"),
             count_slots(databases)
         ));
@@ -123,7 +123,7 @@ pub(crate) async fn add(
         followed,
     ));
     check.costs.push(format!(
-        "it needs {} of the {} connections at its peak, and uses more only while they are free",
+        "Holdfast needs {} of the {} connections at its peak, and uses more only while connections are free",
         capacity.peak(followed),
         capacity.max_connections
     ));
@@ -140,7 +140,8 @@ pub(crate) async fn add(
         .filter(|slot| !slot.active && !slot.name.starts_with(&own));
     lacks.extend(strays.map(|slot| {
         let what = format!(
-            "replication slot {}: it retains WAL for another Holdfast; if that one is lost, drop it",
+            "replication slot {}: the slot retains WAL for another Holdfast; if that \
+             installation is lost, drop the slot",
             slot.name
         );
         let drop = format!("SELECT pg_drop_replication_slot({});", literal(&slot.name));

@@ -151,6 +151,12 @@ impl ServerAddress {
             }
             (ErrorCode::NotFound, Some(origin), _) => format!("the database is {origin}"),
             (ErrorCode::FailedPrecondition, _, Some(origin)) => format!("the password is {origin}"),
+            (ErrorCode::NotFound, ..) if fault.hint.is_none() => {
+                "check the database's name in the address; `psql --list` shows the names".to_owned()
+            }
+            (ErrorCode::Unavailable, ..) if fault.hint.is_none() => {
+                "check the host, the port and the firewall, and that the server runs".to_owned()
+            }
             _ => return fault,
         };
         let hint = match &fault.hint {

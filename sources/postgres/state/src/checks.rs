@@ -65,7 +65,7 @@ impl TableCheck {
             _ => return self.check_later_layers(),
         };
         Err(Fault::corrupted(format!("table {table} {difference}"))
-            .hint("verify the backup, and use an earlier or later layer"))
+            .hint("verify the backup, and use an earlier or later backup"))
     }
 
     /// Fails if a later layer found that the chain may be wrong here.

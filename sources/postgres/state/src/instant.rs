@@ -40,10 +40,10 @@ impl InstantPosition {
         if !catalog.history {
             let is_new = !catalog.continues && newest.layer > 0;
             return Ok(Self::Outside(if is_new {
-                "new in the layer".to_owned()
+                "created between two backups".to_owned()
             } else {
                 format!(
-                    "the layer from {} to {} has no history, so only its end can be restored",
+                    "the backup from {} to {} has no history, so only its end can be restored",
                     catalog.start, catalog.end
                 )
             }));
@@ -64,7 +64,7 @@ impl InstantPosition {
         };
         if upto < catalog.start || upto > catalog.end {
             return Ok(Self::Outside(format!(
-                "the layer's history covers {} to {}",
+                "the backup's history covers {} to {}",
                 catalog.start, catalog.end
             )));
         }

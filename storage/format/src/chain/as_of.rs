@@ -88,7 +88,11 @@ impl Chain {
         let nearest = nearest(layers(), asked);
         let around = layers().filter(is_around);
         let reason = match around.min_by_key(|layer| layer.manifest.end) {
-            None if is_earlier => "no backup covers that time: it precedes the oldest backup, and any older ones have expired".to_owned(),
+            None if is_earlier => {
+                "no backup covers that time: the time precedes the oldest backup, and any older \
+                 backups have expired"
+                    .to_owned()
+            }
             None => "no backup covers that time".to_owned(),
             Some(layer) => match layer.manifest.history_after() {
                 Some(after) if after < asked => format!(
@@ -114,7 +118,7 @@ impl Chain {
         let mut broken = chains.iter().flat_map(Self::broken);
         let unusable = match broken.next() {
             None => String::new(),
-            Some((path, _)) => format!("; layer {path} cannot be used"),
+            Some((path, _)) => format!("; the backup {path} cannot be used"),
         };
         Fault::new(
             ErrorCode::NotCovered,

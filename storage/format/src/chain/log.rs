@@ -106,7 +106,7 @@ impl Chain {
             Some((at, _)) => Ok(self.point(at, place.into())),
             None => Err(Fault::new(
                 ErrorCode::NotCovered,
-                format!("cannot restore to position {place}: no layer with history covers it"),
+                format!("cannot restore to position {place}: no backup with history covers that position"),
             )
             .hint(format!(
                 "member {member} can be restored to: {}",

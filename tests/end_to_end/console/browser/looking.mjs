@@ -43,7 +43,7 @@ export async function morning({ page }) {
   const states = await page.locator(".sources tbody tr:not(.advice) td:nth-child(-n + 2)").allInnerTexts();
   assert.deepEqual(states, ["archive", "No backup", "bank", "Not scheduled", "shop", "Protected"]);
   assert.deepEqual(await page.locator(".status.ok").allInnerTexts(), ["Protected", "Passed"]);
-  assert.match(await page.locator("#advice-archive").innerText(), /Create a schedule|the first one is running: open the job/i);
+  assert.match(await page.locator("#advice-archive").innerText(), /Create a schedule|the first backup is running: open the job/i);
   assert.match(await page.locator("#source-shop").innerText(), /last \d+ (s|min)|last <1 s/);
 
   // The first page learns the reader's zone, which is five and a half hours ahead of UTC.

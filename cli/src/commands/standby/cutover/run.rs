@@ -189,6 +189,7 @@ impl CutoverRun<'_> {
         }
         check_differences(&findings, &self.arguments.accept)?;
         if self.arguments.dry_run {
+            output.note("the move can go ahead; this dry run has changed nothing");
             return Ok(None);
         }
         if !self.arguments.yes {
@@ -394,7 +395,8 @@ impl CutoverRun<'_> {
             format!("point the application at {new_place}")
         };
         output.note(format!(
-            "next: {pointing}; stop the backups of the old database, whose slot keeps WAL"
+            "next: {pointing}; stop the backups of the old database, whose replication slot \
+             keeps WAL (on a cluster, `holdfast health` prints the commands)"
         ));
         Ok(exit)
     }

@@ -105,7 +105,9 @@ impl HoldPlacer<'_> {
         if published.is_some() && stamps.publication.is_none() {
             let found = stamps::publication(session, &names.publication).await?;
             stamps.publication = Some(found.ok_or_else(|| {
-                Fault::unavailable("the publication was dropped while the hold was being placed")
+                Fault::unavailable(
+                    "the publication was dropped while the replication slot was being created",
+                )
             })?);
         }
         Ok((seen, stamps, placed.start))

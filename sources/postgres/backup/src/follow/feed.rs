@@ -374,7 +374,7 @@ fn explain_unprintable(plugin: Plugin, fault: Fault) -> Fault {
 }
 
 fn several_servers() -> Fault {
-    let message = "the member's address leads to more than one server";
+    let message = "the source's address leads to more than one server";
     Fault::unavailable(message).hint("use an address of the primary alone")
 }
 

@@ -40,7 +40,7 @@ fn count_seats(usable: i64) -> i64 {
 pub(crate) fn describe_standing(usable: i64, databases: i64) -> String {
     let seated = databases.min(count_seats(usable));
     format!(
-        "between backups it uses up to {} and {}, and only {} while the server is idle",
+        "between backups, Holdfast uses up to {} and {}, and only {} while the server is idle",
         count_of(count_peak(usable, databases), "connection"),
         count_of(seated, "WAL sender"),
         count_of(seated, "connection")

@@ -136,7 +136,7 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     // Version 19 and later raise the level automatically while a logical slot exists.
     let raised_by_itself: bool = row.get("raises_wal_level");
     if level != "logical" && !(level == "replica" && raised_by_itself) {
-        let message = format!("it is {level}, so logical decoding is not available");
+        let message = format!("the setting is {level}, so logical decoding is not available");
         findings.push(
             Finding::new(Severity::NoLog, "wal_level", message).with_remedy(provider.logical_log()),
         );
@@ -146,7 +146,7 @@ fn log_level(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
 fn replication_right(row: &Row, provider: Provider, role: &str, findings: &mut Vec<Finding>) {
     if !row.get::<_, bool>("may_replicate") {
         let about = format!("role {role}");
-        let message = "it may not create replication slots";
+        let message = "the role may not create replication slots";
         findings.push(
             Finding::new(Severity::NoLog, about, message)
                 .with_remedy(provider.replication_right(role)),
@@ -261,11 +261,14 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
             let database: String = row.get(1);
             let since: String = row.get(2);
             let message = format!(
-                "prepared at {since} in database {database}: a hold waits for it to end, and until then vacuum cannot clean up"
+                "prepared at {since} in database {database}: a new replication slot waits for \
+                 this transaction to end, and until then vacuum cannot clean up"
             );
             let about = format!("prepared transaction {gid}");
-            Finding::new(Severity::Warning, about, message)
-                .with_remedy(format!("COMMIT PREPARED {0}; -- or: ROLLBACK PREPARED {0};", literal(&gid)))
+            Finding::new(Severity::Warning, about, message).with_remedy(format!(
+                "COMMIT PREPARED {0}; -- or: ROLLBACK PREPARED {0};",
+                literal(&gid)
+            ))
         })
         .collect();
     let writers = session
@@ -281,8 +284,8 @@ async fn transactions(session: &Session) -> Result<Vec<Finding>, Fault> {
         let role: String = row.get(1);
         let since: String = row.get(2);
         let message = format!(
-            "it belongs to role {role} and has been writing since {since}: a hold waits for it to \
-             end"
+            "the transaction belongs to role {role} and has been writing since {since}: a new \
+             replication slot waits for the transaction to end"
         );
         Finding::new(
             Severity::Warning,

@@ -50,10 +50,10 @@ pub(super) fn check_server(plan: &DatabasePlan, system_id: u64) -> Result<(), Fa
     if system_id == plan.system_id {
         return Ok(());
     }
-    Err(
-        Fault::precondition("the member is not the same server as when the backup started")
-            .hint("take the backup again"),
+    Err(Fault::precondition(
+        "the server at this address is not the same server as when the backup started",
     )
+    .hint("take the backup again"))
 }
 
 /// Checks that every change since the start is still available.

@@ -51,9 +51,10 @@ pub(super) async fn publish(
     match published {
         Err(fault) if is_passed(&fault) => {
             source.backup.notes.add(format!(
-                    "database {}: relations created during the backup could not be published, so the next layer may copy them whole: {fault}",
-                    source.plan.name
-                ));
+                "database {}: relations created during the backup could not be published, \
+                     so the next backup may copy them whole: {fault}",
+                source.plan.name
+            ));
             Ok(())
         }
         other => other,

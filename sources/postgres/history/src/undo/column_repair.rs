@@ -186,16 +186,16 @@ impl ColumnRepair {
         }
         if !repair.opening.is_empty() {
             let why = if is_small {
-                "only its owner may"
+                "only the owner may"
             } else {
-                "the application would wait for an undo to"
+                "the application would be blocked if the undo were to"
             };
             let mut sql = repair.opening.join(" ");
             if repair.opening.len() > 1 {
                 sql = format!("BEGIN; {sql} COMMIT;");
             }
             return Err(Obstacle::Advice(format!(
-                "its values need their columns, and {why} alter it: run `{sql}`, and undo again"
+                "the old values need their old columns, and {why} alter the table: run `{sql}`, and undo again"
             )));
         }
         steps.retain(|step| !step.is_of(&lost.name) || !repair.has_opened(step));

@@ -153,7 +153,7 @@ impl ComparedTables {
         if !self.additions.is_empty() {
             let additions: Vec<String> = self.additions.into_iter().collect();
             plan.blockers.push(format!(
-                "the values need a column: add it, and undo again: {}",
+                "the dropped column must exist before its values can come back: add the column, and undo again: {}",
                 additions.join(" ")
             ));
         }

@@ -145,7 +145,9 @@ pub(super) fn describe_unseen(
     }
     let first = lacks.first()?;
     Some(format!(
-        "{first}; a row that got another key in that time counts as deleted, and one that took its key counts as the same row, also if it was written after an earlier undo"
+        "{first}; this matters only if primary keys changed in that time: a row that got \
+         another key counts as deleted, and a row that took over the old key counts as the same \
+         row, even after an earlier undo"
     ))
 }
 

@@ -19,7 +19,8 @@ use super::{CONTEXT, UndoTable, UndoWork};
 use crate::values::{MAX_SHOWN, shorten};
 
 /// How the user of a job gets the rows that it has only counted.
-const LISTING_HINT: &str = "a new plan lists each, and all of them with --all-conflicts";
+const LISTING_HINT: &str =
+    "a new plan of the undo lists such rows, and --all-conflicts lists every row";
 
 /// The number of sample rows for each action on a table, and for a whole plan.
 const SAMPLES_PER_ACTION: usize = 3;
@@ -260,14 +261,17 @@ async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<Strin
             let rows: u64 = row.number(0)?;
             if rows > 0 && table.repair.may_lack_left_values() {
                 problems.push(format!(
-                    "{}: the values of {} stay in {}, where the log may not tell a later write from what the migration computed; --on-conflict overwrite gives all of those their old values",
+                    "{}: the values of {} stay in {}, because Holdfast cannot tell whether the \
+                     migration or a later write set them; --on-conflict overwrite gives all of \
+                     those rows their old values",
                     table.live.name,
                     row.text(1),
                     count_of(rows, "row")
                 ));
             } else if rows > 0 {
                 problems.push(format!(
-                    "{}: later values of {} are kept in {}; one that was computed from a wrong value, as a counter is, stays wrong",
+                    "{}: later values of {} are kept in {}; a value that was computed from a \
+                     wrong value, such as a counter, stays wrong",
                     table.live.name,
                     row.text(1),
                     count_of(rows, "row")
@@ -526,7 +530,7 @@ impl AttemptPlan {
         Err(Fault::precondition(format!(
             "conflicts have stopped the undo: {conflicts}{done}"
         ))
-        .hint("its plan lists them; merge, skip or overwrite them"))
+        .hint("the undo's plan lists the conflicts; merge, skip or overwrite them"))
     }
 
     /// Reports what was committed, and returns the number of rows.

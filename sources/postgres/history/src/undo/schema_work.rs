@@ -389,7 +389,7 @@ pub(super) fn keep_orm_record(tables: &mut Vec<UndoTable>) -> Vec<String> {
     let is_record = |table: &mut UndoTable| is_orm_record(&table.live.name.to_string());
     let describe = |table: UndoTable| {
         format!(
-            "{} is not undone, because a part of the migration that it records stays",
+            "{} is not undone, because this table records a migration that is only partly undone",
             table.live.name
         )
     };

@@ -295,7 +295,7 @@ impl PgBouncer {
             .as_ref()
             .map(|file| format!(", in {}", file.display()));
         format!(
-            "{} is paused, and switched for {}{}",
+            "{} will be paused, and switched for {}{}",
             self.name(),
             names.join(", "),
             file.unwrap_or_default()

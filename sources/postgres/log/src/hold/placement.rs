@@ -244,7 +244,7 @@ pub async fn wait_for_writers(
     }
     let writing = writers(session).await?;
     let waited: BTreeSet<u32> = writing.iter().map(|writer| writer.xid).collect();
-    let reason = "the hold has to wait for write transactions";
+    let reason = "the new replication slot has to wait for write transactions";
     let show = |blockers| show(&HoldWait::ForWriters(blockers));
     wait_for_end(session, &waited, deadline, reason, show).await
 }

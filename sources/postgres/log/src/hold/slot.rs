@@ -148,7 +148,9 @@ pub fn verify(
         );
     }
     if slot.known_plugin().is_none() || slot.database.as_deref() != Some(database) {
-        return broken("another replication slot has the hold's name".to_owned());
+        return broken(
+            "another replication slot has taken the name of the chain's slot".to_owned(),
+        );
     }
     if slot.confirmed > from {
         return broken(format!(

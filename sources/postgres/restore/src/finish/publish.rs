@@ -112,7 +112,8 @@ impl DatabaseRestore {
         let hint = if self.replaces_standby {
             "give the standby another name with --new-db-name, or drop or rename that database"
         } else {
-            "restore it under another name with new_db_name, replace the existing database with --replace, or drop or rename that"
+            "restore under another name with new_db_name, replace the existing database with \
+             --replace, or drop or rename the existing database"
         };
         Fault::new(
             ErrorCode::AlreadyExists,

@@ -51,7 +51,7 @@ pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'st
             Some(_) => None,
             None => {
                 let why = "the extension is not installed on the server".to_owned();
-                Some((why, "install its package on the server"))
+                Some((why, "install the extension's package on the server"))
             }
         };
     }

@@ -19,11 +19,11 @@ use super::{LayerCatalog, SelectedDatabase, short_lived_partitions};
 /// The maximum number of objects that one error lists.
 const NAMED: usize = 500;
 
-const NEW: &str = "new in the layer";
-const ALTERED: &str = "altered in the layer";
-const DROPPED: &str = "dropped in the layer";
-const DETACHED: &str = "a partition until it was detached or dropped in the layer";
-const MISSING: &str = "missing from the previous layer";
+const NEW: &str = "created between two backups";
+const ALTERED: &str = "altered between two backups";
+const DROPPED: &str = "dropped between two backups";
+const DETACHED: &str = "a partition until it was detached or dropped between two backups";
+const MISSING: &str = "missing from the previous backup";
 
 /// The objects whose state at the restore point is unknown.
 #[derive(Debug, Default)]
@@ -106,8 +106,7 @@ impl UnknownObjects {
             ),
         )
         .hint(format!(
-            "restore the end of a layer ({}), or choose databases or tables that do not include \
-             these objects",
+            "restore the end of a backup ({}), or choose databases or tables that do not include these objects",
             ends.join(" or ")
         )))
     }
@@ -167,11 +166,13 @@ impl UnknownObjects {
             let why = match (before.relation(layout.oid), layout.handling) {
                 (None, _) if missing.contains_key(&layout.display_name()) => MISSING.to_owned(),
                 (None, _) => NEW.to_owned(),
-                (Some(_), _) if took_name => "took another table's name in the layer".to_owned(),
+                (Some(_), _) if took_name => {
+                    "took another table's name between two backups".to_owned()
+                }
                 (Some(_), _) if newest.catalog.has_mended(layout.oid) => {
                     "copied again, because it differed from the server".to_owned()
                 }
-                (Some(_), _) if is_refilled => "filled or emptied in the layer".to_owned(),
+                (Some(_), _) if is_refilled => "filled or emptied between two backups".to_owned(),
                 (Some(_), Handling::Keyed) => {
                     "altered, rewritten, or truncated in a savepoint".to_owned()
                 }
@@ -222,7 +223,7 @@ impl UnknownObjects {
         }
         short_lived_partitions::check_layer(selected, &before.catalog, self)?;
         if let Some(seen) = as_of.and_then(|as_of| seen_after(as_of, &before.catalog)) {
-            let why = format!("the previous layer's final snapshot was not taken until {seen}");
+            let why = format!("the previous backup's final snapshot was not taken until {seen}");
             self.add(name, "definitions", &why);
             return Ok(());
         }

@@ -65,7 +65,7 @@ pub fn fault(error: &tokio_postgres::Error) -> Fault {
                 "the server asks for a password, and none was given",
             )
             .hint(
-                "give it in PGPASSWORD or a password file, or write it into the connection string",
+                "give the password in PGPASSWORD, in a password file, or in the connection string",
             )
             .caused_by(Cause::new(PasswordMissing)),
             text => Fault::new(code_without_state(error), text),
