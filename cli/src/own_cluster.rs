@@ -179,7 +179,6 @@ impl OwnCluster {
             .filter(|(_, value)| *value != json!([]) && !value.is_null());
         let config: String = settings
             .map(|(key, value)| format!("{key} = {value}\n"))
-            .into_iter()
             .collect();
         self.write(context, CONFIG, &format!("# `holdfast protect` wrote this file. Changes take effect at the next start.\n{config}"))?;
         self.write(context, SERVICE, &service::write_unit(&self.directory)?)

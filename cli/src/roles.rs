@@ -372,6 +372,7 @@ pub async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
     async fn what_a_process_makes_is_for_its_user_alone() {
