@@ -54,6 +54,7 @@ impl FleetPlan {
         let mut plan = Self::default();
         plan.add_all(&fleet.stores, async |store| planner.plan_store(store).await)
             .await;
+        // The checks of the schedules use the stores, so those checks would repeat a store's error.
         if !plan.faults.is_empty() {
             return Ok(plan);
         }
@@ -159,6 +160,7 @@ impl Planner<'_> {
                 Err(fault) => return Err(fault.context(&schedule.place)),
             }
         }
+        // A new server with a schedule needs no login check, because the schedule's review has logged in.
         if !comparison.differences.is_empty() || !comparison.exists && of_schedules.is_empty() {
             check_login(self.api, &server).await?;
         }
@@ -202,6 +204,7 @@ impl Planner<'_> {
                 .iter()
                 .all(|known| Some(known.name.as_str()) != name)
             {
+                // The cluster does not know a new store's name yet, so the request uses the URI from the file.
                 *store = self.fleet.resolve_store(store)?;
             }
         }
@@ -431,7 +434,8 @@ impl Planner<'_> {
         )))
     }
 
-    /// Lists the removals of all that the file lacks. The caller keeps the roles that this run needs.
+    /// Lists the removals of all that the file lacks. The user who runs the command, `caller`, is never
+    /// removed and loses no role, because the remaining steps need those rights.
     fn list_undeclared(&self, caller: &str) -> Vec<Step> {
         fn lacks<T>(entries: &[Named<T>], name: &str) -> bool {
             entries.iter().all(|entry| entry.name != name)

@@ -141,6 +141,7 @@ impl TableStates {
         segments: &[SegmentId],
     ) -> Result<(), Fault> {
         let base = &self.state.newest()?.catalog;
+        // The relation id with OID 0 stands for the database itself.
         let database = base.relation_id(Oid(0));
         let last = *segments.last().ok_or_else(|| broken("its log is empty"))?;
         let end = match as_of {
@@ -156,6 +157,7 @@ impl TableStates {
         };
         let mut gaps = BTreeMap::new();
         for gap in find_gaps(base, &end.description)? {
+            // With `known`, the caller reads only an increment. A lasting gap is a gap that no new layer closes.
             // An increment has only the tables that the next layer has continued by the same lines.
             if gap.is_lasting && self.state.known.is_some() {
                 continue;
@@ -176,12 +178,14 @@ impl TableStates {
             segments: segments.to_vec(),
             state: end,
         };
+        // The caller needs the changed rows, so the last argument, `reads_rows`, is true.
         let log = self
             .state
             .fold_log(chain, &selection, &self.tables, true)
             .await?;
         let reshaped: BTreeSet<_> = log.reshaped().collect();
         self.give_up(|oid| reshaped.contains(&oid).then_some(ALTERED))?;
+        // `reached` is set only if the fold has stopped early, so that no table is known at the wanted moment.
         let undated = "replicated transactions around that time have no local time";
         self.give_up(|_| log.reached.map(|_| undated))?;
         self.state.add_log(log, selection.state)

@@ -1,5 +1,8 @@
 //! Decides when a database's segments may replace each other, and share an object with the segments
 //! of other databases.
+//!
+//! A segment is a database's *own* if no later segment replaces it. The database's hold advances only with its own
+//! segments, so even a quiet database needs some while other databases write.
 
 use holdfast_source::LogRound;
 use holdfast_types::{FollowCadence, Timestamp};
@@ -46,6 +49,8 @@ impl QuietStreak {
         cadence: FollowCadence,
     ) -> bool {
         let held = round.end.saturating_sub(self.end);
+        // After a long time without a segment of the database's own, any held log is a reason to advance the hold.
+        // An idle server adds no log, so its databases go on sharing.
         let limit =
             if Duration::from(round.until.since(self.until)) >= cadence.between_own_segments() {
                 0

@@ -119,6 +119,7 @@ impl Seats {
         busy_at: Duration,
         now: Duration,
     ) -> bool {
+        // The application has too few spare connections, so even a busy follower leaves its seat.
         if connections.available < 0 {
             return true;
         }

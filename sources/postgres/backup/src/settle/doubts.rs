@@ -6,6 +6,9 @@
 //! window's transactions was open. A table in doubt is read from the server: by a
 //! [scan](super::scan) if its older rows are still valid, and otherwise by a copy. Harmless DDL on
 //! a large table is [excused](crate::stamps::excuses).
+//!
+//! A table's *stamp*, in the field `standing`, records the versions of those definitions. A *stray* is a name that
+//! has lines in the log, but no table in the final snapshot. So the OID of a stray is 0.
 
 use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_log::carry::can_carry;
@@ -102,6 +105,8 @@ impl DoubtFinder<'_> {
                 && truncation.is_none_or(|truncation| truncation.xid != seen.file_node_xid);
             let name = then.layout.name.as_str();
             let has_stray_namesake = strays.contains(name);
+            // `history.keyless` has the reshaped tables whose changed keys are not all known. Such a table may
+            // still have a key.
             let has_own_lines = is_published
                 && stamp.continues(baseline, &then.layout)
                 && (!has_stray_namesake || renamed.contains(name))
@@ -289,6 +294,7 @@ impl DoubtFinder<'_> {
             .definitions
             .as_ref()
             .and_then(|definitions| definitions.snapshot.parse::<SnapshotIds>().ok());
+        // A row has only the low 32 bits of its transaction id, so the two snapshots must be near each other.
         before
             .zip(snapshot)
             .is_some_and(|(before, now)| now.is_near(before.xmin))
@@ -297,6 +303,7 @@ impl DoubtFinder<'_> {
 }
 
 impl Doubts {
+    /// Chooses a comparison for a table whose lines are fully trusted, and a copy for any other table.
     fn leave_unscanned(&mut self, table: &DoubtedTable) {
         match table.trust {
             Trust::Whole => self.touched.insert(table.now.oid),

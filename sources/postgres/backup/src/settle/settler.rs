@@ -1,4 +1,7 @@
 //! Runs the steps of settling in their order, and repeats them until an attempt succeeds.
+//!
+//! Here the *window* is the period from the plan or the parent layer to the final snapshot. An *early read* reads a
+//! table before that snapshot, so that the snapshot can end sooner. The log then makes those rows exact.
 
 use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog};
 use holdfast_postgres_log::hold;
@@ -92,6 +95,7 @@ pub(super) async fn settle_window(
         unreadable.add_bad_pages(hold::take_bad_pages(&source.session, publication).await);
     }
     publish(source, window).await?;
+    // The lookout gives an attempt up when a statement of the application waits for that attempt.
     let lookout = Lookout::new(source.member);
     let work = YieldingWork {
         database: &plan.name,
@@ -109,6 +113,7 @@ pub(super) async fn settle_window(
         Err(fault) => tracing::info!(%fault, "tables without a key are left to the final snapshot"),
     }
     guard.check_not_given_up()?;
+    // The failed reads are forgotten, because the final snapshot tries those relations again.
     unreadable.forget_current();
     let mut settler = Settler {
         source,

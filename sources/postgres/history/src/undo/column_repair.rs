@@ -3,6 +3,10 @@
 //! A dropped column is added again, and a rewritten column gets its former type. These statements lock the
 //! table until the undo ends, so the undo only runs them on a small table. For a larger table, the undo
 //! prints the statements for the user. A plan treats the table as if they had run.
+//!
+//! The undo must also know which values the migration has left, to tell those from the application's later writes.
+//! Rewritten values come from the *next whole state*: the first layer end or complete point after the migration. To
+//! *open* a column is to change the column so that it accepts its former values.
 
 use holdfast_postgres_schema::table_items::has_name;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -153,6 +157,7 @@ impl ColumnRepair {
                 Some(now) => plan_present(session, old, now, next).await?,
                 None => plan_missing(session, old).await?,
             };
+            // `ancestors` includes the table itself, so only a partition has more than one entry.
             let statement = column.write_statement(&root, live.ancestors.len() > 1, &own);
             if column.conversion.is_some() {
                 check_conversion(session, live, &column).await?;
@@ -198,6 +203,8 @@ impl ColumnRepair {
                 "the old values need their old columns, and {why} alter the table: run `{sql}`, and undo again"
             )));
         }
+        // The columns already accept the old values. The repair must not alter this table, so the finishing
+        // statements stay in `steps`.
         steps.retain(|step| !step.is_of(&lost.name) || !repair.has_opened(step));
         repair.finishing.clear();
         Ok(repair)

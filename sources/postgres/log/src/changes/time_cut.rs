@@ -29,7 +29,8 @@ impl TimeCut {
         }
     }
 
-    /// Takes the next commit. Returns `false` instead if it is certainly later than the time.
+    /// Takes the next commit. Returns `false` instead if the commit is certainly later than `until`.
+    /// `time` is `None` for a replicated commit.
     pub fn take(&mut self, commit: WalPosition, time: Option<Timestamp>) -> bool {
         match time {
             Some(time) if time > self.until => return false,
@@ -37,6 +38,7 @@ impl TimeCut {
                 self.latest = self.latest.max(time);
                 self.undated = None;
             }
+            // This replicated commit follows a local commit at exactly `until`, so it is later than `until`.
             None if self.latest == self.until => return false,
             None => {
                 let first = self

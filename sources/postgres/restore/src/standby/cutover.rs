@@ -13,7 +13,7 @@
 //! # Crash consistency
 //! The fences and the prepared promotions are transactions, so they end with their processes. Closing does not, so
 //! each standby first gets a [`record`], from which the next attempt's [`recovery`] goes on or goes back. No promotion
-//! commits before all old databases are closed, and none is opened again afterwards.
+//! commits before all old databases are closed, and no old database is opened again after a promotion commits.
 
 mod borrowed_rights;
 mod comparison;
@@ -155,6 +155,7 @@ impl Cutover {
         statements.join(" ")
     }
 
+    /// Finds what is left to do for each database, because an earlier attempt may have stopped halfway.
     async fn find_courses(&self) -> Result<Vec<Course>, Fault> {
         try_join_all(self.moves.iter().map(DatabaseMove::find_course)).await
     }
@@ -221,6 +222,7 @@ impl Cutover {
     /// The new server does not answer.
     pub async fn order_preparation(&mut self, jobs: &[JobId]) -> Result<(), Fault> {
         for (database, job) in self.moves.iter_mut().zip(jobs) {
+            // The time is only a lower bound, so zero lets the job prepare with whichever state is the newest.
             let time = Timestamp::default();
             database
                 .give_order(Some(*job), Task::Reach { time })
@@ -261,7 +263,7 @@ impl Cutover {
         arming.boxed_local()
     }
 
-    /// Records that the traffic may be paused from now on, so that a later attempt resumes it.
+    /// Records that the traffic may be paused from now on, so that a later attempt resumes the traffic.
     ///
     /// # Errors
     /// The new server does not answer.

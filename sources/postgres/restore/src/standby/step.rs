@@ -171,6 +171,7 @@ impl<'a> Step<'a> {
     fn distrust_mended(&mut self, layers: &[LayerCatalog]) {
         for mismatch in layers.iter().flat_map(|layer| &layer.catalog.mismatches) {
             match split_relation_id(mismatch.relation).1 {
+                // This mismatch names no table, so any continued table may be wrong.
                 Oid(0) => self.tables.distrust(None),
                 table => self.tables.distrust(Some(table)),
             }
@@ -203,6 +204,8 @@ impl<'a> Step<'a> {
                     .as_ref()
                     .is_none_or(|exact| exact.table(*oid).is_none())
             });
+            // A table without an exact increment gets all of the layer's changes. The standby may have some of
+            // those already, but writing the last version of a row twice does no harm.
             let overlapping =
                 Box::pin(Increment::read_overlapping(chain, layer, &known, &others)).await?;
             let increments: Vec<Increment> = exact.into_iter().chain(overlapping).collect();
@@ -237,6 +240,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
+    /// Moves each scanned table from its copies at an earlier complete point to its copies at the new one.
     async fn apply_copies(&mut self) -> Result<(), Fault> {
         for oid in self.order.sort(&self.tables.select(TableState::is_scanned)) {
             let outcome = match (self.tables.get(oid), self.state().point()) {
@@ -310,12 +314,15 @@ impl<'a> Step<'a> {
         Ok(!tables.is_empty())
     }
 
+    /// Corrects the unknown tables. Returns whether a reader's older snapshot still shows the earlier rows, which
+    /// it does not after a `TRUNCATE`.
     async fn correct_unknown(&mut self) -> Result<OldSnapshots, Fault> {
         let unknown = self.tables.select(TableState::is_unknown);
         if unknown.is_empty() {
             return Ok(OldSnapshots::Right);
         }
         let known = std::mem::take(&mut self.rejected.lacking);
+        // Mixed partitions may have each other's rows, so the step loads them together instead of comparing them.
         self.compare(&(&unknown - &self.rejected.mixed)).await?;
         self.rejected = RejectedRows::read(self.session, self.state()).await?;
         if !self.rejected.mixed.is_disjoint(&unknown) {
