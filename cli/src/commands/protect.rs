@@ -28,6 +28,7 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
     if arguments.words.is_empty() {
         return Box::pin(restart(context, &arguments)).await;
     }
+    // The own cluster is the one that this command starts on this machine. `None` means that another cluster is used.
     let own = OwnCluster::choose(context, &arguments).await?;
     if own.is_none() && arguments.service {
         return Err(Fault::invalid(

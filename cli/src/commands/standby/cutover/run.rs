@@ -213,6 +213,8 @@ impl CutoverRun<'_> {
         self.cutover.forget_attempt().await?;
         let jobs = promotions.submit().await?;
         self.cutover.order_preparation(&jobs).await?;
+        // Arming waits until the promotions are prepared, and estimates the pause. The wait can be long, so `true`
+        // asks to show the progress of the jobs.
         let armed = attend(self.cutover.arm(), promotions.wait_for_failure(true)).await?;
         let mut news = armed.findings.clone();
         news.remarks

@@ -3,6 +3,9 @@
 //! A WAL sender decodes each record once, so it is preferred. Reading through SQL starts over at
 //! the slot's restart position each time, but needs no WAL sender and cannot be mistaken for a
 //! synchronous standby.
+//!
+//! Here a *window* is the range of WAL that one round reads, and a *standby* is a physical replica. A database is
+//! *wanted* while a statement such as `DROP DATABASE` waits for its sessions. The follower must then disconnect.
 
 use super::window_writer::{RoundSummary, WindowWriter};
 use bytes::{Bytes, BytesMut};
@@ -123,6 +126,7 @@ impl Feed {
         end_stream(control, slot).await?;
         enable_failover(&mut sender, control, slot).await?;
         let free: i64 = control.query_one(FREE_SENDERS, &[]).await?.get(0);
+        // Only a seated follower may keep its connections, so any other follower connects for each window.
         let transport = if !server.is_seated() {
             FeedConnection::Visiting(Box::new(server.clone()))
         } else if free < SPARE_SENDERS || matches_all(control).await? {
@@ -170,7 +174,8 @@ impl Feed {
 
     /// Passes the transactions that commit in a window to `sink`, and adds them to `summary`. The
     /// window must be flushed, and start where the previous one ended. `open` lists the
-    /// transactions to look out for. Returns how far it got, which is about one step at most.
+    /// transactions that were still open at the window's end, and `summary` records which of those commit.
+    /// Returns the position reached, which is at most about `STEP` bytes after the window's start.
     pub(crate) async fn read(
         &mut self,
         control: &Session,
@@ -184,6 +189,8 @@ impl Feed {
         let is_text = self.decoder.is_some();
         let mut writer = WindowWriter {
             window: window.start..end,
+            // The slot must not be confirmed inside a commit record, and `test_decoding` shows only where such a
+            // record ends. So a shortened window may grow to include the next commit.
             furthest: if is_text { window.end } else { end },
             open,
             filter: &mut self.filter,

@@ -1,4 +1,7 @@
 //! Makes [early reads](crate::early_reads) exact, with the log from their start to the final snapshot.
+//!
+//! A row is *late* if the log changes its key in that period. The read may have missed such a change, so the late
+//! rows come from the log, and all other rows come from the read.
 
 mod comparison;
 mod copy;
@@ -87,6 +90,8 @@ impl EarlyRead {
         let Some((layout, stamp)) = layout.zip(view.stamps.relations.get(&oid)) else {
             return false;
         };
+        // A change under the same table name in an unknown schema may belong to this table, because the table's
+        // schema may have had another name for a while.
         let mut namesakes = history
             .unplanned
             .iter()
@@ -139,6 +144,7 @@ impl EarlyTable {
     fn find_first_late_commit(&self) -> WalPosition {
         match self.read.rows {
             EarlyRows::Layer { snapshot, .. } => snapshot,
+            // Work files are read under many snapshots, so every late row is taken from the log.
             EarlyRows::WorkFiles { .. } => WalPosition::ZERO,
         }
     }
@@ -257,6 +263,7 @@ impl LateLog {
             throttle: Some(&member.throttle),
             ..FixUpLimits::default()
         };
+        // The log can omit unchanged TOAST values, so incomplete rows are read again under the final snapshot.
         let (changes, failed) =
             fix_up(env, &session, &layouts, logged, limits, fixes, held.lsn()).await?;
         unusable.extend(failed.into_keys());

@@ -92,8 +92,10 @@ pub(super) async fn settle_window(
         && !log.continues
         && let Some(publication) = log.names.publication_for(log.plugin())
     {
+        // The comment of the publication records the pages that earlier reads have found unreadable.
         unreadable.add_bad_pages(hold::take_bad_pages(&source.session, publication).await);
     }
+    // The publication decides which tables the log covers, so it is updated before the final snapshot.
     publish(source, window).await?;
     // The lookout gives an attempt up when a statement of the application waits for that attempt.
     let lookout = Lookout::new(source.member);
@@ -208,6 +210,7 @@ impl<'a> Settler<'a> {
                 writer,
             ));
             changes = Some(resolving.await?);
+            // A session that holds the snapshot may have been lost meanwhile. This call replaces such a session.
             attempt.keep_snapshot().await?;
             early_tables =
                 Box::pin(attempt.finish_late_logs(log.reader, log.late_logs, &view, writer))
@@ -217,6 +220,7 @@ impl<'a> Settler<'a> {
         }
         attempt.report_omissions(&view, &mut self.lacks).await?;
         if let Some(changes) = &changes {
+            // A replaced relation was dropped, or must be copied in full. Its size decides whether it is read early.
             view.measure(&source.session, &changes.replaced).await?;
             self.request_early_copies(&view, changes);
             if self.repairs.must_copy().len() > known_copies {
@@ -420,6 +424,7 @@ impl<'a> Settler<'a> {
         compared.retain(|oid, _| !repairs.must_copy().contains(oid));
         Box::pin(comparison.compare_early(&compared, changes, catalog, repairs)).await?;
 
+        // A key update that the log has missed leaves an extra row in the chain, so a count of rows reveals it.
         let balances = BalanceCheck {
             source,
             guard,
@@ -427,6 +432,7 @@ impl<'a> Settler<'a> {
             scratch,
         };
         Box::pin(balances.check_balances(changes, catalog, repairs)).await?;
+        // A full has the server's own rows, so it can also check the followed chain that it ends.
         Box::pin(self.next_full.run_once(repairs)).await
     }
 }

@@ -24,6 +24,9 @@ pub(super) struct Departure {
 
 impl Departure {
     /// Returns the mark for a row that the undone transactions changed from commit `first` to commit `last`.
+    ///
+    /// A move counts after `first`, because the row takes an undone change along to its new key. A deletion counts
+    /// only after `last`, because an earlier deletion did not remove the row that the last undone change left.
     pub(super) fn judge(self, first: WalPosition, last: WalPosition) -> OtherChange {
         if self.moved > first {
             OtherChange::MovedSince
@@ -69,6 +72,7 @@ impl LeavingSink for DepartureSink {
             key: make_key(&key, is_move)?,
             position: ChangePosition::start_of(commit),
         };
+        // The fold serves as a map on disk. The commit is the row's only field, so it is the row's last eight bytes.
         let row = Tuple::build([Field::Value(&commit.0.to_be_bytes())].into_iter())?;
         let op = Op::Put { row, origin: None };
         self.fold.put(FoldEntry { version, op })

@@ -65,6 +65,8 @@ impl<'a> UndoneChanges<'a> {
         let is_period = undo.commit.is_none() && undo.part == UndoPart::Whole;
         let mut tables = self.tables.iter();
         let has_record = tables.any(|table| is_orm_record(&table.name().to_string()));
+        // The undo of a period only reports dropped columns. It lists the steps that reverse a migration only if it
+        // would also undo the ORM's record, because that record must agree with the schema.
         if is_period {
             work.problems = self.describe_destroyed(&migrations);
             if !has_record {
@@ -224,6 +226,7 @@ impl<'a> UndoneChanges<'a> {
     }
 
     /// Finds the columns that a migration has added to a table in which it has also renamed or dropped one.
+    /// The undo leaves the values of those columns alone, because the application may use them.
     fn keep_successors(&mut self, migration: &TransactionSummary, commit: WalPosition) {
         let frees_name = |alteration: &Alteration| {
             matches!(
@@ -296,6 +299,7 @@ impl<'a> UndoneChanges<'a> {
     }
 }
 
+/// Whether the migration may have destroyed values. A step is the reverse, so `AddColumn` means a dropped column.
 fn destroys_values(step: &ReverseStep) -> bool {
     matches!(
         step.kind,

@@ -214,9 +214,12 @@ impl DatabaseRestore {
     ) -> Result<(), Fault> {
         let roles = roles(session).await?;
         let statements = self.facts.settings_statements(name, &roles, rights, owners);
+        // An enclosed session is inside a longer transaction, which a second session could not take part in.
         if session.is_enclosed() {
             return self.set_all(session, &statements, progress).await;
         }
+        // The server stores settings and comments in the encoding of the session's database, and never converts
+        // them. So text that is not ASCII is set from inside the restored database.
         let texts = self.facts.inside_statements(name, &roles);
         let (inside, outside): (Vec<_>, Vec<_>) = statements
             .into_iter()

@@ -74,6 +74,7 @@ pub(crate) async fn step_standby(
         return Ok(StandbyStep::Promoted);
     };
     let is_held = Signal::Stay.is_raised(&session).await?;
+    // A running cutover raises `Hurry`, so that the job looks for new states more often.
     let is_awaited = !is_held && Signal::Hurry.is_raised(&session).await?;
     drop(session);
     let offered = find_offered(restore, layer_reader);
@@ -83,15 +84,18 @@ pub(crate) async fn step_standby(
         StandbyAction::Advance => {}
     }
 
+    // This copy of the restore discards its notes, which would otherwise be repeated at every step.
     let quiet = silence(restore);
     let next = select_next(&resources.selector, &quiet, Some(old.known()), layer_reader).await?;
     old.check_origin(next.database())?;
     let mut position = old;
     let session = enter_for_step(server, restore, next.database()).await?;
     position.begin_change(&session).await?;
+    // A cutover may have raised the signal since the first check, so the job checks again under the position's lock.
     if Signal::Stay.is_raised(&session).await? {
         return Ok(StandbyStep::Kept(position.describe(false)));
     }
+    // The readers' open snapshots still show the earlier state correctly, unless the step reports otherwise.
     let mut snapshots = OldSnapshots::Right;
     if position.precedes(&next)? {
         match Box::pin(take_step(
@@ -149,6 +153,7 @@ pub(super) async fn take_step(
             layer_reader,
         )
         .await?;
+        // The early definitions are those that a standby has before its promotion. A step need not apply the others.
         if definitions.hash_early(catalog)? != position.early_definitions {
             let step = SchemaChange {
                 resources,
