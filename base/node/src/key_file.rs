@@ -391,7 +391,7 @@ mod tests {
             assert_eq!(&stored, file);
             let expected: Vec<_> = expected
                 .iter()
-                .map(|(state, key)| (*state, key.clone()))
+                .map(|&(state, key)| (state, key.clone()))
                 .collect();
             assert_eq!((stored.revision(), stored.keys()), (revision, expected));
             assert_eq!(stored.cluster, first().cluster);

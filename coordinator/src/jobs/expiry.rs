@@ -158,7 +158,9 @@ async fn carry_out(
                 .iter()
                 .zip(&decisions)
                 .filter(|(_, decision)| is_wanted(decision));
-            chosen.map(|(chain, _)| chain.facts.full.clone()).collect()
+            chosen
+                .map(|(chain, _)| chain.facts.full.clone())
+                .collect::<Vec<_>>()
         };
         let chains = those(Decision::needs_job);
         let shed = those(Decision::sheds);

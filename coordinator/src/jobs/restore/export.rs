@@ -31,10 +31,11 @@ pub(crate) async fn export_spec(
         as_of: request.as_of,
         encryption: request.encryption,
         options: request.options,
-        members: Some(request.member)
-            .filter(|name| !name.is_empty())
-            .into_iter()
-            .collect(),
+        members: if request.member.is_empty() {
+            Vec::new()
+        } else {
+            vec![request.member]
+        },
         ..v1::SubmitRestoreRequest::default()
     };
     let side = Box::pin(resolve_side(core, &mut request)).await?;
