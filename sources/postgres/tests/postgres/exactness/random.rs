@@ -12,6 +12,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_postgres::Client;
@@ -61,11 +62,14 @@ async fn run(seed: u64) {
     workload::create(server, &database);
     let truncating = Truncating {
         one_in: 20,
-        is_paused: Arc::default(),
+        // PostgreSQL can miss a `TRUNCATE` that commits while a slot is being created. Decoding from that slot then
+        // fails with "could not map filenode".
+        is_paused: Arc::new(AtomicBool::new(true)),
     };
     let workload = Workload::start(server, &database, seed, 4, &truncating);
     tokio::time::sleep(Duration::from_millis(200)).await;
     let mut chain = Chain::hold(server, &database, &TABLES).await;
+    truncating.is_paused.store(false, Ordering::Relaxed);
     let base = read_base(&chain, &mut random).await;
 
     let (f, layer, want) = finish(&chain, chain.start, &base, &mut random).await;
