@@ -250,7 +250,13 @@ proptest! {
         let digest = Digest::of(&bytes[..body]);
         bytes[body..].copy_from_slice(&digest.0);
         if let Ok(found) = Manifest::decode(&bytes) {
-            prop_assert_eq!(found.encode().expect("encodable"), bytes);
+            let encoded = found.encode().expect("encodable");
+            if char::from(value).is_whitespace() {
+                // The parser of localities drops white space around keys and values, so the bytes may differ.
+                prop_assert_eq!(Manifest::decode(&encoded).expect("decodable"), found);
+            } else {
+                prop_assert_eq!(encoded, bytes);
+            }
         }
     }
 
