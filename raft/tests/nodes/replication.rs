@@ -102,6 +102,11 @@ async fn what_was_acknowledged_survives_power_cuts_of_all_nodes() {
     let mut next = 0;
     for seed in 0..6 {
         leader(&hosts).await;
+        // A slow machine may acknowledge none of the later commands, so each round waits for this command.
+        if hosts[0].append(next).await.is_ok() {
+            acknowledged.push(next);
+        }
+        next += 1;
         // The power fails while commands are in flight.
         let proposals: Vec<_> = (next..next + 60)
             .map(|value| {
