@@ -103,7 +103,7 @@ async fn every_acknowledged_commit_outlasts_new_passwords_a_cut_off_worker_and_t
             .assert_ok();
         fleet
             .types_alone(&format!(
-                "holdfast restore {collection} --as-of last --to postgres://postgres@127.0.0.1:{}",
+                "holdfast restore FROM {collection} --as-of last --to postgres://postgres@127.0.0.1:{}",
                 spare.port()
             ))
             .assert_ok();
