@@ -2,9 +2,21 @@
 //! again.
 
 use holdfast_proto::v1;
-use holdfast_types::{HoldId, MemberName, SourceName};
+use holdfast_types::{Fault, HoldId, MemberName, MemberRecord, SourceName};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The number of consecutive checks that must fail before a passing error, such as a restart, is reported.
+const PASSING_FAILURES: u32 = 3;
+
+/// Consecutive checks that have failed.
+#[derive(Debug)]
+struct FailedChecks {
+    /// The member with the address and the password that the checks used.
+    member: MemberRecord,
+    last_fault: Fault,
+    count: u32,
+}
 
 /// The last reported status of a hold on a member.
 #[derive(Debug, Default)]
@@ -12,6 +24,7 @@ struct MemberHoldStatus {
     statuses: Vec<v1::HoldStanding>,
     /// The number of consecutive checks that did not find the hold.
     misses: u32,
+    failures: Option<FailedChecks>,
 }
 
 type Holds = BTreeMap<HoldId, BTreeMap<MemberName, MemberHoldStatus>>;
@@ -48,12 +61,51 @@ impl HoldStatuses {
         let of_hold = all.entry(hold).or_default();
         let known = of_hold.entry(member.clone()).or_default();
         known.statuses = said.collect();
+        known.failures = None;
         known.misses = if is_expected && known.statuses.is_empty() {
             known.misses.saturating_add(1)
         } else {
             0
         };
         known.misses
+    }
+
+    /// Records a check that a worker could not complete.
+    pub(crate) fn note_failure(&self, hold: HoldId, member: MemberRecord, fault: Fault) {
+        let mut all = lock(&self.holds);
+        let of_hold = all.entry(hold).or_default();
+        let known = of_hold.entry(member.name.clone()).or_default();
+        let earlier = match &known.failures {
+            Some(failures) if failures.member == member => failures.count,
+            _ => 0,
+        };
+        known.failures = Some(FailedChecks {
+            member,
+            last_fault: fault,
+            count: earlier.saturating_add(1),
+        });
+    }
+
+    /// Lists the lasting failures on these members. A failure with a former address or password does not count.
+    pub(crate) fn list_failures(
+        &self,
+        hold: HoldId,
+        members: &[MemberRecord],
+    ) -> Vec<v1::FailedCheck> {
+        let all = lock(&self.holds);
+        let find_failure = |member: &MemberRecord| {
+            let failures = all.get(&hold)?.get(&member.name)?.failures.as_ref()?;
+            let is_lasting =
+                !failures.last_fault.is_retryable() || failures.count >= PASSING_FAILURES;
+            if !is_lasting || failures.member != *member {
+                return None;
+            }
+            Some(v1::FailedCheck {
+                member: member.name.to_string(),
+                error: failures.last_fault.message.clone(),
+            })
+        };
+        members.iter().filter_map(find_failure).collect()
     }
 
     /// Forgets every hold that is not in the list.
@@ -111,6 +163,46 @@ impl HoldStatuses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::{Locality, MemberLimits};
+
+    fn member_at(address: &str) -> MemberRecord {
+        MemberRecord {
+            name: "m1".parse().expect("a name"),
+            locality: Locality::default(),
+            address: address.to_owned(),
+            secret: None,
+            limits: MemberLimits::default(),
+            replica: None,
+        }
+    }
+
+    #[test]
+    fn a_lasting_failure_counts_until_a_check_succeeds_or_the_member_changes() {
+        let statuses = HoldStatuses::default();
+        let count = |address| {
+            statuses
+                .list_failures(HoldId(1), &[member_at(address)])
+                .len()
+        };
+        for expected in [0, 0, 1] {
+            statuses.note_failure(
+                HoldId(1),
+                member_at("old"),
+                Fault::unavailable("restarting"),
+            );
+            assert_eq!(count("old"), expected);
+        }
+        assert_eq!(count("new"), 0);
+
+        statuses.note_failure(
+            HoldId(1),
+            member_at("new"),
+            Fault::precondition("wrong password"),
+        );
+        assert_eq!(count("new"), 1);
+        statuses.note(HoldId(1), &member_at("new").name, Vec::new(), false);
+        assert_eq!(count("new"), 0);
+    }
 
     #[test]
     fn only_consecutive_checks_without_a_hold_count() {

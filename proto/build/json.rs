@@ -58,7 +58,12 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (NULL, "position error complete_until hindrance"),
         (IF_SET, "large_changes"),
     ]),
-    ("Hold", &[(ID, "id"), (ID_OR_EMPTY, "job"), (NULL, "collection chain left_on")]),
+    ("Hold", &[
+        (ID, "id"),
+        (ID_OR_EMPTY, "job"),
+        (NULL, "collection chain left_on"),
+        (SKIP, "failed_checks"),
+    ]),
     ("HoldStanding", &[]),
     ("Job", &[
         (ID, "id"),

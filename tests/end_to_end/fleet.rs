@@ -7,7 +7,7 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
     Output, Process, ShopServer, SmallDisk, TestDirectory, assert_ends, eventually,
-    holdfast_binary, type_line,
+    holdfast_binary, type_line, within,
 };
 use std::time::Duration;
 
@@ -362,6 +362,28 @@ async fn the_log_goes_on_with_a_new_password_and_without_coordinators_and_a_new_
         "{}",
         refused.stderr
     );
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_changed_password_is_reported_while_open_connections_still_work() {
+    let (fleet, server, shop) = start_shop();
+    fleet.apply(&shop, "--init --yes").assert_ok();
+    wait_for_follower(&fleet).await;
+    store_commit(&server).await;
+
+    fleet.set_password("shop", &server, "second");
+    within(Duration::from_secs(180), "the login fails", || async {
+        store_commit(&server).await;
+        let health = fleet.types("holdfast health").stdout;
+        health
+            .contains("refuses the login, so the next backup")
+            .then_some(())
+    })
+    .await;
+    fleet.apply(&shop, "--yes").assert_ok();
+    let health = fleet.types("holdfast health").stdout;
+    assert!(!health.contains("so the next backup"), "{health}");
 }
 
 #[tokio::test]

@@ -306,7 +306,7 @@ async fn check_hold(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
         was_there,
     } = watched;
     let asking = ask_member(core, term, kind, &member, CheckWhat::Hold(hold));
-    let Ok((_, outcome)) = tokio::time::timeout(HOLD_CHECK_TIMEOUT, asking).await else {
+    let Ok((worker, outcome)) = tokio::time::timeout(HOLD_CHECK_TIMEOUT, asking).await else {
         tracing::debug!(%hold, member = %member.name, "no report on the status of a hold");
         return;
     };
@@ -328,9 +328,12 @@ async fn check_hold(core: &Core, term: &LeaderTerm, watched: WatchedHold) {
         Err(fault) => fault,
     };
     if fault.code != ErrorCode::HistoryGone {
-        // The check will be repeated. An unreachable member is reported with the jobs that it
-        // affects.
         tracing::debug!(%hold, member = %member.name, %fault, "cannot check the status of a hold");
+        // A follower's open connections outlast a changed password, so this check may be the only sign.
+        // A member without a worker has a warning of its own.
+        if !worker.is_empty() {
+            term.hold_statuses.note_failure(hold, member, fault);
+        }
         return;
     }
     tracing::warn!(%hold, member = %member.name, %fault, "a hold was lost");

@@ -171,7 +171,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
             .collect(),
         holds: ledger
             .holds()
-            .map(|hold| hold_view(hold, now, hold_statuses))
+            .map(|hold| hold_view(ledger, hold, now, hold_statuses))
             .chain(
                 ledger
                     .former_holds()

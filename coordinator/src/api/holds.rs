@@ -10,6 +10,7 @@ use crate::replica::wrong_outcome;
 
 /// Returns the client view of a hold. Only the leader has `statuses`.
 pub(super) fn hold_view(
+    ledger: &Ledger,
     hold: &HoldRecord,
     now: Timestamp,
     statuses: Option<&HoldStatuses>,
@@ -29,6 +30,12 @@ pub(super) fn hold_view(
             .unwrap_or_default(),
         missing_on: match statuses {
             Some(statuses) if hold.releasing.is_none() => statuses.missing_on(hold.id),
+            _ => Vec::new(),
+        },
+        failed_checks: match (statuses, ledger.source(&hold.source)) {
+            (Some(statuses), Some(source)) if hold.releasing.is_none() => {
+                statuses.list_failures(hold.id, &source.members)
+            }
             _ => Vec::new(),
         },
         left_on: String::new(),

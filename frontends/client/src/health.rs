@@ -8,6 +8,7 @@ mod advice;
 mod alerts;
 mod copy;
 mod followers;
+mod logins;
 mod moves;
 mod new_protection;
 mod processes;
@@ -170,6 +171,7 @@ impl Health {
             self.check_paused_jobs(&mut found);
             // A follower is the first to notice a server or store that fails, and so names the cause.
             self.check_followers(&mut found);
+            self.check_logins(&mut found);
             self.check_protection(&mut found, now, max_age);
             self.check_schedules(&mut found);
             self.check_jobs(&mut found, now);

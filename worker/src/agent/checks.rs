@@ -77,8 +77,7 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
         CheckWhat::Backup | CheckWhat::Schedule(_) => {
             format!("checking member {}", order.member.name)
         }
-        CheckWhat::Hold(hold) => format!("checking hold {hold} on member {}", order.member.name),
-        CheckWhat::AllHolds => format!("checking the holds on member {}", order.member.name),
+        CheckWhat::Hold(_) | CheckWhat::AllHolds => "checking the replication slots".to_owned(),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {

@@ -28,7 +28,7 @@ pub enum Event {
     LargeChange,
     /// A schedule's second collection is behind.
     CopyLag,
-    /// A table cannot be read, or the newest backup lacks objects.
+    /// A server or a table cannot be read, or the newest backup lacks objects.
     Unprotected,
     /// A standby is behind, or cannot be promoted.
     Standby,
@@ -122,11 +122,16 @@ impl Health {
             let member = subject.strip_prefix(&hold_subject(hold, ""));
             hold.left_on.is_empty()
                 && member.is_some_and(|member| {
-                    !hold
+                    let is_found = hold
                         .standings
                         .iter()
-                        .any(|standing| standing.member == member)
-                        && !hold.missing_on.iter().any(|missing| missing == member)
+                        .any(|standing| standing.member == member);
+                    let is_missing = hold.missing_on.iter().any(|missing| missing == member);
+                    let has_failed = hold
+                        .failed_checks
+                        .iter()
+                        .any(|check| check.member == member);
+                    has_failed || !(is_found || is_missing)
                 })
         };
         // A new layer clears the gaps until the follower's next report.

@@ -6,6 +6,7 @@ use holdfast_types::{
 };
 use std::collections::BTreeSet;
 
+use super::logins::LoginFailure;
 use super::processes::place;
 use super::{Health, Level, Problems, describe_error, for_whom, time};
 use crate::schedule_to_run;
@@ -65,7 +66,7 @@ fn check_gaps(job: &v1::Job, found: &mut Problems) {
              key, add a primary key"
             .to_owned(),
         why => format!(
-            "{}; so no recent complete point makes up for the gap",
+            "{}; until that is mended, only a backup protects the newest changes",
             printable(why)
         ),
     };
@@ -150,24 +151,14 @@ impl LagCause {
         }
     }
 
-    /// Recognises a refused login and an unreachable server. The protocol carries the error of a
-    /// wait only as text.
     fn of_wait(wait: &v1::JobWait, source: &str) -> Self {
-        let server_says = |words: &str| wait.party == "member" && wait.error.contains(words);
-        let server = name_server(&wait.name);
-        let update = format!("`holdfast source update {source} ADDRESS`");
         let mut cause = Self::new(format!("the job waits{}", for_whom(wait)));
         cause.error = describe_error(wait);
-        if server_says("(28P01)") || server_says("(28000)") {
-            cause.summary = format!("{server} refuses the login");
-            cause.remedy = Some(format!(
-                "if the password has changed, set PGPASSWORD and run {update}"
-            ));
-        } else if server_says("cannot be reached") {
-            cause.summary = format!("{server} cannot be reached");
-            cause.remedy = Some(format!(
-                "check the server and the network; if the address has changed, run {update}"
-            ));
+        if wait.party == "member"
+            && let Some(failure) = LoginFailure::recognise(&wait.error, &wait.name, source)
+        {
+            cause.summary = failure.summary;
+            cause.remedy = Some(failure.remedy);
         }
         cause
     }

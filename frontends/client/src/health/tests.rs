@@ -96,7 +96,7 @@ fn a_cluster_without_a_problem_is_healthy() {
 #[test]
 fn every_problem_is_named_with_what_helps() {
     type Damage = fn(&mut Health);
-    let cases: [(Damage, Level, &str, &str); 30] = [
+    let cases: [(Damage, Level, &str, &str); 31] = [
         (
             |health| health.status.starting = true,
             Level::Warning,
@@ -307,6 +307,19 @@ fn every_problem_is_named_with_what_helps() {
             Level::Warning,
             "former server m=old:1 cannot be released",
             "holdfast hold remove 5",
+        ),
+        (
+            |health| {
+                health.status.holds[0].failed_checks = vec![v1::FailedCheck {
+                    member: "m".to_owned(),
+                    error: "wrong password (28P01)".to_owned(),
+                }];
+                let second_chain = health.status.holds[0].clone();
+                health.status.holds.push(second_chain);
+            },
+            Level::Warning,
+            "server m refuses the login",
+            "apply your fleet file",
         ),
         (
             |health| health.status.holds[0].missing_on = vec!["m".to_owned()],
