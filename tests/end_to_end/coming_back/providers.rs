@@ -124,3 +124,18 @@ fn an_admin_with_another_name_comes_without_the_roles_of_other_applications() {
         "t"
     );
 }
+
+#[test]
+fn cloud_sql_accepts_the_advised_grant() {
+    let backup = ProviderBackup::take(Provider::CloudSql, "SELECT");
+    let address = backup.source.dsn("postgres");
+    let hide_table = "CREATE ROLE app; GRANT app TO postgres; CREATE SCHEMA AUTHORIZATION app CREATE TABLE t (id int);
+        REVOKE app FROM postgres";
+    run_psql(&address, hide_table).expect("the admin creates a table for another role");
+    let line = format!("backup {address} INTO ./c --strict");
+    let refused = backup.run(&line);
+    let grant = r#"GRANT "app" TO "postgres";"#;
+    assert!(refused.stderr.contains(grant), "{}", refused.stderr);
+    run_psql(&address, grant).expect("the admin may follow the advice");
+    backup.run(&line).assert_ok();
+}

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use tokio_postgres::Row;
 
 use crate::PostgresMember;
-use crate::preflight::{Finding, PreflightReport, Severity, relation};
+use crate::preflight::{Finding, Grantee, PreflightReport, Severity, relation};
 use crate::unreadable_objects::{UnreadRelation, finding};
 
 /// The objects that are currently omitted from one database.
@@ -334,6 +334,10 @@ async fn candidates(
 ) -> Result<Vec<OmissionCandidate>, Fault> {
     let role = &session.info().user;
     let rows = session.query(CANDIDATES, &[&has_patterns]).await?;
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let grantee = Grantee::find(session).await?;
     let mut candidates = Vec::new();
     for row in &rows {
         let schema: String = row.get("schema");
@@ -348,7 +352,7 @@ async fn candidates(
                 &name,
                 row.get("may_use"),
                 row.get("may_select"),
-                role,
+                &grantee,
             );
             // pg_dump must lock a table, but row security does not hide its definition.
             if findings.is_empty() && patterns.has_table_data(database, &schema, &name) {

@@ -5,11 +5,13 @@
 //! The check changes nothing on the server.
 
 mod database;
+mod grantee;
 mod plugin;
 pub(crate) mod relation;
 mod report;
 mod server;
 
+pub(crate) use grantee::Grantee;
 pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
 pub(crate) use relation::FOR_ALL_TABLES;

@@ -10,12 +10,12 @@ use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::lock_capacity::LockCapacity;
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::BTreeSet;
 
-use super::report::{DatabaseReport, Finding, Owner, Severity, about_database};
+use super::grantee::{Grantee, find_foreign_owners};
+use super::report::{DatabaseReport, Finding, Severity, about_database};
 use super::{Request, plugin, relation};
 
 pub(super) async fn check_database(
@@ -110,6 +110,7 @@ async fn inside(
             &[],
         )
         .await?;
+    let grantee = Grantee::find(&session).await?;
     let objects: i64 = row.get(0);
     let foreign: i64 = row.get(1);
     if objects > 0 {
@@ -128,7 +129,7 @@ async fn inside(
                 "large objects",
                 format!("{foreign} belong to other roles, and may not be readable"),
             )
-            .with_remedy(format!("GRANT pg_read_all_data TO {};", quote(&dsn.user))),
+            .with_remedy(grantee.write_grant_of_all()),
         );
     }
     report.findings.extend(publications(&session).await?);
@@ -139,9 +140,9 @@ async fn inside(
     for facts in system_catalog::read_measuring(&session, report.plugin, is_copied).await? {
         report
             .relations
-            .push(relation::check_relation(&session, report.plugin, facts));
+            .push(relation::check_relation(&grantee, report.plugin, facts));
     }
-    sequences(&session, &request.target, report).await?;
+    sequences(&session, &grantee, &request.target, report).await?;
     if request.finds_owners {
         report.foreign_owners = find_foreign_owners(&session).await?;
     }
@@ -152,22 +153,6 @@ async fn inside(
             .extend(event_triggers(&session, &database.name).await?);
     }
     Ok(session)
-}
-
-/// Returns the owners of the database and its objects whose rights the role lacks.
-async fn find_foreign_owners(session: &Session) -> Result<Vec<Owner>, Fault> {
-    const OWNERS: &str = include_str!("database/foreign_owners.sql");
-    let provider = Provider::find(session).await?;
-    // A provider lets other roles create the extensions that need a superuser.
-    let is_own_server = provider == Provider::Own;
-    let rows = session.query(OWNERS, &[&is_own_server]).await?;
-    let owners = rows.iter().map(|row| Owner {
-        name: row.get("name"),
-        is_superuser: row.get("is_superuser"),
-    });
-    // A restore needs none of the provider's roles, and no customer can become one.
-    let owners = owners.filter(|owner| !provider.profile().roles.has(&owner.name));
-    Ok(owners.collect())
 }
 
 /// Checks that no event trigger prevents a publication.
@@ -240,6 +225,7 @@ async fn locks(
 /// Reports the unreadable sequences that are covered themselves or serve a covered table.
 async fn sequences(
     session: &Session,
+    grantee: &Grantee,
     target: &Target,
     report: &mut DatabaseReport,
 ) -> Result<(), Fault> {
@@ -257,14 +243,13 @@ async fn sequences(
             continue;
         }
         let (schema, name) = facts.name();
-        let role = &session.info().user;
         report.findings.extend(relation::missing(
             "SEQUENCE",
             schema,
             name,
             facts.schema,
             facts.select,
-            role,
+            grantee,
         ));
         if facts.is_elsewhere {
             let what = "it is unlogged, so only the primary has its value: it restarts when restored from a backup of a standby";

@@ -1,11 +1,11 @@
 //! Checks whether a relation is fully readable, and how its rows are backed up.
 
+use super::grantee::Grantee;
 use super::report::{Finding, RelationReport, Severity};
 use holdfast_postgres_schema::system_catalog::{BetterIdentity, RelationFacts};
 use holdfast_postgres_server::identifier::{qualified, quote};
 use holdfast_postgres_server::layout::{DefinitionReason, Handling, WholeReason};
 use holdfast_postgres_server::plugin::Plugin;
-use holdfast_postgres_server::session::Session;
 
 /// In a remedy, this precedes the statement that mends all tables at once.
 pub(crate) const FOR_ALL_TABLES: &str = "-- or, for all tables: ";
@@ -18,13 +18,13 @@ const LARGE_BYTES: u64 = 1 << 30;
 const SCANNED_BYTES: u64 = 128 << 20;
 
 pub(super) fn check_relation(
-    session: &Session,
+    grantee: &Grantee,
     plugin: Plugin,
     facts: RelationFacts,
 ) -> RelationReport {
     let mut findings = Vec::new();
-    let role = &session.info().user;
-    findings.extend(rights(&facts, role));
+    let role = &grantee.name;
+    findings.extend(rights(&facts, grantee));
     if facts.layout.handling.has_rows() {
         let layout = &facts.layout;
         if facts.access.row_security {
@@ -63,7 +63,7 @@ fn note(facts: &RelationFacts, message: impl Into<String>) -> Finding {
 
 /// Reports the privileges that the role lacks to read a table and dump its definition. pg_dump
 /// locks each table that it dumps, including partitioned ones.
-fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
+fn rights(facts: &RelationFacts, grantee: &Grantee) -> Vec<Finding> {
     let is_locked = match facts.layout.handling {
         Handling::Keyed | Handling::Whole(_) => true,
         Handling::Definition(reason) => matches!(
@@ -80,7 +80,7 @@ fn rights(facts: &RelationFacts, role: &str) -> Vec<Finding> {
             &layout.name,
             access.schema,
             access.select,
-            role,
+            grantee,
         )
     } else {
         Vec::new()
@@ -94,21 +94,21 @@ pub(crate) fn missing(
     name: &str,
     may_use: bool,
     may_read: bool,
-    role: &str,
+    grantee: &Grantee,
 ) -> Vec<Finding> {
     let about = format!("{schema}.{name}");
-    let grantee = quote(role);
-    let all = format!("{FOR_ALL_TABLES}GRANT pg_read_all_data TO {grantee};");
+    let role = quote(&grantee.name);
+    let all = format!("{FOR_ALL_TABLES}{}", grantee.write_grant_of_all());
     let mut findings = Vec::new();
     if !may_use {
         let schema = quote(schema);
-        let remedy = format!("GRANT USAGE ON SCHEMA {schema} TO {grantee}; {all}");
+        let remedy = format!("GRANT USAGE ON SCHEMA {schema} TO {role}; {all}");
         let what = "the role may not use its schema";
         findings.push(Finding::new(Severity::Blocks, about.clone(), what).with_remedy(remedy));
     }
     if !may_read {
         let name = qualified(schema, name);
-        let remedy = format!("GRANT SELECT ON {kind} {name} TO {grantee}; {all}");
+        let remedy = format!("GRANT SELECT ON {kind} {name} TO {role}; {all}");
         let what = "the role may not read it";
         findings.push(Finding::new(Severity::Blocks, about, what).with_remedy(remedy));
     }
