@@ -8,6 +8,7 @@ mod comparisons;
 mod deploys;
 mod merges;
 mod omissions;
+mod overlooked_ddl;
 mod protection;
 mod quiet_times;
 mod schedules;

@@ -81,26 +81,26 @@ impl Plugin {
         )
     }
 
-    /// Whether an error from reading a slot says that it can never deliver a row. Either the row's text
-    /// exceeds the server's limit of 1 GiB, or a new column's type has a part without a binary form.
-    pub fn cannot_print(self, fault: &Fault) -> bool {
-        let is_too_large = match sql_state(fault) {
-            // Matching the English text is safe, because the server does not translate internal
-            // errors.
-            Some("XX000") => fault.message.contains("invalid memory alloc request size"),
-            state => state == Some("54000"),
-        };
-        match self {
-            Self::TestDecoding => is_too_large,
-            Self::Pgoutput => is_undefined_function(fault),
+    /// Recognises an error which says that a slot can never deliver a row. Returns how to avoid such rows.
+    pub fn recognise_unprintable(self, fault: &Fault) -> Option<&'static str> {
+        let state = sql_state(fault);
+        // Matching the English text is safe, because the server does not translate internal errors.
+        let says = |words| state == Some("XX000") && fault.message.contains(words);
+        if says("could not map filenode") || says("could not map filenumber") {
+            // A new slot can overlook DDL that commits while the slot waits for other transactions.
+            return Some(
+                "PostgreSQL has overlooked a schema change while it created the slot, which seldom happens",
+            );
         }
-    }
-
-    /// Says how a new chain avoids the rows that this plugin cannot print.
-    pub fn advise_on_printing(self) -> &'static str {
+        // The text of a row may have at most 1 GiB.
+        let is_too_large = state == Some("54000") || says("invalid memory alloc request size");
         match self {
-            Self::TestDecoding => "start the next chain with --publication",
-            Self::Pgoutput => "a new chain leaves such a table out of its publication",
+            Self::TestDecoding if is_too_large => Some("start the next chain with --publication"),
+            // The type of a new column has a part without a binary form.
+            Self::Pgoutput if is_undefined_function(fault) => {
+                Some("a new chain leaves such a table out of its publication")
+            }
+            _ => None,
         }
     }
 }

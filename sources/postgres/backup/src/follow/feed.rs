@@ -364,9 +364,9 @@ async fn enable_failover(
 
 /// Ends the chain if the slot can never deliver a row.
 fn explain_unprintable(plugin: Plugin, fault: Fault) -> Fault {
-    if !plugin.cannot_print(&fault) {
+    let Some(advice) = plugin.recognise_unprintable(&fault) else {
         return fault;
-    }
+    };
     let message = format!(
         "{} cannot print a changed row: {}",
         plugin.name(),
@@ -374,10 +374,7 @@ fn explain_unprintable(plugin: Plugin, fault: Fault) -> Fault {
     );
     Fault::new(ErrorCode::HistoryGone, message)
         .caused_by(fault.cause)
-        .hint(format!(
-            "take a full backup; {}",
-            plugin.advise_on_printing()
-        ))
+        .hint(format!("take a full backup; {advice}"))
 }
 
 fn several_servers() -> Fault {

@@ -101,27 +101,21 @@ impl ChangeReader<'_> {
                 slot.collect(collector, upto, layer_writer).await
             }
         };
-        match Box::pin(collecting).await {
-            Err(fault) if self.log.plugin().cannot_print(&fault) => {
-                let plugin = self.log.plugin();
-                let note = format!(
-                    "database {}: all tables are copied whole, because {} cannot print a changed row; {}: {}",
-                    self.source.plan.name,
-                    plugin.name(),
-                    plugin.advise_on_printing(),
-                    fault.message
-                );
-                self.source.backup.notes.add(note);
-                collector
-                    .skip_to(
-                        self.source.env(),
-                        upto,
-                        layouts.iter().map(|layout| layout.oid),
-                    )
-                    .await
-            }
-            collected => collected,
-        }
+        let Err(fault) = Box::pin(collecting).await else {
+            return Ok(());
+        };
+        let plugin = self.log.plugin();
+        let Some(advice) = plugin.recognise_unprintable(&fault) else {
+            return Err(fault);
+        };
+        self.source.backup.notes.add(format!(
+            "database {}: all tables are copied whole, because {} cannot print a changed row; {advice}: {}",
+            self.source.plan.name,
+            plugin.name(),
+            fault.message
+        ));
+        let relations = layouts.iter().map(|layout| layout.oid);
+        collector.skip_to(self.source.env(), upto, relations).await
     }
 
     fn make_slot_reader<'s>(&'s self, layouts: &'s [Arc<Layout>]) -> SlotReader<'s> {
