@@ -64,7 +64,7 @@ pub(crate) async fn confirm(
                 .iter()
                 .map(|text| format!("confirmed: {text}\n"))
                 .collect();
-            lines + "the rules of retention apply to that state again"
+            lines + "the backups from before that change will now expire like other backups"
         });
     Ok(Exit::Ok)
 }

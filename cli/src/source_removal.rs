@@ -302,7 +302,7 @@ impl Holdings {
         }
         for moved in &self.source.moved {
             items.push(format!(
-                "the moved database {}, which has no backups unless you have run `holdfast protect` for it",
+                "the moved database {}, and any backups that you have set up there",
                 moved.place
             ));
         }

@@ -194,7 +194,11 @@ async fn set_up(
     };
     let scheduled = Box::pin(scheduling).await;
     if is_new && scheduled != Ok(true) {
-        api.drop_source(&plan.protection.source).await?;
+        let dropped = api.drop_source(&plan.protection.source).await;
+        // The first error names the cause.
+        scheduled?;
+        dropped?;
+        return Ok(false);
     }
     if scheduled == Ok(true) && !plan.arguments.dry_run {
         let warning = plan

@@ -347,7 +347,16 @@ fn describe_remedies(remedies: &[&Remedy]) -> String {
             Remedy::Advice(advice) => parts.push(advice.clone()),
         }
     }
-    if !statements.is_empty() {
+    // Statements that are sent together form a transaction, in which no index can be built concurrently.
+    let is_concurrent = statements
+        .iter()
+        .any(|sql| sql.contains(" INDEX CONCURRENTLY "));
+    if is_concurrent && statements.len() > 1 {
+        parts.push(format!(
+            "one statement at a time, run `{}`",
+            statements.join(" ")
+        ));
+    } else if !statements.is_empty() {
         parts.push(format!("run `{}`", statements.join(" ")));
     }
     format!("{}, and undo again", parts.join("; "))
@@ -456,6 +465,14 @@ impl UndoWork {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_concurrent_index_is_not_sent_with_other_statements() {
+        let index = Remedy::Statement("CREATE INDEX i ON t (a);".to_owned());
+        let column = Remedy::Statement("ALTER TABLE t DROP b;".to_owned());
+        assert!(describe_remedies(&[&index]).starts_with("run `"));
+        assert!(describe_remedies(&[&index, &column]).starts_with("one statement at a time"));
+    }
 
     #[test]
     fn a_printed_index_is_built_concurrently_unless_it_is_partitioned() {

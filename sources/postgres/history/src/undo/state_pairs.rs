@@ -331,7 +331,7 @@ impl<'a> UndoneChanges<'a> {
                     if keys.shared > 0 {
                         pair.expected = None;
                         self.lacks.push(format!(
-                            "{} was altered at about that time, and other transactions changed {} of the same rows, whose values in between are unknown: compare those with a restore as of {}",
+                            "{} was altered at about that time, and other transactions changed {} of the same rows, whose values in between are unknown: those rows are not undone; to see their old values, run `holdfast query` with --as-of '{}'",
                             pair.name, keys.shared, before.time
                         ));
                     }
