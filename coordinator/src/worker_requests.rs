@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdfast_proto::{CheckOrder, CheckWhat, WorkerRequest, from_json, v1};
 use holdfast_types::{
     Fault, Incarnation, Locality, MemberLimits, MemberName, MemberRecord, SourceKind, SourceName,
-    WorkerId,
+    WorkerId, name_server,
 };
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(crate) async fn ask_member(
     let Some((worker, incarnation)) = nearest else {
         let fault = nobody(
             &member.locality,
-            &format!("for member {}, which is in", member.name),
+            &format!("for {}, which is in", name_server(member.name.as_str())),
         );
         return (String::new(), Err(fault));
     };

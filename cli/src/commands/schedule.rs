@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, schedule_to_run, v1};
 use holdfast_postgres_local::server_address::is_server_address;
 use holdfast_source::MemberCheck;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, name_server};
 use std::time::Duration;
 
 use crate::args::{
@@ -161,8 +161,8 @@ async fn warn_of_broken_promise(
         let report: MemberCheck = serde_json::from_str(&member.report).unwrap_or_default();
         if let Some(why) = report.why_no_log {
             context.output.warning(&format!(
-                "warning: a backup of member {} needs snapshot mode, which keeps no recovery point: {why}",
-                member.name
+                "warning: a backup of {} needs snapshot mode, which keeps no recovery point: {why}",
+                name_server(member.name.as_str())
             ));
         }
     }

@@ -3,7 +3,7 @@
 use holdfast_env::Net;
 use holdfast_node::Tls;
 use holdfast_postgres_local::server_address::ProcessEnvironment;
-use holdfast_types::{Fault, SourceKind};
+use holdfast_types::{Fault, SourceKind, name_server};
 use std::sync::Arc;
 
 use crate::args::{MemberAddress, RawAddress};
@@ -27,7 +27,7 @@ pub(crate) fn read_members(
     let members: Vec<MemberAddress> = members.chain(only).collect::<Result<_, _>>()?;
     for member in &members {
         for warning in &member.server.warnings {
-            let warning = format!("member {}: {warning}", member.name);
+            let warning = format!("{}: {warning}", name_server(member.name.as_str()));
             context.output.warning(&warning);
         }
     }

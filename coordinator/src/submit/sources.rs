@@ -5,7 +5,7 @@ use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
     AddressSyntax, ClusterId, Fault, MemberLimits, MemberName, MemberRecord, ReplicaRecord,
-    SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp,
+    SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp, name_server,
 };
 use std::ops::RangeInclusive;
 
@@ -323,8 +323,7 @@ pub(crate) fn lost_passwords(
         .filter(|member| had(&member.name))
         .map(|member| {
             format!(
-                "member {name} has no password now, because its address names another server or role; if it needs one, set it with `holdfast source update`",
-                name = member.name
+                "{} has no password now, because the new address names another server or role; to store a password, set PGPASSWORD and run `holdfast source update`", name_server(member.name.as_str())
             )
         })
         .collect()
@@ -593,7 +592,7 @@ mod tests {
         let kept = ["a".to_owned()];
         let told = notes(&kept, &source_view(&moved));
         assert!(
-            told[0].starts_with("member a has no password now"),
+            told[0].starts_with("server a has no password now"),
             "{told:?}"
         );
         assert_eq!(notes(&[], &source_view(&moved)).len(), 0, "it was cleared");

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, stream};
 use holdfast_proto::{CheckWhat, fault_to_wire, v1};
-use holdfast_types::{ErrorCode, Fault, MemberName, MemberRecord, SourceKind};
+use holdfast_types::{ErrorCode, Fault, MemberName, MemberRecord, SourceKind, name_server};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -105,8 +105,8 @@ fn unasked(member: &MemberRecord) -> v1::CheckedMember {
     let fault = Fault::new(
         ErrorCode::DeadlineExceeded,
         format!(
-            "no report on member {} arrived within {} s",
-            member.name,
+            "no report on {} arrived within {} s",
+            name_server(member.name.as_str()),
             ALL_TIMEOUT.as_secs()
         ),
     )

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use holdfast_client::{parse_instant, v1};
-use holdfast_types::{ErrorCode, Fault, with_ending};
+use holdfast_types::{ErrorCode, Fault, name_server, with_ending};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -59,7 +59,7 @@ impl DryRun {
         };
         let is_several = checked.members.len() > 1;
         for member in checked.members {
-            let context = format!("member {} cannot be checked", member.name);
+            let context = format!("{} cannot be checked", name_server(member.name.as_str()));
             if let Some(wire) = member.fault {
                 let mut fault = Fault::new(ErrorCode::from_wire(&wire.code), wire.message);
                 fault.hint = Some(wire.hint).filter(|hint| !hint.is_empty());
