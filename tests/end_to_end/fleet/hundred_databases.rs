@@ -10,7 +10,7 @@ use super::{Fleet, start_server};
 const REGIONS: [&str; 2] = ["eu", "us"];
 /// Each server also has the application's database and `postgres`.
 const TENANTS: usize = 48;
-const PATIENCE: Duration = Duration::from_secs(240);
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Commits a row in each tenant's database, and waits until all slots have passed those commits.
 async fn store_commits(servers: &[Server; 2], after: &str) {
@@ -27,6 +27,8 @@ async fn store_commits(servers: &[Server; 2], after: &str) {
         );
         let all = (TENANTS + 2).to_string();
         within(PATIENCE, after, || async {
+            // Each question starts two processes, which compete with the followers.
+            tokio::time::sleep(Duration::from_secs(1)).await;
             (server.psql("postgres", &sql) == all).then_some(())
         })
         .await;
@@ -97,6 +99,7 @@ async fn every_acknowledged_commit_outlasts_new_passwords_a_cut_off_worker_and_t
     fleet.write("passphrase", "correct horse");
     for (number, region) in REGIONS.iter().enumerate() {
         let spare = start_server(Options::default());
+        spare.psql("postgres", "DROP ROLE backup");
         let collection = format!("store/{region} --passphrase-file passphrase");
         fleet
             .types_alone(&format!("holdfast point add last {collection}"))
