@@ -148,17 +148,10 @@ impl StandbyBench<'_> {
         for file in files.flatten() {
             let text = std::fs::read_to_string(file.path())
                 .map_err(|error| local_error("read the requests", &error))?;
-            for line in text.lines() {
-                let numbers: Vec<u64> = line
-                    .split(' ')
-                    .filter_map(|word| word.parse().ok())
-                    .collect();
-                // The latency includes the time for which the client was behind its schedule.
-                if let [client, _, latency, _, second, _, behind] = numbers[..] {
-                    longest = longest.max(latency.saturating_sub(behind));
-                    if second * 1000 > ended {
-                        survivors.insert(client);
-                    }
+            for request in text.split_inclusive('\n').filter_map(Request::parse) {
+                longest = longest.max(request.micros);
+                if request.end_second * 1000 > ended {
+                    survivors.insert(request.client);
                 }
             }
         }
@@ -167,5 +160,41 @@ impl StandbyBench<'_> {
             failed_clients: CLIENTS - survivors.len(),
             command: Duration::from_millis(ended - began).as_secs_f64(),
         })
+    }
+}
+
+/// A line of the log of `pgbench`.
+struct Request {
+    client: u64,
+    micros: u64,
+    end_second: u64,
+}
+
+impl Request {
+    fn parse(line: &str) -> Option<Self> {
+        // `pgbench` is killed, so its last line may end within a number.
+        let words = line.strip_suffix('\n')?.split(' ');
+        let numbers: Vec<u64> = words.filter_map(|word| word.parse().ok()).collect();
+        let [client, _, latency, _, end_second, _, behind] = numbers[..] else {
+            return None;
+        };
+        Some(Self {
+            client,
+            // The latency includes the time for which the client was behind its schedule.
+            micros: latency.saturating_sub(behind),
+            end_second,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_line_does_not_turn_the_backlog_into_a_request() {
+        let time = |line| Request::parse(line).map(|request| request.micros);
+        assert_eq!(time("3 9 14002000 0 1798915183 5 14000000\n"), Some(2000));
+        assert_eq!(time("3 9 14002000 0 1798915183 5 14"), None);
     }
 }
