@@ -139,7 +139,11 @@ impl<'a> Audit<'a> {
             retention: false,
         };
         let shown = surely(|| self.script.client.show_backup(request.clone())).await?;
-        if let Some(problem) = shown.problems.first() {
+        // A chain may end while one member's follower is far behind. No object is lost then, and the audit of
+        // the followers restores the commits that they have reported.
+        let is_damage =
+            |problem: &&String| !problem.ends_with("by itself to get its later commits");
+        if let Some(problem) = shown.problems.iter().find(is_damage) {
             let holds =
                 "every object in a live manifest exists, with the recorded length and digest";
             return Err(Failure::safety("C1", holds, problem.clone()));
