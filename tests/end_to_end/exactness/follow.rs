@@ -170,8 +170,11 @@ async fn compare_with_recovery(seed: u64, options: Options) {
         instants.push(clock(server));
         followed.kill_something(&mut random).await;
         let slot = lsn(&server.psql("postgres", SLOT));
-        let committed = followed.until("the leader is back", |_| true).await;
-        assert!(slot <= lsn(&committed.position), "the slot is ahead");
+        // The collection is the witness, because a coordinator without a leader may show an older position.
+        let mut stored = segments_in(&followed.system.cluster.collection());
+        let (newest, _) = stored.pop().expect("a segment");
+        assert!(slot <= Lsn::at(newest.end), "the slot is ahead");
+        followed.until("a coordinator answers", |_| true).await;
         if round == 1 {
             followed.append().await;
         }
