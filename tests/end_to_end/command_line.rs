@@ -2,7 +2,9 @@
 //! remedy, and exit codes.
 
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Accounts, Cluster, Output, Process, SMALL, STEP_TIMEOUT, eventually, run};
+use holdfast_tests::{
+    Accounts, Cluster, Output, Process, SMALL, STEP_TIMEOUT, eventually, find_files, run,
+};
 use std::time::Duration;
 
 /// Runs the binary's commands against one cluster.
@@ -213,7 +215,7 @@ async fn a_collection_outlives_its_cluster() {
     accounts.assert_restored("copy", &end).await;
 
     // A damaged object is detected, reported and never served.
-    let object = find(&cluster.directory().join("backups"), "hfs").expect("a span file");
+    let object = find_files(cluster.directory().join("backups"), ".hfs").remove(0);
     let mut bytes = std::fs::read(&object).expect("readable");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -242,23 +244,6 @@ async fn a_collection_outlives_its_cluster() {
     ]);
     assert_eq!(restore.code, 6, "{}", restore.stderr);
     assert!(restore.stderr.contains(&name), "{}", restore.stderr);
-}
-
-fn find(directory: &std::path::Path, extension: &str) -> Option<std::path::PathBuf> {
-    for entry in std::fs::read_dir(directory).ok()?.flatten() {
-        let path = entry.path();
-        let found = if path.is_dir() {
-            find(&path, extension)
-        } else {
-            path.extension()
-                .is_some_and(|found| found == extension)
-                .then_some(path)
-        };
-        if found.is_some() {
-            return found;
-        }
-    }
-    None
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

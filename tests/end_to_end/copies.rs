@@ -3,7 +3,7 @@
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::Seaweed;
 use holdfast_tests::{
-    Cluster, Output, Shape, TestDirectory, backup_line, eventually, holdfast_binary,
+    Cluster, Output, Shape, TestDirectory, backup_line, eventually, find_files, holdfast_binary,
     register_servers, run, server_with_bank,
 };
 use rand::rngs::StdRng;
@@ -107,18 +107,8 @@ fn a_copy_needs_no_keys_and_passes_no_damage_on() {
         &[],
     ))
     .assert_ok();
-    let chain = list_chains(&place.path("plain")).remove(0);
-    let data = place
-        .root()
-        .join("plain")
-        .join(chain["subdir"].as_str().expect("a name"))
-        .join("data");
-    let object = fs::read_dir(data)
-        .expect("objects")
-        .flatten()
-        .next()
-        .expect("an object")
-        .path();
+    // The directory also has a key index, which no restore needs and which has no digest.
+    let object = find_files(place.path("plain"), ".hft").remove(0);
     let mut bytes = fs::read(&object).expect("it can be read");
     bytes[0] ^= 1;
     fs::write(&object, bytes).expect("it can be written");

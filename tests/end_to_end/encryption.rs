@@ -10,8 +10,10 @@ mod search;
 use holdfast_client::{ControlApi, v1};
 use holdfast_keys_testing::Bao;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Accounts, Cluster, Output, Process, Shape, content, run, server_with_bank};
-use search::{assert_nothing_is_seen, files};
+use holdfast_tests::{
+    Accounts, Cluster, Output, Process, Shape, content, list_files, run, server_with_bank,
+};
+use search::assert_nothing_is_seen;
 use std::time::{Duration, Instant};
 
 const PASSPHRASE: &str = "canary of a passphrase";
@@ -234,7 +236,7 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
     );
     let shown = cli.succeeds(&format!("keys show {at} --json")).json();
     assert_eq!(shown["number"], 3);
-    let left = files(&cluster.directory().join("backups"));
+    let left = list_files(cluster.directory().join("backups"));
     let left = left
         .iter()
         .filter(|path| path.extension().is_some_and(|end| end == "hfk"));
@@ -288,7 +290,7 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let mut process = Process::start("backup", place.path(), words);
     let begun = Instant::now();
     let parts = || {
-        let all = files(place.path());
+        let all = list_files(place.path());
         let parts = all
             .iter()
             .filter(|path| path.extension().is_some_and(|end| end == "hft"));

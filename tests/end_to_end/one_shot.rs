@@ -3,8 +3,8 @@
 
 use holdfast_postgres_testing::{Options, Pooler, Server};
 use holdfast_tests::{
-    Process, SmallDisk, TestDirectory, backup_line, content, holdfast_binary, left_behind, run,
-    server_with_bank,
+    Process, SmallDisk, TestDirectory, backup_line, content, find_files, holdfast_binary,
+    left_behind, run, server_with_bank,
 };
 use std::path::Path;
 use std::process::Command;
@@ -54,12 +54,12 @@ fn the_same_command_goes_on_where_a_killed_one_stopped() {
     let mut process = Process::start("backup", place.root(), words);
     let data = place.path("backups");
     let begun = std::time::Instant::now();
-    while count_files(Path::new(&data)) < 2 {
+    while find_files(&data, ".hft").len() < 2 {
         assert!(begun.elapsed() < Duration::from_secs(60), "no part came");
         std::thread::sleep(Duration::from_millis(5));
     }
     process.kill();
-    let before = count_files(Path::new(&data));
+    let before = find_files(&data, ".hft").len();
     let output = run(&line);
     output.assert_ok();
     assert!(
@@ -177,16 +177,6 @@ fn old_fulls_of_each_server_expire_and_the_newest_of_each_stays() {
     assert_eq!(left.len(), 2, "{listed}");
     // Only a cluster knows what retains a chain.
     assert!(left.iter().all(|chain| chain["kept"].is_null()), "{listed}");
-}
-
-fn count_files(directory: &Path) -> usize {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .map(|entry| match entry.path() {
-            path if path.is_dir() => count_files(&path),
-            path => usize::from(path.extension().is_some_and(|end| end == "hft")),
-        })
-        .sum()
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
-    Accounts, Cluster, Process, STEP_TIMEOUT, Shape, create_database, databases, eventually, run,
-    scrape, workspace_path,
+    Accounts, Cluster, Process, STEP_TIMEOUT, Shape, create_database, databases, eventually,
+    list_files, run, scrape, workspace_path,
 };
 use holdfast_types::ErrorCode;
 use std::time::Duration;
@@ -383,25 +383,11 @@ async fn a_cancelled_restore_and_a_cancelled_backup_leave_nothing() {
     eventually(
         "the sweeper has removed the cancelled layer's objects",
         || async {
-            let left = walk(&place);
+            let left = list_files(&place);
             left.is_empty().then_some(())
         },
     )
     .await;
-}
-
-fn walk(directory: &std::path::Path) -> Vec<std::path::PathBuf> {
-    let Ok(entries) = std::fs::read_dir(directory) else {
-        return Vec::new();
-    };
-    let mut files = Vec::new();
-    for entry in entries.flatten() {
-        match entry.file_type() {
-            Ok(kind) if kind.is_dir() => files.extend(walk(&entry.path())),
-            _ => files.push(entry.path()),
-        }
-    }
-    files
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,9 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Accounts, Cluster, Shape, databases, eventually, register_servers};
+use holdfast_tests::{
+    Accounts, Cluster, Shape, databases, eventually, list_files, register_servers,
+};
 use std::path::{Path, PathBuf};
 
 /// A table with an index whose build stalls in a scratch database while the file `gate` exists.
@@ -100,22 +102,9 @@ async fn stalled(cluster: &Cluster, server: &Server) -> u64 {
     .await
 }
 
-fn files_in(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).expect("a directory");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    let below = |path: PathBuf| {
-        if path.is_dir() {
-            files_in(&path)
-        } else {
-            vec![path]
-        }
-    };
-    paths.flat_map(below).collect()
-}
-
 fn files_of(cluster: &Cluster, source: &str) -> Vec<PathBuf> {
     let collection = cluster.collection();
-    files_in(&Path::new(collection.trim_start_matches("file://")).join(source))
+    list_files(Path::new(collection.trim_start_matches("file://")).join(source))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_store_testing::Seaweed;
-use holdfast_tests::{Accounts, Cluster, Shape, eventually, run};
+use holdfast_tests::{Accounts, Cluster, Shape, eventually, list_files, run};
 use std::time::Duration;
 use v1::submit_backup_request::Layer;
 
@@ -115,8 +115,8 @@ async fn the_leader_is_killed_while_chains_are_removed() {
         for gone in &before[..2] {
             for below in [gone.clone(), format!("incrementals/{gone}")] {
                 let directory = cluster.directory().join(place).join(below);
-                let found = files_below(&directory);
-                assert_eq!(found, Vec::<String>::new());
+                let found = list_files(&directory);
+                assert!(found.is_empty(), "{found:?}");
             }
         }
     }
@@ -256,26 +256,10 @@ async fn a_chain_is_compacted_under_kills_and_expires_whole() {
             chain.subdir.clone(),
             format!("incrementals/{}", chain.subdir),
         ] {
-            let found = files_below(&cluster.directory().join(place).join(gone));
-            assert_eq!(found, Vec::<String>::new());
+            let found = list_files(cluster.directory().join(place).join(gone));
+            assert!(found.is_empty(), "{found:?}");
         }
     }
-}
-
-fn files_below(directory: &std::path::Path) -> Vec<String> {
-    let mut found = Vec::new();
-    let Ok(entries) = std::fs::read_dir(directory) else {
-        return found;
-    };
-    for entry in entries {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            found.extend(files_below(&path))
-        } else {
-            found.push(path.display().to_string())
-        }
-    }
-    found
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,10 +1,10 @@
 //! A copy never looks better than its source, or than itself.
 
-use holdfast_tests::{Output, assert_ends, run};
+use holdfast_tests::{Output, assert_ends, find_files, run};
 use std::fs;
 use std::path::Path;
 
-use crate::shop::{ShopCollection, find_files, find_segments, list_chains};
+use crate::shop::{ShopCollection, find_segments, list_chains};
 
 fn copy(shop: &ShopCollection, to: &str) -> Output {
     run(&["copy", &shop.first, to, "--local"])

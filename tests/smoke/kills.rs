@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{
-    Accounts, Cluster, Pgbench, Shape, content, create_database, eventually, record,
+    Accounts, Cluster, Pgbench, Shape, content, create_database, eventually, list_files, record,
     register_servers, server_with_bank,
 };
 use std::time::{Duration, Instant};
@@ -247,19 +247,7 @@ async fn pause_while_a_worker_is_being_killed() {
 }
 
 fn count_objects(directory: &std::path::Path) -> usize {
-    fn walk(directory: &std::path::Path) -> usize {
-        let Ok(entries) = std::fs::read_dir(directory) else {
-            return 0;
-        };
-        entries
-            .flatten()
-            .map(|entry| match entry.file_type() {
-                Ok(kind) if kind.is_dir() => walk(&entry.path()),
-                _ => 1,
-            })
-            .sum()
-    }
-    walk(&directory.join("backups"))
+    list_files(directory.join("backups")).len()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

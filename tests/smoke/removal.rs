@@ -1,10 +1,10 @@
 //! A chain is removed only if something is left, and nobody follows it.
 
-use holdfast_tests::{assert_ends, eventually};
+use holdfast_tests::{assert_ends, eventually, find_files};
 use std::fs;
 use std::path::Path;
 
-use crate::shop::{ShopCollection, find_files, list_chains};
+use crate::shop::{ShopCollection, list_chains};
 
 const KEEP_ONE: [&str; 2] = ["--keep-fulls", "1"];
 

@@ -1,10 +1,10 @@
 //! A small database and its collection, for tests that damage or remove backups.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Output, Process, TestDirectory, backup_line, eventually, run};
+use holdfast_tests::{Output, Process, TestDirectory, backup_line, eventually, find_files, run};
 use holdfast_types::SegmentId;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The database `shop` with the tables `orders` and `notes`.
 pub(crate) struct ShopCollection {
@@ -97,21 +97,6 @@ pub(crate) fn list_chains(collection: &str) -> Vec<String> {
         .collect();
     names.sort();
     names
-}
-
-/// Returns the files below a directory whose names have an ending, in order.
-pub(crate) fn find_files(directory: impl AsRef<Path>, ending: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            found.extend(find_files(&path, ending));
-        } else if path.to_string_lossy().ends_with(ending) {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
 }
 
 /// Returns the segments of a collection that have changes, in order.

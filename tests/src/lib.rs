@@ -6,6 +6,7 @@
 mod binary;
 mod cluster;
 mod data;
+mod files;
 mod one_shot;
 mod process;
 mod scrape;
@@ -16,6 +17,7 @@ mod small_disk;
 pub use binary::{holdfast_binary, search_path, workspace_path};
 pub use cluster::{Cluster, STEP_TIMEOUT, Shape, eventually, within};
 pub use data::{Accounts, Writers, create_database, databases};
+pub use files::{find_files, list_files};
 pub use one_shot::{TestDirectory, backup_line};
 pub use process::{Output, Process, assert_ends, run, run_with, type_line};
 pub use scrape::scrape;

@@ -6,6 +6,7 @@ use holdfast_types::{RelationId, SegmentId, Timestamp};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use crate::files::find_files;
 use crate::{Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line};
 
 /// The smallest cluster.
@@ -137,19 +138,6 @@ impl ShopServer {
 
     /// Returns the files below a directory whose names have this ending, in order.
     pub fn files(&self, directory: &str, ending: &str) -> Vec<PathBuf> {
-        let mut files = Vec::new();
-        list(&self.directory.root().join(directory), &mut files);
-        files.retain(|path| path.to_string_lossy().ends_with(ending));
-        files.sort();
-        files
-    }
-}
-
-fn list(directory: &Path, files: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-        match entry.path() {
-            path if path.is_dir() => list(&path, files),
-            path => files.push(path),
-        }
+        find_files(self.directory.root().join(directory), ending)
     }
 }

@@ -1,11 +1,12 @@
 //! An encrypted collection of two stores, from its first full to the last restore.
 
 use holdfast_client::v1::submit_backup_request::Layer;
+use holdfast_tests::list_files;
 
 use crate::encryption::cycle::{
     assert_comes_back, assert_each_at_home, backup, canaries, start, write_chain,
 };
-use crate::encryption::search::{assert_nothing_is_seen, files, holds};
+use crate::encryption::search::{assert_nothing_is_seen, holds};
 use crate::encryption::{Cli, PASSPHRASE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +48,7 @@ async fn an_encrypted_cycle_in_two_stores_survives_kills_and_shows_nothing() {
     // Check that the rows would be found if they were unencrypted.
     let job = backup(&cluster, &clear, Layer::Full(true), false).await;
     cluster.succeeded(job).await;
-    let in_clear: Vec<Vec<u8>> = (files(&clear_place).iter())
+    let in_clear: Vec<Vec<u8>> = (list_files(&clear_place).iter())
         .map(|path| std::fs::read(path).expect("is read"))
         .collect();
     let is_seen = |row: &Vec<u8>| in_clear.iter().any(|bytes| holds(bytes, row));

@@ -3,26 +3,10 @@
 use holdfast_env::Env;
 use holdfast_format::KeyInfo;
 use holdfast_keys::{KeyRing, KeyService};
-use holdfast_tests::Cluster;
+use holdfast_tests::{Cluster, list_files};
 use holdfast_types::Secret;
 use memchr::memmem;
 use std::path::{Path, PathBuf};
-
-/// Returns all files below a directory.
-pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    // A directory may be removed during the walk.
-    let entries = std::fs::read_dir(directory).into_iter().flatten();
-    for entry in entries.flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            found.extend(files(&path))
-        } else {
-            found.push(path)
-        }
-    }
-    found
-}
 
 pub(crate) fn holds(bytes: &[u8], secret: &[u8]) -> bool {
     memmem::find(bytes, secret).is_some()
@@ -32,7 +16,7 @@ pub(crate) fn holds(bytes: &[u8], secret: &[u8]) -> bool {
 async fn data_keys(place: &Path, passphrases: &[&str]) -> Vec<[u8; 32]> {
     let service = KeyService::new(Env::system());
     let mut keys = Vec::new();
-    for path in files(place) {
+    for path in list_files(place) {
         if path.extension().is_none_or(|end| end != "hfk") {
             continue;
         }
@@ -72,7 +56,7 @@ pub(crate) async fn assert_nothing_is_seen(
         }
     }
     assert!(unseen.len() > secrets.len(), "no chain is encrypted");
-    let all = files(cluster.directory());
+    let all = list_files(cluster.directory());
     assert!(all.len() > 20, "{all:?}");
     for path in &all {
         let bytes = std::fs::read(path).unwrap_or_default();
