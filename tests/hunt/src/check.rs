@@ -127,12 +127,16 @@ impl<'a> Checker<'a> {
         command
     }
 
-    /// Returns the findings for a reader's complaints. Only a refusal can have a reason.
+    /// Returns the findings for those of a reader's complaints that have no accepted reason.
     fn judge(&mut self, reading: &Reading, circumstances: &Circumstances) -> Vec<Finding> {
         let mut findings = Finding::from_complaints(&reading.complaints);
         let is_refusal = reading.state.is_none() || circumstances.reader == Reader::Undo;
         findings.retain(|finding| {
-            let reason = circumstances.find_reason(finding).filter(|_| is_refusal);
+            let reason = if is_refusal {
+                circumstances.find_reason_for_refusal(finding)
+            } else {
+                circumstances.find_reason_for_problem(finding)
+            };
             if self.program.is_traced {
                 println!("          {}: {finding}", reason.unwrap_or("complaint"));
             }

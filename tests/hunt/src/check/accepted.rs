@@ -99,6 +99,8 @@ pub(super) struct Circumstances {
     pub(super) reader: Reader,
     /// Whether the moment lies between backups and points.
     needs_log: bool,
+    /// Whether the reader is asked for `latest`.
+    is_latest: bool,
     /// The groups whose tables are all of a kind that the log must have.
     logged_groups: BTreeSet<Group>,
     /// The groups that have DDL between the backup before the moment, and the backup or point after it.
@@ -132,6 +134,7 @@ impl Circumstances {
         let mut circumstances = Self {
             reader,
             needs_log: mark.needs_log(),
+            is_latest: mark.address == Some(Address::Latest),
             logged_groups: mark.truths[0].logged_groups.clone(),
             changed_groups: BTreeSet::new(),
             unvalidated_groups: unvalidated.filter_map(Step::group).collect(),
@@ -179,8 +182,24 @@ impl Circumstances {
             })
     }
 
+    /// Returns the reason for which a reader that gave a state was right to report a problem. The state
+    /// must still be exact.
+    ///
+    /// The log goes on while a point is stored. On a busy machine, the mark's own point can therefore be
+    /// older than the recovery point allows, and Holdfast cannot know that nothing has changed since.
+    pub(super) fn find_reason_for_problem(&self, problem: &Finding) -> Option<&'static str> {
+        let is_old_point = problem
+            .message
+            .contains("is missing: restoring the complete point of");
+        if self.is_latest && is_old_point {
+            Some("a point may take longer than the recovery point")
+        } else {
+            None
+        }
+    }
+
     /// Returns the reason for which a refusal is right, if there is one.
-    pub(super) fn find_reason(&self, refusal: &Finding) -> Option<&'static str> {
+    pub(super) fn find_reason_for_refusal(&self, refusal: &Finding) -> Option<&'static str> {
         let covers = |acceptance: &&Acceptance| {
             acceptance
                 .texts
@@ -192,5 +211,35 @@ impl Circumstances {
             .iter()
             .find(covers)
             .map(|acceptance| acceptance.reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::finding::FindingKind;
+
+    fn is_accepted(problem: &str, is_latest: bool) -> bool {
+        let circumstances = Circumstances {
+            reader: Reader::Restore,
+            needs_log: false,
+            is_latest,
+            logged_groups: BTreeSet::new(),
+            changed_groups: BTreeSet::new(),
+            unvalidated_groups: BTreeSet::new(),
+            has_general_change: false,
+        };
+        let problem = Finding::new(FindingKind::Complaint, problem);
+        circumstances.find_reason_for_problem(&problem).is_some()
+    }
+
+    #[test]
+    fn only_latest_may_fall_back_and_only_to_a_point() {
+        let point =
+            "what was committed until 12:08 is missing: restoring the complete point of 12:00";
+        let backup = "what was committed until 12:08 is missing: restoring the end of the backup";
+        assert!(is_accepted(point, true));
+        assert!(!is_accepted(point, false));
+        assert!(!is_accepted(backup, true));
     }
 }
