@@ -244,6 +244,7 @@ fn several_databases_are_named_with_the_command_for_each() {
 
 /// The backups are taken as by a shell loop over the databases.
 #[test]
+#[ignore = "long"]
 fn databases_that_were_backed_up_one_by_one_are_told_apart() {
     let server = server_with(&["bank", "shop"]);
     let shell = Shell::new();

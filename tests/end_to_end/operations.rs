@@ -279,6 +279,7 @@ async fn a_job_waits_for_a_worker_in_the_locality_and_goes_on_when_one_comes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn jobs_on_overlapping_targets_do_not_disturb_each_other() {
     let shape = Shape {
         coordinators: 1,

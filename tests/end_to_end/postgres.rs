@@ -416,6 +416,7 @@ async fn tables_holds_and_bad_input() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_member_moves_while_a_job_waits_for_it_and_leaves_no_hold_behind() {
     let old = Server::start(Options::default());
     let new = Server::start(Options::default());

@@ -190,6 +190,7 @@ async fn a_whole_server_is_tested_on_itself_through_kills_and_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn tables_of_two_members_are_tested_on_one_scratch_server() {
     let start = || Server::start(Options::default());
     let first = start();

@@ -287,6 +287,7 @@ async fn a_full_follows_when_a_standby_was_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_instant_between_two_chains_is_restored() {
     let shop = ScheduledServer::start().await;
     let bank = &shop.bank;

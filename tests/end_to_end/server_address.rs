@@ -79,6 +79,7 @@ impl PasswordServer {
 }
 
 #[test]
+#[ignore = "long"]
 fn servers_are_found_by_variables_services_sockets_and_lists() {
     let guarded = PasswordServer::new();
     let port = guarded.server.port().to_string();

@@ -435,6 +435,7 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&[]);

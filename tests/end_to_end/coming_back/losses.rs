@@ -75,6 +75,7 @@ fn an_incremental_notices_a_truncation() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn another_database_in_the_place_of_a_protected_one_is_an_alarm() {
     let shop = start_shop();
     let home = TestDirectory::create();
@@ -108,6 +109,7 @@ async fn another_database_in_the_place_of_a_protected_one_is_an_alarm() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_chain_without_its_full_is_not_offered_and_expires() {
     let shop = start_shop();
     back_up(&shop, "--start-chain");
@@ -137,6 +139,7 @@ fn a_chain_without_its_full_is_not_offered_and_expires() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_last_state_before_a_loss_includes_the_collected_log() {
     let shop = start_shop();
     let home = TestDirectory::create();

@@ -40,6 +40,7 @@ impl ProviderBackup {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_schema_that_was_closed_to_supabases_api_stays_closed() {
     let backup = ProviderBackup::take(
         Provider::Supabase,
@@ -52,6 +53,7 @@ fn a_schema_that_was_closed_to_supabases_api_stays_closed() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_role_that_loses_its_way_past_row_security_is_a_problem() {
     let backup = ProviderBackup::take(
         Provider::Neon,
@@ -66,6 +68,7 @@ fn a_role_that_loses_its_way_past_row_security_is_a_problem() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_application_from_rds_keeps_its_readers_and_shuts_no_service_out() {
     let logins = format!(
         "CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'; CREATE ROLE report LOGIN PASSWORD '{PASSWORD}';"
@@ -102,6 +105,7 @@ fn an_application_from_rds_keeps_its_readers_and_shuts_no_service_out() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_admin_with_another_name_comes_without_the_roles_of_other_applications() {
     let backup = ProviderBackup::take(
         Provider::Azure,

@@ -66,6 +66,7 @@ fn a_dropped_partition_comes_back_by_its_name() {
 }
 
 #[test]
+#[ignore = "long"]
 fn restores_that_need_the_same_role_run_side_by_side() {
     let shop = ShopServer::new(&format!(
         "{EVENTS}; CREATE ROLE app; ALTER TABLE users OWNER TO app"
@@ -83,6 +84,7 @@ fn restores_that_need_the_same_role_run_side_by_side() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_killed_restore_of_the_newest_backup_does_not_continue_with_an_older_one() {
     let shop = ShopServer::new(
         "CREATE TABLE slow (id int);

@@ -150,6 +150,7 @@ async fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_
 }
 
 #[test]
+#[ignore = "long"]
 fn staging_with_a_role_of_its_own_stays_closed_to_others_and_open_to_that_role() {
     let shop = ShopServer::new(&format!(
         "{WORDS}; CREATE ROLE app; ALTER ROLE app IN DATABASE shop SET statement_timeout = '5s';

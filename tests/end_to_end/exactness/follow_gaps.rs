@@ -11,6 +11,7 @@ use crate::exactness::followed_database::{FollowedDatabase, ORDERS, SCHEMA};
 use crate::exactness::injection::is_over;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn unlogged_values_sequences_and_rewrites_are_known() {
     let mut shop = FollowedDatabase::new("").await;
     shop.run("UPDATE orders SET state = 'paid'").await;
@@ -101,6 +102,7 @@ async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_sequence_is_never_behind_the_restore_point() {
     let mut shop = FollowedDatabase::new("").await;
     // The server has logged this value in advance, so nothing commits.
@@ -119,6 +121,7 @@ async fn a_sequence_is_never_behind_the_restore_point() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn new_tables_are_never_silently_missing() {
     let mut shop = FollowedDatabase::new("").await;
     // An open writer keeps the automatic incremental from ending before the time is read.
@@ -204,6 +207,7 @@ async fn a_view_that_is_emptied_after_the_point_is_not_restored_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_concurrent_refresh_and_changes_to_excluded_tables_are_no_gaps() {
     let more = "CREATE MATERIALIZED VIEW totals AS SELECT id FROM orders;
                 CREATE UNIQUE INDEX ON totals (id);
@@ -285,6 +289,7 @@ async fn a_quiet_database_gets_a_segment_in_every_round_while_an_incremental_wai
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_promoted_server_that_has_the_slot_continues_the_chain() {
     let shop = FollowedDatabase::new("").await;
     let before = shop.run("INSERT INTO victims VALUES (1)").await;
@@ -360,6 +365,7 @@ async fn a_verification_finds_damaged_and_missing_segments() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_residency_report_counts_the_log() {
     let shop = FollowedDatabase::new("").await;
     let cluster = &shop.followed.system.cluster;

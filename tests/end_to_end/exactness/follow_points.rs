@@ -50,6 +50,7 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
     let mut shop = FollowedDatabase::new(NOTES).await;
     shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
@@ -151,6 +152,7 @@ async fn a_table_that_loses_its_key_leaves_the_publication_and_is_scanned() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
     let mut shop = FollowedDatabase::new(NOTES).await;
     let point = shop.run_to_point("INSERT INTO victims VALUES (1)").await;
@@ -202,6 +204,7 @@ async fn rows_of_a_point_keep_their_encoding() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
     let mut shop = FollowedDatabase::new(NOTES).await;
     shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
@@ -212,6 +215,7 @@ async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_point_is_named_while_a_new_full_takes_over() {
     let shop = FollowedDatabase::new(NOTES).await;
     let system = &shop.followed.system;

@@ -119,6 +119,7 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_slot_that_is_read_through_sql_is_not_idle_on_an_idle_server() {
     let options = Options::of(Version::V18)
         .set("max_wal_senders", "3")

@@ -208,6 +208,7 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
 
 /// A scan would wait for the lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed() {
     let table = "CREATE TABLE visits AS SELECT generate_series(1, 40000) AS n";
     let mut shop = FollowedDatabase::with(table, &[BUDGET]).await;

@@ -7,6 +7,7 @@ const EVENTS: &str = "CREATE TABLE events (id int PRIMARY KEY) PARTITION BY LIST
     CREATE TABLE other_events PARTITION OF events DEFAULT";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plan_is_exact_after_temporary_tables_and_has_no_remark_on_layers() {
     let shop = ShopServer::new(EVENTS);
     let _follower = shop.follow().await;

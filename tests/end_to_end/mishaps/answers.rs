@@ -31,6 +31,7 @@ fn assert_answer(shop: &ShopServer, sql: &str) -> Output {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_query_loads_less_than_all_only_if_nothing_can_read_the_rest() {
     let shop = back_up(
         Options::default(),
@@ -66,6 +67,7 @@ fn a_query_loads_less_than_all_only_if_nothing_can_read_the_rest() {
 }
 
 #[test]
+#[ignore = "long"]
 fn answers_and_conditions_follow_the_settings_of_the_source() {
     let shop = back_up(
         Options::default().locale("is_IS"),

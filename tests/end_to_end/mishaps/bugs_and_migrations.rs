@@ -5,6 +5,7 @@ use holdfast_tests::{ShopServer, assert_ends, eventually};
 use super::undos::Accident;
 
 #[test]
+#[ignore = "long"]
 fn filters_neither_take_nor_lose_what_good_transactions_did() {
     let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 0);
@@ -145,6 +146,7 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
     let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, note text); INSERT INTO t VALUES (1, 'kept'), (2, 'replaced'), (3, NULL)",
@@ -182,6 +184,7 @@ fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
 
 /// The first array has a bitmap of nulls, and the NaN has a sign. The log shows neither.
 #[test]
+#[ignore = "long"]
 fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
     let accident = Accident::stage(
         "CREATE TYPE state AS ENUM ('open', 'done'); CREATE TYPE step AS (s state);
@@ -208,6 +211,7 @@ fn filters_see_through_renamed_labels_and_other_forms_of_a_value() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_condition_and_a_key_mean_what_they_mean_in_the_database() {
     let accident = Accident::stage(
         "ALTER DATABASE shop SET timezone = 'America/New_York';

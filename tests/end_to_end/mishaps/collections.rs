@@ -31,6 +31,7 @@ fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
@@ -59,6 +60,7 @@ fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
@@ -85,6 +87,7 @@ fn a_full_in_between_does_not_hide_the_incrementals_after_it() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_backup_of_a_part_does_not_pass_for_the_whole_server() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE other ()");
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER INTO ./c {more}"));
@@ -179,6 +182,7 @@ async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
 }
 
 #[test]
+#[ignore = "long"]
 fn stray_files_are_ignored_and_a_short_file_is_damage() {
     let shop = ShopServer::new(ORDERS);
     shop.types("holdfast backup $SERVER/shop INTO ./c")

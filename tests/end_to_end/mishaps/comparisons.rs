@@ -73,6 +73,7 @@ fn the_comparison_makes_up_for_each_rule_of_doubt() {
 
 #[cfg(debug_assertions)]
 #[tokio::test]
+#[ignore = "long"]
 async fn a_change_that_is_dropped_or_altered_in_a_segment_is_mended() {
     let shop = ShopServer::new(TABLES);
     let line = format!(
@@ -240,6 +241,7 @@ async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
     let shop = ShopServer::new(TABLES);
     let _follower = shop.follow().await;
@@ -262,6 +264,7 @@ async fn a_mark_counts_although_nothing_was_committed_in_its_period() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_requested_comparison_finds_a_lost_object_of_an_unchanged_table() {
     let shop = ShopServer::new(TABLES);
     let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
@@ -274,6 +277,7 @@ fn a_requested_comparison_finds_a_lost_object_of_an_unchanged_table() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_comparison_stops_for_a_statement_that_waits_for_its_snapshot() {
     let shop = ShopServer::new(TABLES);
     shop.sql(

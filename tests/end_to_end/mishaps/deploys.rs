@@ -5,6 +5,7 @@ use holdfast_tests::{Process, ShopServer, assert_ends, eventually};
 use crate::exactness::followed_database::FollowedDatabase;
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_point_follows_a_deploy_that_has_spoilt_the_others() {
     let shop = ShopServer::new("CREATE TABLE loose (n int, note text)");
     let [tools, marker, into, state] =

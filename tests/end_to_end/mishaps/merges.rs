@@ -25,6 +25,7 @@ fn read_user(shop: &ShopServer, id: u32) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
     let accident = Accident::stage(USERS, ACCIDENT);
     let shop = &accident.shop;
@@ -68,6 +69,7 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
 }
 
 #[test]
+#[ignore = "long"]
 fn writes_between_pasted_transactions_are_merged_or_named() {
     let shop = ShopServer::new(&format!(
         "{USERS}; CREATE TABLE bugs (number xid8 PRIMARY KEY)"

@@ -4,6 +4,7 @@ use holdfast_postgres_testing::Options;
 use holdfast_tests::{Cluster, SMALL, ShopServer, assert_ends, register_servers};
 
 #[test]
+#[ignore = "long"]
 fn the_children_of_a_table_are_named_if_they_are_left_out() {
     let shop = ShopServer::new(
         "CREATE TABLE readings (id int); CREATE TABLE readings_1 () INHERITS (readings)",
@@ -45,6 +46,7 @@ fn what_the_role_cannot_see_is_a_problem_and_a_restored_subscription_is_noted() 
 }
 
 #[test]
+#[ignore = "long"]
 fn tables_with_odd_names_and_exclusion_constraints_come_back_by_name() {
     let shop = ShopServer::new(
         "CREATE EXTENSION btree_gist;
@@ -135,6 +137,7 @@ fn each_connection_gets_its_password_from_a_command_or_a_file() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_table_goes_back_to_the_member_that_has_lost_it() {
     let scenes = [(); 2].map(|()| ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)"));
     let cluster = Cluster::start(SMALL).await;

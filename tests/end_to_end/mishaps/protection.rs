@@ -152,6 +152,7 @@ async fn the_settings_of_a_database_keep_its_encoding() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_whole_server_has_its_templates_and_names_its_closed_databases() {
     let shop = ShopServer::new(&format!(
         "{ORDERS}; CREATE ROLE tuner; GRANT SET ON PARAMETER log_statement TO tuner"

@@ -14,6 +14,7 @@ const SUBSCRIBER: &str =
     "CREATE TABLE orders (id int PRIMARY KEY); SELECT pg_replication_origin_create('upstream')";
 
 #[test]
+#[ignore = "long"]
 fn a_layer_does_not_take_the_time_of_a_replicated_commit_for_its_own() {
     let shop = ShopServer::new(SUBSCRIBER);
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
@@ -63,6 +64,7 @@ async fn the_log_dates_a_replicated_commit_by_its_segment() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_database_of_a_layer_is_restored_with_its_own_time() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     shop.server.psql("postgres", "CREATE DATABASE bank");
@@ -76,6 +78,7 @@ fn each_database_of_a_layer_is_restored_with_its_own_time() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_table_that_lived_while_a_backup_waited_is_not_left_out_in_silence() {
     let options =
         holdfast_postgres_testing::Options::default().set("max_prepared_transactions", "1");
@@ -104,6 +107,7 @@ async fn a_table_that_lived_while_a_backup_waited_is_not_left_out_in_silence() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_sequence_that_was_restarted_later_continues_after_the_restored_rows() {
     let shop = ShopServer::new(
         "CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE users (id serial PRIMARY KEY)",

@@ -72,6 +72,7 @@ const CONSTRAINTS: [(&str, &str); 9] = [
 ];
 
 #[test]
+#[ignore = "long"]
 fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
     let tables: Vec<_> = (0..CONSTRAINTS.len())
         .map(|number| format!("t{number}"))
@@ -109,6 +110,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict() {
 }
 
 #[test]
+#[ignore = "long"]
 fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
     let accident = Accident::stage(
         r#"CREATE TABLE places (id int PRIMARY KEY, place int UNIQUE);
@@ -150,6 +152,7 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up() {
     let accident = Accident::stage(
         "CREATE TABLE people (id int PRIMARY KEY, name text); INSERT INTO people VALUES (1, 'a'), (2, 'b');
@@ -184,6 +187,7 @@ fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one() {
     let accident = Accident::stage(
         "CREATE TABLE t (id int PRIMARY KEY, price int, name text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)",
@@ -240,6 +244,7 @@ fn a_merge_keeps_every_later_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn what_an_accident_has_reached_comes_back_or_is_named() {
     let accident = Accident::stage(
         r#"CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1);
@@ -324,6 +329,7 @@ fn what_an_accident_has_reached_comes_back_or_is_named() {
 }
 
 #[test]
+#[ignore = "long"]
 fn tables_whose_names_print_alike_are_told_apart() {
     let accident = Accident::stage(
         r#"CREATE SCHEMA a; CREATE SCHEMA "a.b";
@@ -345,6 +351,7 @@ fn tables_whose_names_print_alike_are_told_apart() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_cascade_removes_the_rows_that_come_back() {
     let accident = Accident::stage(
         "CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE); INSERT INTO users VALUES (1, 'a');
@@ -357,6 +364,7 @@ fn no_cascade_removes_the_rows_that_come_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_trigger_that_fires_does_not_count_twice() {
     let accident = Accident::stage(
         "CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE totals (id int PRIMARY KEY, n int);
@@ -395,6 +403,7 @@ async fn a_wrong_backfill_of_a_new_column_is_undone() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_key_is_found_as_where_finds_it() {
     let accident = Accident::stage(
         "CREATE EXTENSION citext; CREATE TABLE t (a char(5), b citext, c numeric, v int, PRIMARY KEY (a, b, c));

@@ -51,6 +51,7 @@ async fn no_step_of_a_migration_is_the_victim_of_a_deadlock() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_follower_keeps_the_timeout_of_the_server_and_gives_way_to_a_copy() {
     let options = Options::default().set("wal_sender_timeout", "5s");
     let shop = ShopServer::with(options, "CREATE TABLE orders (id int PRIMARY KEY)");

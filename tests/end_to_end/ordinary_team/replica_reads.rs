@@ -57,6 +57,7 @@ fn back_up_and_restore(primary: &Server, replica: &Server, expected: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_replica_that_lags_a_little_serves_all_large_tables() {
     let (primary, replica) = start_pair();
     let role = "CREATE ROLE backup LOGIN REPLICATION PASSWORD 'canary' IN ROLE pg_read_all_data";
@@ -86,6 +87,7 @@ async fn a_replica_that_lags_a_little_serves_all_large_tables() {
 
 /// The replica's snapshot is later than the final one, so it has other rows of both tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn tables_without_a_key_are_exact_while_they_gain_and_lose_rows() {
     const WRITES: &str = "DO $$ BEGIN FOR n IN 1..30000 LOOP
         DELETE FROM keyed WHERE id = n; DELETE FROM keyless WHERE id = n; INSERT INTO growing VALUES (n);
@@ -105,6 +107,7 @@ async fn tables_without_a_key_are_exact_while_they_gain_and_lose_rows() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_that_cannot_serve_is_told_and_survived() {
     let (primary, replica) = start_pair();
     let check = |reason: &str| {
@@ -124,6 +127,7 @@ fn a_replica_that_cannot_serve_is_told_and_survived() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_registered_replica_is_checked_and_its_reader_gives_way_to_replay() {
     let (primary, replica) = start_pair();
     // The rows share one page, so one long statement reads them all.
@@ -213,6 +217,7 @@ fn a_replica_that_keeps_no_chain_says_why() {
 
 /// This release damages a replica that imports its own snapshot while the import is open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_replica_alone_is_followed_through_a_deploy_and_beside_an_open_import() {
     // A primary does this by itself only every 15 s.
     const LIST_TRANSACTIONS: &str = "DO $$ BEGIN LOOP PERFORM pg_log_standby_snapshot(), pg_sleep(0.2); COMMIT; END LOOP; END $$";

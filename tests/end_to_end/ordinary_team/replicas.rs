@@ -93,6 +93,7 @@ async fn a_backup_does_not_hold_up_the_replay_of_a_migration() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backup_of_a_replica_that_lags_states_the_time_of_its_rows() {
     let primary = Server::start(describe_primary(Options::default()));
     let application = Application::start(&primary);

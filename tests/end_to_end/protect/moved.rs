@@ -69,6 +69,7 @@ fn protect_as_offered(machine: &Machine<'_>, remedy: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_moved_database_is_protected_at_its_new_place_as_health_offers() {
     let [old, new] = [(); 2].map(|()| start_server(&["shop"]));
     let home = TestDirectory::create();
@@ -144,6 +145,7 @@ fn a_moved_database_is_protected_at_its_new_place_as_health_offers() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_servers_backups_go_on_without_its_moved_databases() {
     let old = start_server(&["shop", "crm"]);
     let new = Server::start(Options::default());

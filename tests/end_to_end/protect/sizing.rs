@@ -18,6 +18,7 @@ const GROWTH: &str = "INSERT INTO orders
 const NOW: &str = r#"SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"#;
 
 #[test]
+#[ignore = "long"]
 fn a_database_that_outgrows_the_limit_is_tested_in_rotating_samples() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");

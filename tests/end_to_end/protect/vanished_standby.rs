@@ -79,6 +79,7 @@ fn a_vanished_standby_is_built_again_and_a_dropped_one_is_reported() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_vanished_standby_that_cannot_be_built_again_is_a_warning() {
     let [server, spare] = [(); 2].map(|()| Server::start(Options::default()));
     server.psql("postgres", "CREATE DATABASE shop");

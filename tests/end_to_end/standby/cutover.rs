@@ -66,6 +66,7 @@ const GUARDED_TABLES: &str = "SET ROLE app;
     CREATE MATERIALIZED VIEW slow AS SELECT count(*) FROM lines, pg_sleep(1)";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cutover_takes_the_last_rows_into_tables_that_have_their_owners_and_policies() {
     let shop = StandbyPair::new().await;
     shop.source.sql(GUARDED_TABLES);

@@ -132,6 +132,7 @@ async fn a_server_that_could_not_run_the_jobs_gets_no_standby() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn after_a_cutover_the_jobs_run_only_on_the_new_server() {
     let shop = StandbyPair::with_jobs("shop").await;
     let keeper = shop.keep(&[]);

@@ -30,6 +30,7 @@ const ASSORTED: &str = "SET ROLE app; CREATE EXTENSION citext; CREATE SCHEMA mor
     INSERT INTO zones (mood, n) VALUES ('sad', 1); INSERT INTO parts VALUES (1, 1); UPDATE lines SET zone = 1";
 
 #[tokio::test]
+#[ignore = "long"]
 async fn what_the_server_adds_to_a_standby_does_not_rebuild_it() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&["--reader", "analyst"]);
@@ -51,6 +52,7 @@ async fn what_the_server_adds_to_a_standby_does_not_rebuild_it() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_promotion_loads_all_tables_again_if_it_cannot_rehearse() {
     let shop = StandbyPair::with(ASSORTED).await;
     let keeper = shop.keep(&[]);

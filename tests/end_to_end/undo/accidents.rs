@@ -24,17 +24,20 @@ use outcome::{RepairOutcome, judge_repair, print_evidence};
 use repair::{add_point, repair_accident};
 use script::{Accident, read_accidents};
 
-/// The accidents of the gate.
+/// The accidents that must always be undone exactly.
 const COMMON: [&str; 8] = [
-    "application_new_partition_emptied",
     "application_jsonb_key_beside_a_trigger",
     "django_users_deleted_with_their_orders",
+    "rails_migration_drops_an_indexed_column",
+    "application_new_partition_emptied",
     "django_backfill_in_batches",
     "django_rename_taken_for_remove_and_add",
     "rails_tags_merged_wrongly",
     "rails_migration_makes_prices_integers",
-    "rails_migration_drops_an_indexed_column",
 ];
+
+/// The gate tries this many of the common accidents, one for each schema.
+const ACCIDENTS_IN_GATE: usize = 3;
 
 /// The number of accidents that share a server and a follower.
 const ACCIDENTS_PER_SERVER: usize = 8;
@@ -68,9 +71,9 @@ impl Identity {
 #[tokio::test]
 async fn common_accidents_in_deploys_are_undone_exactly() {
     let mut accidents = read_accidents();
-    accidents.retain(|accident| COMMON.contains(&accident.name.as_str()));
+    accidents.retain(|accident| COMMON[..ACCIDENTS_IN_GATE].contains(&accident.name.as_str()));
     let outcomes = try_accidents(&accidents, Identity::Default).await;
-    assert_eq!(outcomes, [RepairOutcome::Exact; COMMON.len()]);
+    assert_eq!(outcomes, [RepairOutcome::Exact; ACCIDENTS_IN_GATE]);
 }
 
 #[tokio::test]
@@ -78,6 +81,8 @@ async fn common_accidents_in_deploys_are_undone_exactly() {
 async fn of_forty_accidents_none_is_undone_wrongly() {
     let inexact = try_all_accidents(Identity::Default).await;
     assert!(inexact.len() <= 9, "{inexact:?}");
+    let is_common = |name: &String| COMMON.contains(&name.as_str());
+    assert!(!inexact.iter().any(is_common), "{inexact:?}");
 }
 
 #[tokio::test]

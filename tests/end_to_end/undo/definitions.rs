@@ -6,6 +6,7 @@ use super::{SHOP, assert_refused};
 use crate::exactness::followed_database::FollowedDatabase;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_changed_definition_is_carried_or_refused_by_name() {
     let shop = FollowedDatabase::new(SHOP).await;
     let accident = shop.commit("DELETE FROM customers WHERE id = 1").await;
@@ -61,6 +62,7 @@ async fn a_period_is_undone_in_the_chosen_tables_even_if_only_points_see_them() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_dropped_column_comes_back_by_sql() {
     let shop = FollowedDatabase::new(SHOP).await;
     let emails = "SELECT id, email FROM customers ORDER BY id";

@@ -122,6 +122,7 @@ async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named() {
     let deploy = Deploy::begin(
         "CREATE TABLE large (id int PRIMARY KEY, body text, score int);
@@ -182,6 +183,7 @@ async fn the_rows_of_a_join_table_are_known_by_their_parents() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn new_renamed_and_altered_tables_have_every_commit() {
     let deploy = Deploy::begin("").await;
     let shop = &deploy.shop;
@@ -245,6 +247,7 @@ async fn new_renamed_and_altered_tables_have_every_commit() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn values_that_a_rewrite_has_computed_are_never_guessed() {
     let deploy = Deploy::begin(
         "CREATE TABLE stock (id int PRIMARY KEY, amount int); INSERT INTO stock VALUES (1, 1), (2, 2);
@@ -306,6 +309,7 @@ async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn columns_and_tables_that_have_taken_a_name_keep_their_values() {
     let deploy = Deploy::begin(
         "CREATE TABLE a (id int PRIMARY KEY, price numeric); INSERT INTO a VALUES (1, 1.25);
@@ -347,6 +351,7 @@ async fn columns_and_tables_that_have_taken_a_name_keep_their_values() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made() {
     let deploy = Deploy::begin("").await;
     deploy.freeze_follower();

@@ -75,6 +75,7 @@ async fn a_few_rows_need_only_their_blocks() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_encrypted_copy_has_the_index_and_answers_without_it() {
     let shop = ShopServer::new(TABLES);
     let backup = "holdfast backup $SERVER/shop INTO ./first --passphrase-file key";

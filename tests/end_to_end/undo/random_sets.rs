@@ -122,6 +122,7 @@ impl Workload {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
     for seed in seeds() {
         let shop = FollowedDatabase::with(&in_both(TABLES), &[("point_budget", "100%")]).await;

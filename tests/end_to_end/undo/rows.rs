@@ -190,6 +190,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
     let audit = "CREATE TABLE trail (id serial PRIMARY KEY, what text);
         CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO trail (what) VALUES (TG_OP); RETURN NULL; END $$;

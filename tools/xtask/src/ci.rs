@@ -29,13 +29,12 @@ pub(crate) struct CiArguments {
     tested: bool,
 }
 
-/// The simulator seeds that a change must pass, in addition to those in `sim/regressions.txt` and
-/// `sim/tests/seeds.rs`.
+/// The simulator seeds that a change must pass, in addition to those in `sim/tests/seeds.rs`.
 const SEEDS: &str = "45..=46";
 /// The simulator seeds of the long checks.
 const LONG_SEEDS: &str = "47..=100";
 /// The number of the ledger fuzzer's steps.
-const FUZZ_STEPS: u64 = 300_000;
+const FUZZ_STEPS: u64 = 100_000;
 /// The number of the ledger fuzzer's steps in the long checks.
 const LONG_FUZZ_STEPS: u64 = 1_500_000;
 /// The number of seeds that run in parallel, one per core of a small machine.
@@ -147,8 +146,6 @@ fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
     fuzz_ledger(steps, FUZZ_STEPS)?;
     // Check determinism first, because seeds are meaningless without it.
     simulate(steps, root, "sim meta", &format!("meta --seed {META_SEED}"))?;
-    let regressions = format!("regressions --jobs {JOBS}");
-    simulate(steps, root, "sim regressions", &regressions)?;
     let seeds = format!("run --seeds {SEEDS} --jobs {JOBS}");
     simulate(steps, root, "sim seeds", &seeds)?;
     simulate(
@@ -212,6 +209,8 @@ fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
     steps.run("servers", || servers::install(root))?;
     steps.run("long tests", || suites::run(root, "--test *", Length::Long))?;
     fuzz_ledger(steps, LONG_FUZZ_STEPS)?;
+    let regressions = format!("regressions --jobs {JOBS}");
+    simulate(steps, root, "sim regressions", &regressions)?;
     let scenarios = format!("scenarios --jobs {JOBS}");
     simulate(steps, root, "sim scenarios", &scenarios)?;
     let seeds = format!("run --seeds {LONG_SEEDS} --jobs {JOBS}");

@@ -39,6 +39,7 @@ impl Deploy {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_printed_restore_of_a_dropped_table_has_its_last_rows() {
     let deploy = Deploy::begin(
         "CREATE TABLE gone (id int PRIMARY KEY); CREATE TABLE remade (id int PRIMARY KEY)",
@@ -61,6 +62,7 @@ async fn the_printed_restore_of_a_dropped_table_has_its_last_rows() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order() {
     let deploy = Deploy::begin(ITEMS).await;
     let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
@@ -90,6 +92,7 @@ async fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named() {
     let deploy = Deploy::begin(&format!("{ITEMS}; ALTER TABLE items DROP label")).await;
     let deletion = deploy.commit("DELETE FROM items WHERE id = 1");
@@ -123,6 +126,7 @@ async fn a_required_column_comes_back_without_breaking_insertions() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement() {
     let deploy = Deploy::begin(ITEMS).await;
     deploy.freeze_follower();
@@ -143,6 +147,7 @@ async fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_computed_value_is_not_called_a_later_write() {
     let deploy = Deploy::begin(ITEMS).await;
     deploy.freeze_follower();
@@ -164,6 +169,7 @@ async fn a_computed_value_is_not_called_a_later_write() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_column_that_was_renamed_replaced_and_dropped_comes_back() {
     let deploy = Deploy::begin(ITEMS).await;
     deploy.freeze_follower();
@@ -183,6 +189,7 @@ async fn a_column_that_was_renamed_replaced_and_dropped_comes_back() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period() {
     let deploy = Deploy::begin(ITEMS).await;
     let items = deploy.read_rows("items");
@@ -199,6 +206,7 @@ async fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_intended_drop_of_the_same_deploy_can_be_excluded() {
     let deploy = Deploy::begin(ITEMS).await;
     deploy.freeze_follower();
@@ -215,6 +223,7 @@ async fn an_intended_drop_of_the_same_deploy_can_be_excluded() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the_undo() {
     let deploy = Deploy::begin(ITEMS).await;
     // An open writer keeps the next backup from recording the new column.
@@ -239,6 +248,7 @@ async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order() {
     let deploy = Deploy::begin(ITEMS).await;
     let first = deploy.commit("DELETE FROM items WHERE id = 1");
@@ -260,6 +270,7 @@ async fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn one_table_is_looked_at_without_trouble_from_the_others_or_for_them() {
     let deploy = Deploy::begin(
         "CREATE TABLE likes (id int PRIMARY KEY, post int REFERENCES posts); INSERT INTO likes VALUES (1, 1)",

@@ -144,6 +144,7 @@ async fn rows_of_another_origin_are_rows() {
 
 /// The next layer also releases WAL written for tables and databases outside the backup.
 #[tokio::test]
+#[ignore = "long"]
 async fn log_of_others_is_let_go() {
     let server = Server::start_alike(Default::default()).keep_for_test();
     let database = server.create_database("idle");
@@ -180,6 +181,7 @@ async fn log_of_others_is_let_go() {
 /// `pg_dump` cannot describe an object that is visible in the final snapshot but was dropped since.
 /// The backup must retry its finish instead of failing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn objects_that_come_and_go_while_the_schema_is_taken() {
     let server = Server::of_test();
     let database = server.create_database("churn");

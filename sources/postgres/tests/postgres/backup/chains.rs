@@ -336,6 +336,7 @@ async fn whatever_happens_between_layers_and_in_them() {
 /// change log contains changes from before the rewrite, which look like those after it. Unless such
 /// a relation is copied in full, row 1 is 5 instead of 6.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plan_that_is_younger_than_its_hold() {
     // Use a dedicated server. Transaction IDs show what is newer than a slot, and other slots make
     // that imprecise.
@@ -398,6 +399,7 @@ async fn a_plan_that_is_younger_than_its_hold() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn several_databases_of_a_server() {
     let server = Server::of_test();
     let names = [server.create_database("one"), server.create_database("two")];

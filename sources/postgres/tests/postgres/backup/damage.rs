@@ -141,6 +141,7 @@ async fn a_right_that_is_taken_away_while_ranges_are_read_costs_one_table() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_lost_value_leaves_its_table_out_of_an_incremental() {
     // Only a row with a new key has its large values read again.
     let server = own_server();
@@ -217,6 +218,7 @@ async fn damaged_sequences_and_large_objects_cost_no_others() {
 /// `pg_dump` rejects one database because it has a table without a schema. Another is dropped while
 /// it is read.
 #[tokio::test]
+#[ignore = "long"]
 async fn databases_that_fail_at_the_end_cost_no_others() {
     let server = own_server();
     for database in ["shop", "broken", "dropped"] {

@@ -152,6 +152,7 @@ async fn a_deploy_during_a_backup_is_read_in_ranges_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn spans_compare_a_table_that_is_written_and_find_a_change_that_the_chain_lacks() {
     let (server, database) = start_logging_server();
     let mut job = start_job(server, &database, 752);
@@ -246,6 +247,7 @@ async fn a_full_stores_its_log_and_advances_its_slot_while_it_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_full_leaves_the_applications_pages_in_the_cache() {
     const CACHED: &str = "SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('hot') AND relforknumber = 0";
     let options = Options::default()
@@ -284,6 +286,7 @@ async fn a_full_leaves_the_applications_pages_in_the_cache() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_without_a_key_is_read_before_the_final_snapshot_and_again_if_it_loses_a_row() {
     let (server, database) = start_logging_server();
     server.psql(

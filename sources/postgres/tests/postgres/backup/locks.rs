@@ -10,6 +10,7 @@ use crate::backup::support::{Job, limits};
 /// A publication with more tables than the server has locks is created and dropped in batches.
 /// `pg_dump` could not lock them all, which is reported immediately.
 #[tokio::test]
+#[ignore = "long"]
 async fn more_tables_than_locks_are_told_of_and_leave_nothing() {
     let few = Options::default()
         .set("max_locks_per_transaction", "10")

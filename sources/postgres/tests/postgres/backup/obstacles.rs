@@ -119,6 +119,7 @@ async fn another_server_and_no_log() {
 
 /// Neither snapshot mode nor a backup of small tables has a hold that would reveal the change.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backup_without_a_hold_does_not_end_on_another_server() {
     for level in ["logical", "replica"] {
         let [first, mut second] = [(); 2].map(|()| {
@@ -142,6 +143,7 @@ async fn a_backup_without_a_hold_does_not_end_on_another_server() {
 /// Snapshot mode uses a single snapshot. The parts of a large table are read in parallel with each
 /// other and with other tables, and all show the same moment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn parts_that_are_read_at_once_show_one_moment() {
     let server =
         Server::start(Options::of(Version::V15).set("wal_level", "replica")).keep_for_test();

@@ -24,6 +24,7 @@ async fn truth_of(job: &Job, database: &str, schema: &str) -> State {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_schema_is_covered_with_tables_that_come_later() {
     let server = Server::of_test();
     let database = server.create_database("patterns");
@@ -96,6 +97,7 @@ async fn what_stands_for_nothing_is_refused_unless_it_is_a_whole_database() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_member_of_several_plans_what_it_has_of_what_is_named() {
     let server = Server::of_test();
     let database = server.create_database("partial");

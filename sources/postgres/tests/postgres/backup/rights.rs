@@ -96,6 +96,7 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
 /// pg_dump locks every table that it dumps, including partitioned ones. Tables that the role cannot
 /// read are excluded, and are reported only if the backup covers them.
 #[tokio::test]
+#[ignore = "long"]
 async fn what_is_not_covered_is_in_nobodys_way() {
     let server = Server::of_test();
     let database = server.create_database("late");
@@ -184,6 +185,7 @@ fn own_server() -> &'static Server {
 
 /// Inaccessible databases do not affect the others.
 #[tokio::test]
+#[ignore = "long"]
 async fn databases_that_cannot_be_entered_are_left_out() {
     let server = own_server();
     for database in ["shop", "closed", "dropped", "rdsadmin"] {
@@ -233,6 +235,7 @@ async fn databases_that_cannot_be_entered_are_left_out() {
 
 /// Excluded objects are in no layer of the chain, whatever the incrementals request.
 #[tokio::test]
+#[ignore = "long"]
 async fn patterns_leave_out_databases_schemas_and_tables() {
     let server = own_server();
     for database in ["shop", "Test", "test_1"] {

@@ -88,6 +88,7 @@ async fn a_schema_is_dumped_again_after_any_change_to_the_catalogs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_role_that_cannot_read_all_catalogs_dumps_every_schema() {
     let (server, database) = server();
     server.psql(

@@ -111,6 +111,7 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
 
 /// An incremental measures only the tables that it copies. The server's estimates are all zero here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_grew_is_not_copied_as_a_small_one() {
     let server = Server::of_test();
     let database = server.create_database("grown");
@@ -322,6 +323,7 @@ async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
 
 /// Rows are read by the names of their columns, which do not follow the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_column_that_took_another_ones_name_is_not_read_in_its_place() {
     let options = Options::of(Version::V15).set("wal_level", "replica");
     // The read must not give way before the writer commits.
@@ -343,6 +345,7 @@ async fn a_column_that_took_another_ones_name_is_not_read_in_its_place() {
 
 /// The table's rows vanish from each snapshot soon after it is taken.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_is_truncated_all_the_time_keeps_no_backup_from_its_end() {
     let server = Server::of_test();
     let database = server.create_database("restless");

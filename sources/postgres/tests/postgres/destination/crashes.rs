@@ -15,6 +15,7 @@ const SOURCE: &str = "
     GRANT SELECT ON item TO PUBLIC";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn every_finished_phase_survives_a_crash() -> Result<(), Fault> {
     // Asynchronous commits stay in memory for a long time.
     let server = Server::start(Options::default().set("wal_writer_delay", "10000"));

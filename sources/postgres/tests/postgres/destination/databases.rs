@@ -90,6 +90,7 @@ async fn a_restore_killed_at_any_step_goes_on_or_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_fingerprint_sees_one_changed_value_and_adds_up_over_pages() {
     let server = Server::of_test();
     let database = server.create_database("sums");

@@ -16,6 +16,7 @@ fn newest() -> &'static Server {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_database_of_15_comes_back_on_18() {
     let old = Server::of_test();
     let new = newest();
@@ -153,6 +154,7 @@ async fn a_database_of_18_comes_back_on_18_and_19() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_database_of_14_comes_back_on_14_by_a_newer_pg_dump() {
     let server = Server::start(Options::of(Version::V14));
     let database = make_everything(&server);

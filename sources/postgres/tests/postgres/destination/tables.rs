@@ -118,6 +118,7 @@ fn columns_and_indexes(server: &Server, database: &str, table: &str) -> String {
 
 /// Column numbers would differ after a dropped and added column, but this table has none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema() {
     let server = Server::of_test();
     let database = make_everything(server);
@@ -178,6 +179,7 @@ async fn a_table_comes_back_beside_itself_under_a_new_name_and_in_another_schema
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn tables_bring_what_they_need_into_another_database_and_can_be_killed_or_discarded() {
     let server = Server::of_test();
     let database = make_everything(server);

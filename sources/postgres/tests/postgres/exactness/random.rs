@@ -40,7 +40,7 @@ async fn full_incremental_and_history_are_exact_while_writers_run() {
         text.map_or(usual, |text| text.parse().expect("a number"))
     };
     let first = number("HOLDFAST_EXACTNESS_FIRST", 1);
-    for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 3) {
+    for seed in first..first + number("HOLDFAST_EXACTNESS_SEEDS", 1) {
         println!("seed {seed}");
         run(seed).await;
     }

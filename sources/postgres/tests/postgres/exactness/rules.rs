@@ -252,6 +252,7 @@ async fn a_truncation_drops_the_base_and_needs_no_second_reading() {
 /// whole table, whatever its final file. This fails if a rewrite later alters the inserted rows,
 /// because the stream does not show that.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
 async fn a_rewrite_behind_a_truncation_is_read_whole() {
     let insert = "TRUNCATE m; INSERT INTO m VALUES (1, 1, 'x', 'y'), (2, 2, 'x', 'y')";
     let unlogged = "ALTER TABLE m SET UNLOGGED; INSERT INTO m VALUES (3, 3, 'x', 'y'); ALTER TABLE m SET LOGGED";

@@ -133,6 +133,7 @@ async fn carry_rows(is_published: bool) {
 
 /// Under replica identity `FULL`, nothing in the log shows any of this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_key_that_was_gone_or_swapped_its_name_is_not_trusted() {
     let server = Server::of_test();
     let database = server.create_database("untrusted");

@@ -28,6 +28,7 @@ pub(crate) fn make(server: &Server, statements: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_full_layer_comes_back_under_another_name_while_the_original_lives() {
     let server = Server::of_test();
     let database = make_everything(server);

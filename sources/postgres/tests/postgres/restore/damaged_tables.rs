@@ -16,6 +16,7 @@ const SOURCE: &str = "CREATE TABLE doc (id int PRIMARY KEY, n int, body text); A
 const VALUES: &str = "(SELECT reltoastrelid FROM pg_class WHERE oid = 'doc'::regclass)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn everything_but_a_damaged_table_comes_back() {
     let server = Server::start_alike(Options::default().set("autovacuum", "off"));
     let database = server.create_database("part");

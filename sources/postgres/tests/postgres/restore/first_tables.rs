@@ -183,6 +183,7 @@ async fn a_database_opens_whole_if_values_may_name_the_late_tables() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_database_opens_whole_if_its_late_tables_cannot_be_created_apart() {
     let server = Server::of_test();
     let database = server.create_database("apart");
@@ -217,6 +218,7 @@ async fn a_database_opens_whole_if_its_late_tables_cannot_be_created_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn the_functions_of_a_late_table_run_under_the_search_path_of_its_owner() {
     let server = Server::of_test();
     let database = server.create_database("paths");
@@ -247,6 +249,7 @@ async fn the_functions_of_a_late_table_run_under_the_search_path_of_its_owner() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_table_that_a_function_reads_through_others_comes_first() {
     let server = Server::of_test();
     let database = server.create_database("reading");

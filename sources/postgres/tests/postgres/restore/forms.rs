@@ -30,6 +30,7 @@ pub(super) fn entry(store: &Chain, layer: usize, table: &str) -> RelationEntry {
 /// The table's file and its own catalog rows do not change. If its stamp did not include the types'
 /// rows, rows read earlier would keep the old form, and the restored table would reject them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn rows_of_types_that_are_altered_are_read_again() {
     let server = Server::of_test();
     let database = server.create_database("forms");
@@ -93,6 +94,7 @@ async fn rows_of_types_that_are_altered_are_read_again() {
 /// The target's contents are compared with the loaded data, even for tables that have no checksum
 /// in the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_row_that_goes_behind_the_restores_back_is_noticed() {
     let server = Server::of_test();
     let database = server.create_database("held");

@@ -11,6 +11,7 @@ use crate::restore::{contents, member, renamed, restorer, rows_of, schema_of};
 /// Enum labels added between layers, before or after existing ones, are restored for the rows that
 /// use them. This also holds for history.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn labels_that_come_between_layers_come_back() {
     let server = Server::of_test();
     let database = server.create_database("labels");

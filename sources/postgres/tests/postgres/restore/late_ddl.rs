@@ -144,6 +144,7 @@ async fn rows_do_not_show_later_names_or_types() {
 
 /// Otherwise a busy database would never finish its backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn other_ddl_keeps_the_snapshot() {
     const HARMLESS: &str = "CREATE TABLE new (id int); GRANT SELECT ON calm TO PUBLIC;
         ALTER TABLE loose ADD n int; ALTER TYPE mood ADD VALUE 'c'; COMMENT ON FUNCTION a IS 'one';

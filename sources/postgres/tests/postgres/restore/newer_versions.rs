@@ -112,6 +112,7 @@ CREATE MATERIALIZED VIEW app.filled AS SELECT s.*, (SELECT tools.total(n) FROM a
 
 /// Since version 17, the server refreshes materialised views without a search path.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn materialized_views_whose_functions_need_a_search_path_are_filled() {
     let old = Server::of_test();
     let new = Server::start_alike(Options::of(Version::V18));

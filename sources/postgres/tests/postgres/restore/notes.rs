@@ -24,6 +24,7 @@ const SOURCE: &str = "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE chi
     CREATE EXTENSION citext; UPDATE pg_extension SET extversion = '0.9' WHERE extname = 'citext'";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn differences_are_noted_and_phases_are_shown() {
     let server = Server::start(Options::default());
     let space = server.directory().join("space");

@@ -63,6 +63,7 @@ fn rights(server: &Server, database: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn what_belongs_to_roles_that_are_gone_is_refused_or_the_restoring_roles() {
     let server = Server::of_test();
     let database = server.create_database("owned");
@@ -201,6 +202,7 @@ const BORROWERS: &str = "CREATE SCHEMA far; CREATE SEQUENCE far.free; CREATE SEQ
     INSERT INTO borrower SELECT FROM generate_series(1, 10); INSERT INTO distant SELECT FROM generate_series(1, 10)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn sequences_of_others_come_along_without_their_owner_or_are_left_out_or_refused() {
     let server = Server::of_test();
     let database = server.create_database("borrow");

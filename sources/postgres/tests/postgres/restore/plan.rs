@@ -374,6 +374,7 @@ async fn a_dry_run_names_the_problems_that_the_restore_then_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_whole_source_brings_the_databases_that_every_server_has() {
     let old = Server::start(Options::default());
     let directory = format!("/tmp/holdfast_survey_{}", std::process::id());

@@ -49,6 +49,7 @@ async fn restore(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn only_the_rejected_rows_are_missing() {
     // A subquery without rows gets a null past a domain's `NOT NULL`.
     let (server, database, store) = back_up(

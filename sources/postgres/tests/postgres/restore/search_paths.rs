@@ -33,6 +33,7 @@ fn make(server: &Server, (name, sql): (&str, &str)) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn definitions_mean_what_they_meant() {
     let server = Server::of_test();
     for (job, file) in [
@@ -62,6 +63,7 @@ async fn definitions_mean_what_they_meant() {
 
 /// Rows are inserted, changed and reread in tables whose queries such functions can break.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn an_index_on_a_function_that_needs_a_search_path_stops_no_incremental() {
     let server = Server::of_test();
     let database = server.create_database("wrapped");

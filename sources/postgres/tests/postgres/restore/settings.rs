@@ -44,6 +44,7 @@ async fn restore(store: &Chain, database: &str, target: &Server) -> Vec<String> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn values_are_computed_in_the_time_zone_of_the_source() {
     let source = server_in("Asia/Tokyo");
     let target = server_in("America/Lima");
@@ -63,6 +64,7 @@ async fn values_are_computed_in_the_time_zone_of_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn values_are_computed_in_the_time_zone_of_their_owner() {
     let server = server_in("UTC");
     let database = server.create_database("owners");
@@ -109,6 +111,7 @@ async fn the_time_zone_of_the_backup_role_is_not_used() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn amounts_of_money_in_definitions_keep_their_value() {
     // This locale writes `$ 1,50`, which the C locale reads as 150.
     let options = Options::default()

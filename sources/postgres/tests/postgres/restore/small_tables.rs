@@ -125,6 +125,7 @@ INSERT INTO counted SELECT i, i FROM generate_series(1, 9) i;
 ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn what_is_refused_of_one_small_table_is_named_and_the_others_hold() {
     let server = Server::of_test();
     let database = server.create_database("particular");

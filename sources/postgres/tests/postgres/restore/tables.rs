@@ -188,6 +188,7 @@ async fn a_partitioned_table_brings_its_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_backup_of_a_partitioned_table_is_all_of_it() {
     let server = Server::of_test();
     let database = server.create_database("alone");
@@ -230,6 +231,7 @@ async fn a_backup_of_a_partitioned_table_is_all_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn all_tables_of_a_schema_go_into_another_schema_and_another_database() {
     let server = Server::of_test();
     let database = server.create_database("schema");

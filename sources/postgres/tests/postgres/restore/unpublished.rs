@@ -135,6 +135,7 @@ async fn a_small_table_that_may_hide_an_update_of_its_key_is_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_hidden_update_of_a_large_tables_key_is_found() {
     let server = Server::of_test();
     let mut chained = ChainedDatabase::start(server, member(server, "surplus")).await;

@@ -31,6 +31,7 @@ async fn start_with_pages(pages: u32) -> ChainedDatabase {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn harmless_ddl_does_not_read_a_large_table() {
     // The allowance for comparisons does not reach this size.
     let mut chained = start_with_pages(17_000).await;

@@ -154,6 +154,7 @@ impl TlsServer {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn chains_are_verified_as_libpq_does() {
     let server = TlsServer::start();
     let leaf = |issuer: &Identity| issue("server", Some(issuer), &[LOCALHOST]);

@@ -481,6 +481,7 @@ async fn who_keeps_a_relation_from_being_published_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_slot_can_become_a_failover_slot() {
     let server = Server::start_alike(Options::of(Version::V17));
     let session = ReplicationSession::connect(&env(), &dsn(&server, "postgres")).await;

@@ -9,6 +9,7 @@ use crate::server::{dsn, dsn_as, env};
 
 /// Page ranges need TID range scans.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_server_older_than_14_is_refused() {
     let server = Server::start(Options::of(Version::V13));
     let fault = Session::connect(&env(), &dsn(&server, "postgres"), Purpose::Control).await;
