@@ -212,7 +212,6 @@ fn files_are_exact_private_and_never_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn an_opened_backup_leaves_nothing_behind_even_if_it_is_killed() {
     let backup = Backup::take();
     let ask = |address: &str, sql: &str| run_program("psql", &["-XqAt", address, "-c", sql]);

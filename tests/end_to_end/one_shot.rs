@@ -126,7 +126,6 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
 /// Each backup runs in its own cluster, so only the server identifies which backups belong
 /// together.
 #[test]
-#[ignore = "long"]
 fn old_fulls_of_each_server_expire_and_the_newest_of_each_stays() {
     let place = TestDirectory::create();
     let into = place.collection();
@@ -296,7 +295,6 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
 }
 
 #[test]
-#[ignore = "long"]
 fn a_pooler_of_sessions_is_a_way_to_the_server() {
     let (server, bank) = server_with_bank(1);
     // pg_dump gets a connection option for this type, which the pooler rejects.
@@ -437,7 +435,6 @@ fn one_bad_thing_never_stops_the_others() {
 /// A damaged table affects neither the other tables nor its database. Requesting it by name fails
 /// with the reason.
 #[test]
-#[ignore = "long"]
 fn a_damaged_table_is_left_out_and_named() {
     let server = Server::start(Options::default().set("autovacuum", "off"));
     server.psql("postgres", "CREATE DATABASE shop");

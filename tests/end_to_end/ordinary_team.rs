@@ -145,7 +145,6 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
 }
 
 #[test]
-#[ignore = "long"]
 fn a_cutover_moves_the_application_with_every_acknowledged_commit() {
     let old = start_server();
     let new = start_server();

@@ -183,7 +183,6 @@ impl StandbyPair {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_standby_follows_and_is_promoted_without_its_source() {
     let mut shop = StandbyPair::new().await;
     assert_ends(&shop.run("promote", ""), 1, "no standby shop");

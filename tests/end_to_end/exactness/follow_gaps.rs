@@ -102,7 +102,6 @@ async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_sequence_is_never_behind_the_restore_point() {
     let mut shop = FollowedDatabase::new("").await;
     // The server has logged this value in advance, so nothing commits.
@@ -121,7 +120,6 @@ async fn a_sequence_is_never_behind_the_restore_point() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn new_tables_are_never_silently_missing() {
     let mut shop = FollowedDatabase::new("").await;
     // An open writer keeps the automatic incremental from ending before the time is read.

@@ -304,7 +304,6 @@ async fn the_application_moves_from_supabase_to_azure() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn the_application_moves_from_rds_to_cloud_sql() {
     move_between(Provider::Rds, Provider::CloudSql).await;
 }

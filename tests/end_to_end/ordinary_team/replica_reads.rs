@@ -57,7 +57,6 @@ fn back_up_and_restore(primary: &Server, replica: &Server, expected: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_replica_that_lags_a_little_serves_all_large_tables() {
     let (primary, replica) = start_pair();
     let role = "CREATE ROLE backup LOGIN REPLICATION PASSWORD 'canary' IN ROLE pg_read_all_data";

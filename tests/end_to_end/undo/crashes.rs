@@ -36,7 +36,6 @@ impl FollowedDatabase {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn an_undo_is_all_or_nothing_whatever_is_killed() {
     let mut shop = FollowedDatabase::new(&format!("{SHOP}; {GATE}")).await;
     let before = shop.rows(&BOTH);

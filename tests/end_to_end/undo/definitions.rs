@@ -62,7 +62,6 @@ async fn a_period_is_undone_in_the_chosen_tables_even_if_only_points_see_them() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_dropped_column_comes_back_by_sql() {
     let shop = FollowedDatabase::new(SHOP).await;
     let emails = "SELECT id, email FROM customers ORDER BY id";
