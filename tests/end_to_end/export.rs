@@ -211,6 +211,17 @@ fn files_are_exact_private_and_never_replaced() {
     );
 }
 
+#[test]
+fn a_wrong_passphrase_opens_nothing() {
+    let backup = Backup::take();
+    fs::write(backup.place.path("key"), "wrong horse").expect("a file");
+    let server = backup.server.dsn("postgres");
+    let refused = backup.run("open", &["--server", &server], "SELECT total()");
+    assert_eq!(refused.code, 4, "{refused:?}");
+    assert!(refused.stderr.contains("passphrase"), "{refused:?}");
+    assert_eq!(backup.server.psql("postgres", SCRATCH_DATABASES), "0");
+}
+
 #[tokio::test]
 async fn an_opened_backup_leaves_nothing_behind_even_if_it_is_killed() {
     let backup = Backup::take();
