@@ -1,7 +1,7 @@
 //! A cluster, one server, and the layers taken from that server.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_testing::{Server, connect};
+use holdfast_postgres_testing::Server;
 use holdfast_tests::{Cluster, Shape, eventually};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -90,8 +90,6 @@ impl FaultyCluster {
         };
         let submitted = self.cluster.client().submit_backup(request).await;
         let job = submitted.expect("a backup job").job;
-        // For a full backup, watch for the hold's start position regardless of the faults.
-        let before = tokio::spawn(begins(self.server));
         let server = self.server;
         let mut event_counts = std::mem::take(&mut self.event_counts);
         let late = Arc::clone(&self.is_late);
@@ -106,15 +104,33 @@ impl FaultyCluster {
         .await;
         self.event_counts = event_counts;
         assert_eq!(done.state, "succeeded", "{done:#?}");
-        let before = before.await.expect("there is a slot");
-        let end = eventually("the slot is moved on", || async {
-            Some(server.psql("postgres", SLOT)).filter(|now| *now != before)
+        // A full backup also moves its slot while it reads, so a moved slot need not be at the end yet.
+        let end = self.read_newest_end();
+        eventually("the slot reaches the end of the layer", || async {
+            (server.psql("postgres", SLOT) == end).then_some(())
         })
         .await;
         Layer {
             as_of: done.as_of,
             end,
         }
+    }
+
+    /// Returns the LSN that the collection states for the end of its newest layer.
+    fn read_newest_end(&self) -> String {
+        let collection = self.cluster.collection();
+        let shown = self
+            .cluster
+            .command(&["backups", "show", &collection, "--json"])
+            .json();
+        let layers = shown["restorable_log"]["m0"].as_array().expect("a list");
+        let newest = layers
+            .last()
+            .and_then(|layer| layer.as_str())
+            .expect("a layer");
+        // A layer with a history has a range, such as `[0/A, 0/14]`.
+        let end = newest.rsplit_once(' ').map_or(newest, |(_, end)| end);
+        end.trim_end_matches(']').to_owned()
     }
 
     /// Picks several instants, with writes between them.
@@ -208,16 +224,3 @@ impl FaultyCluster {
 /// A query for the position of the chain's slot. After a layer, this is the position of its final
 /// snapshot.
 pub(crate) const SLOT: &str = "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name LIKE 'holdfast%' AND NOT temporary";
-
-/// Waits for the chain's slot to exist, and returns its position.
-async fn begins(server: &'static Server) -> String {
-    let client = connect(server, "postgres").await;
-    loop {
-        let rows = client.query(SLOT, &[]).await.expect("slots");
-        let begins = rows.first().and_then(|row| row.get::<_, Option<String>>(0));
-        if let Some(begins) = begins {
-            return begins;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
