@@ -78,7 +78,8 @@ impl Seaweed {
         let mut command = Command::new(installed("seaweed/bin/weed"));
         command.args(["-logtostderr=true", "server", "-ip=127.0.0.1"]);
         command.args(["-ip.bind=127.0.0.1", "-dir=data", "-filer", "-s3"]);
-        command.args(["-master.volumeSizeLimitMB=64", "-volume.max=64"]);
+        // Each bucket takes seven volumes, and a bucket without a volume refuses all writes.
+        command.args(["-master.volumeSizeLimitMB=64", "-volume.max=512"]);
         command.args(["-s3.port.iceberg=0", "-s3.port.lance=0"]);
         command.arg(format!("-master.port={master}"));
         command.arg(format!("-volume.port={volume}"));
