@@ -55,7 +55,10 @@ fn assert_mended(shop: &ShopServer, copy: &str) {
 #[ignore = "long"]
 fn the_comparison_makes_up_for_each_rule_of_doubt() {
     let shop = ShopServer::new(TABLES);
-    let backup = "HOLDFAST_SMALL_TABLE_BYTES=0 holdfast backup $SERVER/shop INTO ./c";
+    // With 2 MiB, the table is too large for a copy after each DDL, and small enough for a comparison under the final
+    // snapshot. The comparison of a much larger table may have to wait for the next layer.
+    shop.sql("INSERT INTO t SELECT i, repeat('v', 700) FROM generate_series(100, 3000) i");
+    let backup = "holdfast backup $SERVER/shop INTO ./c";
     shop.types(&format!("{backup} --start-chain")).assert_ok();
     for (rule, sql) in RULES {
         shop.sql(sql);

@@ -103,7 +103,8 @@ async fn an_idle_follower_yields_and_its_quiet_time_does_not_widen_an_undo() {
     );
     let undone = shop.types(&undo);
     assert_ends(&undone, 0, "1 row put back");
-    assert!(!undone.stderr.contains("all their changes"), "{undone:?}");
+    let period = format!("all their changes from {since} to {until} are undone");
+    assert!(undone.stderr.contains(&period), "{undone:?}");
     assert_eq!(shop.sql("TABLE visits"), "1");
     wait_until_idle(&shop).await;
     shop.types("holdfast point add calm ./c").assert_ok();
