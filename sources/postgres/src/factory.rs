@@ -167,7 +167,6 @@ impl PostgresFactory {
         )
     }
 
-    /// Returns the default limits, overridden by the member's own.
     /// Sets [`Limits::small_relation`] and [`Limits::snapshot_bytes`], if `bytes` is given.
     #[must_use]
     pub fn with_small_relations(mut self, bytes: Option<u64>) -> Self {
@@ -176,6 +175,7 @@ impl PostgresFactory {
         self
     }
 
+    /// Returns the default limits, overridden by the member's own.
     fn limits_of(&self, own: &MemberLimits) -> Limits {
         let usual = self.limits.clone();
         let streams = own
