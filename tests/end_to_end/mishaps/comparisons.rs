@@ -50,6 +50,36 @@ fn assert_mended(shop: &ShopServer, copy: &str) {
     assert_eq!(shop.server.psql(copy, ROWS), shop.sql(ROWS), "{copy}");
 }
 
+#[test]
+fn a_scan_keeps_all_rows_of_a_key_that_a_damaged_index_has_let_in_twice() {
+    let set_index = |is_on: bool| {
+        format!("UPDATE pg_index SET indisready = {is_on} WHERE indexrelid = 't_pkey'::regclass")
+    };
+    // The table is scanned under the final snapshot at first, and then by spans.
+    for variable in ["", "HOLDFAST_SMALL_TABLE_BYTES=0"] {
+        let shop = ShopServer::new(TABLES);
+        shop.sql("INSERT INTO t SELECT i, repeat('v', 700) FROM generate_series(100, 3000) i");
+        let backup = format!("{variable} holdfast backup $SERVER/shop INTO ./c");
+        shop.types(&format!("{backup} --start-chain")).assert_ok();
+        shop.sql(&set_index(false));
+        shop.sql("INSERT INTO t VALUES (7, 'again')");
+        shop.sql(&set_index(true));
+        // Only the server has the duplicate, then both sides, and then only the chain.
+        for (copy, sql) in [
+            ("server", "ALTER TABLE t ADD a int"),
+            ("two_sides", "ALTER TABLE t ADD b int"),
+            (
+                "chain",
+                "DELETE FROM t WHERE v = 'again'; ALTER TABLE t ADD c int",
+            ),
+        ] {
+            shop.sql(sql);
+            shop.types(&format!("{backup} --append")).assert_ok();
+            assert_mended(&shop, copy);
+        }
+    }
+}
+
 #[cfg(debug_assertions)]
 #[test]
 #[ignore = "long"]

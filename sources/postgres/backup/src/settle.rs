@@ -34,6 +34,7 @@ mod final_snapshot;
 pub mod fixup;
 mod hidden_objects;
 mod hold_guard;
+mod key_sorter;
 mod lacking_kinds;
 mod multiset_scan;
 mod name_lag;

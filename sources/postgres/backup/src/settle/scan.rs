@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{Fold, FoldEntry, KeepVersions, NetChanges, Op, Version};
+use holdfast_postgres_log::fold::{FoldEntry, NetChanges, Op, Version};
 use holdfast_postgres_log::multiset::MultisetRows;
 use holdfast_postgres_log::pages::PageRange;
 use holdfast_postgres_log::row_identity::RowIdentity;
@@ -18,7 +18,6 @@ use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::identifier::Spelling;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_postgres_server::session::is_permanent_read_error;
-use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use std::sync::Arc;
 
@@ -28,6 +27,7 @@ use super::doubts::DoubtedTable;
 use super::early_tables::{EarlyTable, EarlyTables};
 use super::final_snapshot::DatabaseSnapshot;
 use super::hold_guard::HoldGuard;
+use super::key_sorter::{KeySorter, SortedKeys};
 use super::multiset_scan::MultisetSink;
 use super::range_reads::{RangeReader, RangeSink, ReadPatience};
 use super::repairs::TableRepairs;
@@ -49,7 +49,9 @@ pub(super) struct TableScan {
 /// The server's side of a scan.
 pub(super) enum ServerRows {
     /// An entry for each row. A recent row is a `Put`, and any other a `Delete`.
-    Sorted(NetChanges),
+    Sorted(SortedKeys),
+    /// The rows of a table without a key.
+    Multiset(NetChanges),
     Early(EarlyTable),
 }
 
@@ -148,7 +150,7 @@ impl TableScanner<'_, '_> {
                 .ranges
                 .read_ranges(held, view, layout, need, sink)
                 .await?;
-            ServerRows::Sorted(scratch.blocking(move |_| sink.rows.finish()).await?)
+            ServerRows::Multiset(scratch.blocking(move |_| sink.rows.finish()).await?)
         } else {
             let sink = ScanSink {
                 identity: RowIdentity::new(
@@ -159,15 +161,15 @@ impl TableScanner<'_, '_> {
                 layout: Layout::clone(layout),
                 recent_from,
                 end: held.lsn(),
-                fold: scratch
-                    .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, "server"))
+                keys: scratch
+                    .blocking(|scratch| KeySorter::new(&scratch, "server"))
                     .await?,
             };
             let sink = self
                 .ranges
                 .read_ranges(held, view, layout, need, sink)
                 .await?;
-            ServerRows::Sorted(scratch.blocking(move |_| sink.fold.finish()).await?)
+            ServerRows::Sorted(scratch.blocking(move |_| sink.keys.finish()).await?)
         };
         // The server prints values with its current types, so DDL after the snapshot may have
         // changed the rows that were read.
@@ -187,7 +189,7 @@ struct ScanSink {
     identity: RowIdentity,
     recent_from: u64,
     end: WalPosition,
-    fold: Fold,
+    keys: KeySorter,
 }
 
 impl RangeSink for ScanSink {
@@ -212,7 +214,7 @@ impl RangeSink for ScanSink {
                 key: self.identity.key_of(row)?,
                 position: ChangePosition::just_before(self.end),
             };
-            self.fold.put(FoldEntry { version, op })?;
+            self.keys.put(FoldEntry { version, op })?;
         }
         Ok(())
     }

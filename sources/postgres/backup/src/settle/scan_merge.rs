@@ -18,6 +18,7 @@ use holdfast_types::{Fault, RowSum};
 use std::sync::Arc;
 
 use super::continuation::Trust;
+use super::key_sorter::{KeySorter, SortedKeys};
 use super::scan::TableScan;
 use crate::early_reads::row_digests::{HashSum, hash_bytes};
 
@@ -80,7 +81,7 @@ pub(super) enum KeyChoice {
 /// The chain's side of a merge.
 pub(super) struct ChainKeys {
     /// Each key has a digest of its row.
-    sorted: NetChanges,
+    sorted: SortedKeys,
     pub(super) unsorted: HashSum,
 }
 
@@ -103,8 +104,8 @@ impl ScanMerge<'_> {
             KeyChoice::All => "chain",
             KeyChoice::Within(_) => "chain_changed",
         };
-        let mut fold = scratch
-            .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, directory))
+        let mut keys = scratch
+            .blocking(|scratch| KeySorter::new(&scratch, directory))
             .await?;
         let mut unsorted = HashSum::default();
         let table = Arc::clone(&self.chain);
@@ -119,27 +120,30 @@ impl ScanMerge<'_> {
                     unsorted.merge(others);
                     let adding = scratch.blocking(move |_| {
                         for entry in entries {
-                            fold.put(entry)?;
+                            keys.put(entry)?;
                         }
-                        Ok(fold)
+                        Ok(keys)
                     });
-                    fold = adding.await?;
+                    keys = adding.await?;
                 }
                 TableItem::End(checked) => {
                     checked?;
                 }
             }
         }
-        let sorted = scratch.blocking(move |_| fold.finish()).await?;
+        let sorted = scratch.blocking(move |_| keys.finish()).await?;
         Ok(ChainKeys { sorted, unsorted })
     }
 
-    /// The server must have the same unsorted keys as the chain.
+    /// The server must have the same unsorted keys as the chain. Returns `None` if the table needs a copy.
     pub(super) async fn find_changes(
         &self,
-        server: NetChanges,
+        server: SortedKeys,
         chain: ChainKeys,
-    ) -> Result<ScannedChanges, Fault> {
+    ) -> Result<Option<ScannedChanges>, Fault> {
+        if server.has_duplicates || chain.sorted.has_duplicates {
+            return Ok(None);
+        }
         let scan = Arc::clone(self.scan);
         let logged = self.logged.clone();
         let range = self.logged_range;
@@ -148,14 +152,14 @@ impl ScanMerge<'_> {
         let merging = move |_| {
             merge(
                 &scan,
-                &server,
+                &server.entries,
                 &chain,
                 SortedEntries::open(&logged, range)?,
                 &forms,
                 end,
             )
         };
-        self.scan.scratch.blocking(merging).await
+        self.scan.scratch.blocking(merging).await.map(Some)
     }
 }
 
@@ -261,7 +265,7 @@ fn merge(
 ) -> Result<ScannedChanges, Fault> {
     let unsorted = chain.unsorted.rows.cast_signed();
     let mut server = SortedEntries::open(server, server.range())?;
-    let mut chain = SortedEntries::open(&chain.sorted, chain.sorted.range())?;
+    let mut chain = SortedEntries::open(&chain.sorted.entries, chain.sorted.entries.range())?;
     let mut changes = new_fold(&scan.scratch, KeepVersions::Last, "changes")?;
     let mut counts = MergeCounts {
         on_server: unsorted,

@@ -145,7 +145,7 @@ impl ScanResults<'_> {
             end: draft.state.newest()?.catalog.end,
         };
         match &scan.rows {
-            ServerRows::Sorted(rows) if layout.is_multiset() => {
+            ServerRows::Multiset(rows) => {
                 Box::pin(merge_multiset(
                     scan,
                     rows.clone(),
@@ -157,7 +157,7 @@ impl ScanResults<'_> {
             }
             ServerRows::Sorted(rows) => {
                 let chain = merge.sort_chain(KeyChoice::All).await?;
-                merge.find_changes(rows.clone(), chain).await.map(Some)
+                merge.find_changes(rows.clone(), chain).await
             }
             ServerRows::Early(table) => {
                 let identity = RowIdentity::new(
@@ -169,9 +169,7 @@ impl ScanResults<'_> {
                     .window
                     .parent_table(layout.oid)
                     .and_then(|known| known.row_estimate);
-                Box::pin(merge_early_scan(&merge, table, identity, rows))
-                    .await
-                    .map(Some)
+                Box::pin(merge_early_scan(&merge, table, identity, rows)).await
             }
         }
     }

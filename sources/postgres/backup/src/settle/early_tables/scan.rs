@@ -5,38 +5,37 @@
 
 use futures::TryStreamExt;
 use holdfast_postgres_log::changes::ChangePosition;
-use holdfast_postgres_log::fold::{
-    ChangedKeys, Fold, FoldEntry, KeepVersions, NetChanges, Op, Version,
-};
+use holdfast_postgres_log::fold::{ChangedKeys, FoldEntry, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::row_identity::{KeyBuffers, RowIdentity};
 use holdfast_postgres_server::copy::rows_of;
-use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use std::sync::Arc;
 
 use super::EarlyTable;
 use crate::early_reads::row_digests::{HashSum, hash_bytes};
 use crate::early_reads::scan_rows::parse_recent_row;
+use crate::settle::key_sorter::{KeySorter, SortedKeys};
 use crate::settle::scan_merge::{KeyChoice, ScanMerge, ScannedChanges};
 
 /// Looking a changed key up costs about as much as sorting this many keys.
 const SORTS_PER_LOOKUP: u64 = 8;
 
 /// Finds a table's changes. `identity` is that of the scanned rows, and `rows` about their number.
+/// Returns `None` if the table needs a copy.
 pub(in crate::settle) async fn merge_early_scan(
     merge: &ScanMerge<'_>,
     table: &EarlyTable,
     identity: RowIdentity,
     rows: Option<u64>,
-) -> Result<ScannedChanges, Fault> {
+) -> Result<Option<ScannedChanges>, Fault> {
     let env = merge.scan.scratch.env();
     if rows.is_none_or(|rows| merge.logged_range.rows * SORTS_PER_LOOKUP < rows) {
         let logged = merge.logged.clone();
         let logged = Arc::new(env.blocking(move || logged.touched()).await?);
         let (server, unsorted) =
             sort_scan(merge, table, &identity, Some(Arc::clone(&logged))).await?;
-        let sorted = server.clone();
+        let sorted = server.entries.clone();
         let sorted = Arc::new(env.blocking(move || sorted.touched()).await?);
         let choice = KeyChoice::Within(vec![sorted, logged, Arc::clone(&table.late.keys)]);
         let chain = merge.sort_chain(choice).await?;
@@ -56,7 +55,7 @@ async fn sort_scan(
     table: &EarlyTable,
     identity: &RowIdentity,
     logged: Option<Arc<ChangedKeys>>,
-) -> Result<(NetChanges, HashSum), Fault> {
+) -> Result<(SortedKeys, HashSum), Fault> {
     let scratch = &merge.scan.scratch;
     let directory = if logged.is_some() {
         "server_changed"
@@ -67,8 +66,8 @@ async fn sort_scan(
         table: table.clone(),
         identity: identity.clone(),
         logged,
-        fold: scratch
-            .blocking(|scratch| new_fold(&scratch, KeepVersions::Last, directory))
+        keys: scratch
+            .blocking(|scratch| KeySorter::new(&scratch, directory))
             .await?,
         unsorted: HashSum::default(),
     };
@@ -84,7 +83,7 @@ struct ScanSorter {
     table: EarlyTable,
     identity: RowIdentity,
     logged: Option<Arc<ChangedKeys>>,
-    fold: Fold,
+    keys: KeySorter,
     unsorted: HashSum,
 }
 
@@ -113,19 +112,19 @@ impl ScanSorter {
                 position: ChangePosition::default(),
             };
             let op = recent.map_or(Op::Delete, |row| Op::Put { row, origin: None });
-            self.fold.put(FoldEntry { version, op })?;
+            self.keys.put(FoldEntry { version, op })?;
         }
         Ok(self)
     }
 
-    fn finish(mut self) -> Result<(NetChanges, HashSum), Fault> {
+    fn finish(mut self) -> Result<(SortedKeys, HashSum), Fault> {
         let mut late = self.table.open_late_rows()?;
         while let Some(entry) = late.advance()? {
             if let Op::Put { row, .. } = entry.op {
                 let op = Op::Put { row, origin: None };
-                self.fold.put(FoldEntry { op, ..entry })?;
+                self.keys.put(FoldEntry { op, ..entry })?;
             }
         }
-        Ok((self.fold.finish()?, self.unsorted))
+        Ok((self.keys.finish()?, self.unsorted))
     }
 }
