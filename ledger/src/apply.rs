@@ -2,6 +2,7 @@
 //! the command.
 
 mod access;
+mod automatic_layers;
 mod cluster;
 mod compaction;
 mod connections;
@@ -22,6 +23,7 @@ mod outages;
 mod reports;
 mod restore_test;
 mod retention;
+mod rewind;
 mod schedules;
 mod sources;
 mod submit;
@@ -172,6 +174,11 @@ impl<'a> Apply<'a> {
             Action::AlterSchedule { schedule, change } => self.alter_schedule(*schedule, change),
             Action::ControlSchedule { schedule, verb } => self.control_schedule(*schedule, *verb),
             Action::PlanSchedule { schedule, next } => self.plan_schedule(*schedule, *next),
+            Action::RewindSchedule {
+                schedule,
+                next,
+                next_test,
+            } => self.rewind_schedule(*schedule, *next, *next_test),
             Action::FireSchedule {
                 schedule,
                 due,

@@ -4,7 +4,7 @@
 use holdfast_types::{
     ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
     ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
-    KeepChange, LayerPath, Locality, LogReport, MemberName, NewSchedule, ObjectRef, Party,
+    KeepChange, LayerPath, Locality, LogReport, MemberName, Millis, NewSchedule, ObjectRef, Party,
     PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult, ScheduleChange, ScheduleId,
     ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
     UserName, UserRecord, WorkerId, added,
@@ -29,7 +29,14 @@ use crate::version_1;
 /// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
 /// the comparisons of chains with their servers. Level 4 adds the options `replace`, `exclude_table_data`
 /// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
-pub const COMMAND_LEVEL: u32 = 4;
+/// Level 5 adds the recovery from a wrong clock.
+pub const COMMAND_LEVEL: u32 = 5;
+
+/// The command level from which the ledger recovers from a clock that was ahead.
+pub const WRONG_CLOCK_LEVEL: u32 = 5;
+
+/// The difference from which one of two clocks counts as wrong.
+pub const CLOCK_TOLERANCE: Millis = Millis(60_000);
 
 /// A change and the time of its proposal. Times serve display and retention, never safety.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -379,6 +386,14 @@ pub enum Action {
         /// The epoch of its lease.
         epoch: Epoch,
     },
+    /// Brings a schedule back from the future, after a clock that was ahead has been corrected.
+    RewindSchedule {
+        schedule: ScheduleId,
+        /// Its next run, if that must change.
+        next: Option<Timestamp>,
+        /// Its next restore test, if that must change.
+        next_test: Option<Timestamp>,
+    },
 }
 
 impl Action {
@@ -410,6 +425,7 @@ impl Action {
             _ if self.has_copy_or_calendar() => 2,
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
             Self::NoteLoneFollowers { .. } | Self::LoneFollowerStopped { .. } => 4,
+            Self::RewindSchedule { .. } => WRONG_CLOCK_LEVEL,
 
             // No user requests these.
             Self::Reports { .. }

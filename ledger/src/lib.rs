@@ -60,7 +60,10 @@ pub use audit::{AuditEntry, AuditResult};
 pub use catalogue::{Catalogue, ComparedDatabase, LayerRecord};
 pub use chain_use::ChainUse;
 pub use codec::{decode_command, decode_outcome, encode_command, encode_outcome};
-pub use command::{Action, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report, ReportBody};
+pub use command::{
+    Action, CLOCK_TOLERANCE, COMMAND_LEVEL, Checkpoint, Command, Grant, PartRef, Report,
+    ReportBody, WRONG_CLOCK_LEVEL,
+};
 pub use effect::Effect;
 pub use file_list::ManifestEntry;
 pub use follow::{FollowedDatabase, layer_for_follower};

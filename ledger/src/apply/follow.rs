@@ -22,13 +22,6 @@ use crate::job::Job;
 /// A restore reads all log since the newest layer, so that layer should not be older than this.
 const MAX_LAYER_AGE: Millis = Millis(24 * 3_600_000);
 
-/// The wait after an automatic incremental. It doubles with each one that closely follows another,
-/// so that a source that changes its schema all the time does not get thousands of layers a day.
-const FIRST_BACKOFF: Millis = Millis(1000);
-
-/// The longest such wait, and the wait after an automatic incremental that did not succeed.
-const MAX_BACKOFF: Millis = Millis(600_000);
-
 /// The time without an automatic incremental after which the wait starts afresh.
 const CALM: Millis = Millis(900_000);
 
@@ -192,19 +185,20 @@ impl Apply<'_> {
     fn due_layer(&self, follower: JobId, report: &LogReport) -> Option<BackupSpec> {
         let job = self.ledger.jobs.get(&follower)?;
         let (spec, _) = job.follows().filter(|_| job.state == JobState::Running)?;
-        if !report.needs_layer && self.at.since(report.base.wall) < MAX_LAYER_AGE {
+        let now = self.time_for_layer(spec, report);
+        if !report.needs_layer && now.since(report.base.wall) < MAX_LAYER_AGE {
             return None;
         }
         let body = job.follow()?;
         if let Some(last) = body.last_layer.and_then(|id| self.ledger.jobs.get(&id))
-            && self.at.since(last.finished_at?) < backoff_after(last, body.layers_in_a_row)
+            && self.backs_off(last, body.layers_in_a_row, report)
         {
             return None;
         }
         let parent = (self.ledger.catalogue).newest(&spec.collection, &spec.path.full);
         // The follower may not know the newest layer yet, which may have closed the gap.
         let parent = parent.filter(|parent| parent.end == report.base)?;
-        Some(layer_for_follower(spec, parent, self.at, describe(report)))
+        Some(layer_for_follower(spec, parent, now, describe(report)))
     }
 
     /// Submits an incremental for a follower. If another backup is writing to the chain, the
@@ -243,17 +237,6 @@ impl Apply<'_> {
             id = id.wrapping_add(1);
         }
         JobId(id)
-    }
-}
-
-/// Returns the wait after an automatic incremental that closely followed `in_a_row` others.
-fn backoff_after(layer: &Job, in_a_row: u32) -> Millis {
-    let doubled = FIRST_BACKOFF
-        .0
-        .saturating_mul(2u64.saturating_pow(in_a_row));
-    match layer.state {
-        JobState::Succeeded => Millis(doubled).min(MAX_BACKOFF),
-        _ => MAX_BACKOFF,
     }
 }
 

@@ -9,6 +9,7 @@ use holdfast_types::{
 };
 
 use super::Apply;
+use crate::command::WRONG_CLOCK_LEVEL;
 use crate::hold::{ChainHold, HoldRecord};
 use crate::outcome::Outcome;
 
@@ -173,16 +174,17 @@ impl Apply<'_> {
             let same = |chain: &ChainHold| chain.collection == collection;
             hold.source == source && hold.chain.as_ref().is_some_and(same)
         };
+        // A source with its own history may get a hold for an old chain at any time. And unlike the
+        // time of a hold, the name of a full sorts last whatever the clock said before.
+        let sorts_by_name = !kind.is_logged() || self.ledger.command_level() >= WRONG_CLOCK_LEVEL;
         let newest = (self.ledger.holds.values())
             .filter(is_sibling)
             .max_by_key(|hold| {
-                // A source with its own history may get a hold for an old chain at any time.
-                let chain = hold.chain.as_ref().filter(|_| !kind.is_logged());
-                (
-                    chain.map(|chain| &chain.layer.full),
-                    hold.created_at,
-                    hold.id,
-                )
+                let name = match &hold.chain {
+                    Some(chain) if sorts_by_name => Some(&chain.layer.full),
+                    _ => None,
+                };
+                (name, hold.created_at, hold.id)
             })
             .map(|hold| hold.id);
         let superseded: Vec<HoldId> = (self.ledger.holds.values())

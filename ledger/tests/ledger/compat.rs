@@ -185,6 +185,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("cutover", cutover_commands(), 2),
         ("replica", replica_commands(), 2),
         ("lone", crate::follow::lone_commands(), 2),
+        ("rewind", crate::schedules::rewind_commands(), 1),
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
     ] {
@@ -253,9 +254,10 @@ fn the_fixture_holds_every_action() {
             Action::Acknowledge { .. } => 42,
             Action::NoteLoneFollowers { .. } => 43,
             Action::LoneFollowerStopped { .. } => 44,
+            Action::RewindSchedule { .. } => 45,
         }
     }
-    let mut seen = [false; 45];
+    let mut seen = [false; 46];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -266,6 +268,7 @@ fn the_fixture_holds_every_action() {
         .chain(crate::notify::commands())
         .chain(crate::trend::commands())
         .chain(crate::follow::lone_commands())
+        .chain(crate::schedules::rewind_commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -275,5 +278,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 45]);
+    assert_eq!(seen, [true; 46]);
 }

@@ -420,6 +420,11 @@ impl Fuzz {
                     _ => ScheduleVerb::RunNow,
                 },
             },
+            4 if b.is_multiple_of(3) => Action::RewindSchedule {
+                schedule,
+                next: Some(next),
+                next_test: b.is_multiple_of(2).then_some(next),
+            },
             4 => Action::PlanSchedule { schedule, next },
             5 => keep::drawn(self.ledger(), schedule, next, b),
             _ => {

@@ -1,6 +1,6 @@
 //! Schedules: when runs are due, the effects of their results, and what a pair shares.
 
-use holdfast_ledger::{Action, Outcome, ScheduleRecord};
+use holdfast_ledger::{Action, Command, Outcome, ScheduleRecord};
 use holdfast_types::{
     CollectionAccess, ControlVerb, ErrorCode, Fault, HoldId, JobId, JobSpec, Millis, NewSchedule,
     OnFailure, Pairing, RequestKey, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, Timestamp,
@@ -215,6 +215,34 @@ fn incrementals_wait_until_a_full_has_succeeded() {
         next: at(50),
     };
     assert_eq!(world.apply(again), Outcome::NoOp, "it has its time");
+}
+
+/// A run is due while the clock is a day ahead, and the schedule is rewound at minute 5.
+fn rewind_after_a_wrong_clock() -> World {
+    let mut world = pair();
+    world.now = at(24 * 60);
+    world.done(fire(FULL, at(10), at(24 * 60 + 10), RunResult::Skipped));
+    world.now = at(5);
+    world.done(Action::RewindSchedule {
+        schedule: FULL,
+        next: Some(at(8)),
+        next_test: None,
+    });
+    world
+}
+
+/// The commands of the fixture.
+pub(crate) fn rewind_commands() -> Vec<Command> {
+    let log = rewind_after_a_wrong_clock().log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
+#[test]
+fn a_rewound_schedule_runs_before_the_time_of_a_wrong_clock() {
+    let mut world = rewind_after_a_wrong_clock();
+    assert_eq!(record(&world, FULL).next_run, Some(at(8)));
+    world.done(control(FULL, ScheduleVerb::RunNow));
+    assert!(record(&world, FULL).next_run < Some(at(6)));
 }
 
 #[test]
