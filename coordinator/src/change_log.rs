@@ -147,6 +147,7 @@ fn describe(action: &Action) -> Option<String> {
         | Action::ForgetJobs { .. }
         | Action::HoldAdvanced { .. }
         | Action::PlanSchedule { .. }
+        | Action::RewindSchedule { .. }
         | Action::FireSchedule { .. }
         | Action::BeginExpiry { .. }
         | Action::ChainExpired { .. }

@@ -4,7 +4,7 @@ use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context};
 use holdfast_collection::StoreProvider;
 use holdfast_env::Env;
 use holdfast_keys::KeyService;
-use holdfast_types::{Fault, Opaque, Party};
+use holdfast_types::{Fault, Opaque, Party, SourceName, Timestamp};
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -72,6 +72,17 @@ impl Core {
     /// arrive anywhere. A worker that gets no responses stops itself sooner.
     pub(crate) fn fence(&self) -> Duration {
         self.lease_ttl() + self.config.lease_margin
+    }
+
+    /// Returns the time by which a source's backups are dated and expire. A clock that is far ahead
+    /// of the source's own would put backups into the future, and remove them too early.
+    pub(crate) fn now_for(&self, source: &SourceName) -> Timestamp {
+        let wall = self.env.clock.now();
+        let Some(leader) = self.current_term.handle() else {
+            return wall;
+        };
+        let clocks = &leader.term.server_clocks;
+        clocks.limit_time(source, wall, self.env.clock.monotonic())
     }
 
     /// Runs a call to a collection within its deadline. `what` names the call in the error.

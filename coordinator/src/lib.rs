@@ -55,6 +55,7 @@ mod read_keys;
 mod replica;
 mod schedule;
 mod server;
+mod server_clocks;
 mod sessions;
 mod spec_cache;
 mod stored_location;

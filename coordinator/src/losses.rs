@@ -5,6 +5,7 @@
 //! the schedule's health is critical, and a restore of the newest state has a problem.
 
 mod comparison;
+mod recovery;
 pub(crate) mod watch;
 
 use holdfast_collection::{Census, CollectionStore, DatabaseCensus, MemberCensus, is_damage};
@@ -16,6 +17,7 @@ use std::cmp::Reverse;
 use std::fmt::Display;
 
 use self::comparison::{Loss, find_loss};
+use self::recovery::Recovery;
 use crate::api::log_windows::log_end;
 use crate::core::Core;
 use crate::moved_databases;
@@ -97,12 +99,12 @@ pub(crate) struct LossCheck<'a> {
 }
 
 impl LossCheck<'_> {
-    /// Pins the last state before each loss. Returns the layer's census, and whether it found a loss.
+    /// Pins the last state before each loss. Returns the layer's census, and whether the alarms may have changed.
     pub(crate) async fn run(&self) -> Result<(Census, bool), Fault> {
         let mut census = take_census(self.manifest, self.exclusions);
-        let mut has_loss = false;
+        let mut has_changed_alarms = false;
         if census.members.is_empty() {
-            return Ok((census, has_loss));
+            return Ok((census, has_changed_alarms));
         }
         let candidates = self.list_candidates().await?;
         let moved = self.list_moved_tags();
@@ -119,13 +121,38 @@ impl LossCheck<'_> {
                 // An incremental has its chain's exclusions, whatever its job says.
                 member.exclusions.clone_from(&earlier.member.exclusions);
             }
+            let replica = &self.core.replica;
+            let recovery =
+                replica.read(|ledger| Recovery::find(ledger, self.manifest, &earlier.path));
+            recovery.excuse_replacements(&mut earlier.member, member);
             if let Some(loss) = find_loss(&earlier.member, member) {
                 self.raise_alarm(&earlier, &loss).await?;
-                has_loss = true;
+                has_changed_alarms = true;
+            } else if recovery.has_restores() {
+                self.end_repaired_alarms(&recovery, member).await?;
+                has_changed_alarms = true;
             }
             comparison::carry_rows(&earlier.member, member);
         }
-        Ok((census, has_loss))
+        Ok((census, has_changed_alarms))
+    }
+
+    /// Ends the alarms about databases that have been restored from the state before their loss.
+    async fn end_repaired_alarms(
+        &self,
+        recovery: &Recovery,
+        member: &MemberCensus,
+    ) -> Result<(), Fault> {
+        for (full, alarm) in self.store.loss_alarms().await? {
+            if recovery.has_repaired(&full, &alarm, member) {
+                tracing::info!(chain = full, "a restore has repaired a loss");
+                let now = self.core.env.clock.now();
+                self.store
+                    .set_pin(&full, alarm.earlier_pin.as_deref(), now)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the tags of the databases that the layer lacks because a cutover has moved them.

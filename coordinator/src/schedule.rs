@@ -11,6 +11,7 @@ mod keys;
 mod last_incremental;
 mod overdue;
 mod pace;
+mod rewind;
 mod view;
 
 pub(crate) use alter::alter;
@@ -20,4 +21,6 @@ pub(crate) use control::control;
 pub(crate) use create::{create, is_there};
 pub(crate) use keys::{former_rings, open_keys};
 pub(crate) use last_incremental::take_last_incremental;
+pub(crate) use overdue::has_missed_interval;
+pub(crate) use rewind::{ClockWatch, find_unused_time};
 pub(crate) use view::list;

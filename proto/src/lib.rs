@@ -8,6 +8,7 @@ mod fault;
 mod fields;
 mod json;
 mod peer;
+mod protection_state;
 #[cfg(test)]
 mod redaction_tests;
 mod transport;
@@ -21,6 +22,7 @@ pub use convert::{
 pub use fault::{CallKind, fault_to_status, fault_to_wire, status_to_fault, wire_to_fault};
 pub use fields::{RestorableTimes, parse_instant};
 pub use peer::{NodesOnly, Peer};
+pub use protection_state::ProtectionState;
 pub use transport::{ChannelOptions, IncomingSocket, channel, incoming};
 
 /// The messages and services of `proto/holdfast/v1/*.proto`.

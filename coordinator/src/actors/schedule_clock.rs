@@ -32,7 +32,9 @@ use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::backup::submit_scheduled;
 use crate::leader_term::LeaderTerm;
-use crate::schedule::{ChainEnds, additions_of, ends_chain, make_request};
+use crate::schedule::{
+    ChainEnds, ClockWatch, additions_of, ends_chain, find_unused_time, make_request,
+};
 
 /// The interval between checks for due runs. Cron's resolution is a minute.
 const SCHEDULE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,7 +51,9 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("schedule clock", core, term, move |core, _| {
         let tries = Arc::clone(&tries);
         async move {
+            let mut clock_watch = ClockWatch::default();
             loop {
+                clock_watch.rewind_schedules(&core).await;
                 run_due_schedules(Arc::clone(&core), Arc::clone(&tries)).await;
                 tokio::time::sleep(SCHEDULE_POLL_INTERVAL).await;
             }
@@ -209,10 +213,13 @@ impl DueRun {
             },
         };
         let now = core.env.clock.now();
+        let regular = next_of(&self.record.cron, now.max(self.due));
         Some(Action::FireSchedule {
             schedule: id,
             due: self.due,
-            next: next_of(&self.record.cron, now.max(self.due)),
+            next: core
+                .replica
+                .read(|ledger| find_unused_time(ledger, id, regular)),
             result: Box::new(result),
             opened_by,
         })

@@ -194,6 +194,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
         propose_p99_us: micros(latency.p99),
         storage_full: raft.storage_full,
         catching_up: raft.is_catching_up,
+        leader_unheard: present.is_none(),
         starting: founds && ledger.cluster().is_none(),
         notification_channels: ledger.channels().map(channel_state).collect(),
         acknowledgements: ledger

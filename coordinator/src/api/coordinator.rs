@@ -13,8 +13,7 @@ use std::time::Duration;
 use super::forwarding::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::job_filter::JobFilter;
 use super::{
-    check, cluster, collections, connections, holds, keys, members, points, protection, residency,
-    users, watch,
+    check, cluster, collections, connections, holds, keys, members, points, residency, users, watch,
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
@@ -260,13 +259,7 @@ impl ControlApi for Coordinator {
     }
 
     async fn list_sources(&self) -> Result<v1::ListSourcesResponse, Fault> {
-        self.freshen().await?;
-        let key = &self.core.config.cluster_key;
-        let now = self.core.env.clock.now();
-        Ok(self
-            .core
-            .replica
-            .read(|ledger| protection::sources(ledger, key, now)))
+        self.answer_sources().await
     }
 
     async fn check_source(

@@ -3,8 +3,11 @@
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{Hlc, JobSpec, LargeChange, LogGap, Lsn, Millis, Timestamp};
+use std::collections::BTreeMap;
 
-fn seconds(millis: Millis) -> f64 {
+use super::view_context::ViewContext;
+
+pub(super) fn seconds(millis: Millis) -> f64 {
     millis.0 as f64 / 1000.0
 }
 
@@ -28,16 +31,25 @@ fn large_change_view(change: &LargeChange) -> v1::LargeChange {
 }
 
 /// Returns how far each database of a follow job is protected. Empty for other jobs.
-pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
+pub(super) fn followed(job: &Job, context: ViewContext<'_>) -> Vec<v1::FollowedDatabase> {
     let members = job.spec().members();
     let promise = job
         .spec()
         .job_options()
         .and_then(|options| options.recovery_point);
     let is_logged = matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.kind.is_logged());
-    // The lag of a job that has ended no longer grows.
-    let now = job.finished_at().unwrap_or(now);
-    let workers: std::collections::BTreeMap<u32, String> = job
+    let clocks = match job.spec().source() {
+        Some(source) if is_logged => context.list_clocks(source),
+        _ => BTreeMap::new(),
+    };
+    let time_of = |member: u32| {
+        let member = members.get(member as usize);
+        let clock = member.and_then(|member| clocks.get(&member.name));
+        // The lag of a job that has ended no longer grows.
+        let time = job.finished_at().or(clock.map(|clock| clock.now));
+        time.unwrap_or(context.now)
+    };
+    let workers: BTreeMap<u32, String> = job
         .leased_tasks()
         .filter_map(|task| Some((task.member?, task.lease?.worker.to_string())))
         .collect();
@@ -50,7 +62,7 @@ pub(super) fn followed(job: &Job, now: Timestamp) -> Vec<v1::FollowedDatabase> {
             worker: workers.get(&member).cloned().unwrap_or_default(),
             database: name.clone(),
             restorable_until: database.until.to_string(),
-            lag_seconds: seconds(now.since(database.until)),
+            lag_seconds: seconds(time_of(member).since(database.until)),
             recovery_point_seconds: seconds(promise.unwrap_or_default()),
             position: match database.end {
                 0 => String::new(),

@@ -23,6 +23,9 @@ pub const PASSED_ON: &str = "holdfast-passed-on";
 /// The timeout for the leader's response. It is shorter than any client's, which leaves time to
 /// answer from this node's own state.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// For the leader's answer to a question that the cluster's health depends on. Nobody else can give
+/// it, so it gets nearly all the time that a client allows.
+pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// For the leader's answer to a request that needs workers. Longer than the leader waits for them.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
 

@@ -118,7 +118,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         problems: texts(job, job.problems().named.iter()),
         problems_left_out: job.problems().are_more,
         waits,
-        followed: followed(job, context.now),
+        followed: followed(job, context),
         restored: match spec.as_ref() {
             JobSpec::Restore(spec) => restored(spec),
             _ => Vec::new(),

@@ -24,7 +24,7 @@ impl Coordinator {
         })
     }
 
-    fn with_seen<T>(&self, view: impl FnOnce(&Core, ViewContext<'_>) -> T) -> T {
+    pub(super) fn with_seen<T>(&self, view: impl FnOnce(&Core, ViewContext<'_>) -> T) -> T {
         let present = self.core().current_term.handle();
         let seen = ViewContext {
             now: self.core().env.clock.now(),

@@ -8,6 +8,7 @@ use holdfast_types::{Hlc, JobId, JobSpec, JobState, SourceName, Timestamp};
 use std::collections::BTreeMap;
 
 use super::follow_view::followed;
+use super::view_context::ViewContext;
 use crate::location::show_stores;
 use crate::{moved_databases, submit};
 
@@ -15,7 +16,7 @@ use crate::{moved_databases, submit};
 type NewestLayers<'a> = BTreeMap<String, &'a LayerRecord>;
 
 /// A chain: its collection, and the directory of its full.
-type ChainRef<'a> = (&'a str, &'a str);
+pub(super) type ChainRef<'a> = (&'a str, &'a str);
 
 /// A layer's chain, its end and its start.
 type LayerKey<'a> = (ChainRef<'a>, Hlc, Option<Hlc>);
@@ -24,7 +25,7 @@ type LayerKey<'a> = (ChainRef<'a>, Hlc, Option<Hlc>);
 pub(super) fn sources(
     ledger: &Ledger,
     key: &ClusterKey,
-    now: Timestamp,
+    context: ViewContext<'_>,
 ) -> v1::ListSourcesResponse {
     let mut last_jobs: BTreeMap<&SourceName, BTreeMap<&str, JobId>> = BTreeMap::new();
     let mut newest: BTreeMap<&SourceName, NewestLayers<'_>> = BTreeMap::new();
@@ -35,7 +36,7 @@ pub(super) fn sources(
         of_source.insert(&layer.collection, layer.job);
         let of_source = newest.entry(&layer.source).or_default();
         let known = of_source.entry(layer.target.normal()).or_insert(layer);
-        if is_newer(place(layer), place(known)) {
+        if is_newer_layer(layer, known) {
             *known = layer;
         }
     }
@@ -54,7 +55,7 @@ pub(super) fn sources(
             damaged_job: damaged.get(&chain).map_or(0, |job| job.0),
             log: followers
                 .get(&(&layer.source, layer.target.normal()))
-                .and_then(|job| collected_log(job, layer, now)),
+                .and_then(|job| collected_log(job, layer, context)),
             comparisons: view_comparisons(ledger, layer),
         }
     };
@@ -75,11 +76,12 @@ pub(super) fn sources(
     v1::ListSourcesResponse {
         sources: sources.collect(),
         tells_protection: true,
+        tells_databases: false,
     }
 }
 
 /// Returns the time until which a layer has every database. The layer's end is that of its last database.
-fn find_complete_until(ledger: &Ledger, layer: &LayerRecord) -> Hlc {
+pub(super) fn find_complete_until(ledger: &Ledger, layer: &LayerRecord) -> Hlc {
     // A compacted layer has the time of the last layer that it merged.
     let chain = ledger
         .catalogue()
@@ -147,7 +149,11 @@ fn followers(ledger: &Ledger) -> BTreeMap<(&SourceName, String), &Job> {
 }
 
 /// Describes a follow job's log, unless the job has ended and the newest layer is as recent.
-fn collected_log(job: &Job, newest: &LayerRecord, now: Timestamp) -> Option<v1::CollectedLog> {
+fn collected_log(
+    job: &Job,
+    newest: &LayerRecord,
+    context: ViewContext<'_>,
+) -> Option<v1::CollectedLog> {
     let JobSpec::Follow(spec) = job.spec().as_ref() else {
         return None;
     };
@@ -155,7 +161,7 @@ fn collected_log(job: &Job, newest: &LayerRecord, now: Timestamp) -> Option<v1::
     counts.then(|| v1::CollectedLog {
         job: job.id().0,
         collection: spec.collection.clone(),
-        databases: followed(job, now),
+        databases: followed(job, context),
     })
 }
 
@@ -182,12 +188,16 @@ fn collection(
     }
 }
 
+/// Returns whether `layer` is a newer backup of its target than `other`.
+pub(super) fn is_newer_layer(layer: &LayerRecord, other: &LayerRecord) -> bool {
+    is_newer(place(layer), place(other))
+}
+
 fn place(layer: &LayerRecord) -> LayerKey<'_> {
     let chain = (layer.collection.as_str(), layer.path.full.as_str());
     (chain, layer.end, layer.start)
 }
 
-/// Returns whether `layer` is a newer backup of its target than `other`.
 fn is_newer(layer: LayerKey<'_>, other: LayerKey<'_>) -> bool {
     let ((collection, full), end, start) = layer;
     let ((other_collection, other_full), other_end, other_start) = other;
@@ -202,7 +212,7 @@ fn is_newer(layer: LayerKey<'_>, other: LayerKey<'_>) -> bool {
 }
 
 /// Returns the chains in which a verification found damage, unless a later one found them intact.
-fn damaged_chains(ledger: &Ledger) -> BTreeMap<ChainRef<'_>, JobId> {
+pub(super) fn damaged_chains(ledger: &Ledger) -> BTreeMap<ChainRef<'_>, JobId> {
     let mut damaged = BTreeMap::new();
     // The oldest job comes first.
     for job in ledger.jobs() {

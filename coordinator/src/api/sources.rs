@@ -1,13 +1,34 @@
-//! Registers and updates sources.
+//! Registers, updates and lists sources.
 
 use holdfast_ledger::Action;
 use holdfast_proto::v1;
 use holdfast_types::{Fault, SourceName, SourceRecord};
 
-use super::Coordinator;
+use super::forwarding::HEALTH_TIMEOUT;
+use super::{Coordinator, database_protection, protection};
 use crate::submit;
 
 impl Coordinator {
+    pub(super) async fn answer_sources(&self) -> Result<v1::ListSourcesResponse, Fault> {
+        // Only the leader knows the servers' clocks.
+        let request = v1::ListSourcesRequest::default();
+        let forwarding =
+            self.forward_to_leader(HEALTH_TIMEOUT, request, |mut client, request| async move {
+                client.list_sources(request).await
+            });
+        if let Some(answer) = forwarding.await {
+            return answer;
+        }
+        self.freshen().await?;
+        Ok(self.with_seen(|core, context| {
+            core.replica.read(|ledger| {
+                let mut list = protection::sources(ledger, &core.config.cluster_key, context);
+                database_protection::add_to(&mut list, ledger, context);
+                list
+            })
+        }))
+    }
+
     pub(super) async fn change_source(
         &self,
         request: v1::RegisterSourceRequest,

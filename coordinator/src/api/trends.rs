@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 use holdfast_types::{ByteCount, Fault, JobSpec, JobState, Millis, SourceName, Timestamp};
 use std::collections::BTreeMap;
 
-use super::protection;
+use super::{ViewContext, protection};
 use crate::core::Core;
 use crate::submit::catch_up;
 
@@ -40,7 +40,7 @@ pub(crate) fn sample_trends(
             },
         ))
     };
-    let mut days: BTreeMap<_, _> = protection::sources(ledger, key, now)
+    let mut days: BTreeMap<_, _> = protection::sources(ledger, key, ViewContext::at(now))
         .sources
         .into_iter()
         .filter_map(begin)

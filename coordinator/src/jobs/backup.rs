@@ -4,6 +4,7 @@ mod beside_schedule;
 mod compaction;
 pub(crate) mod compactor;
 pub(crate) mod finisher;
+mod full_date;
 mod hold;
 mod manifest;
 pub(crate) mod submit;
@@ -21,6 +22,7 @@ use holdfast_types::{
 };
 
 use self::beside_schedule::fit_to_schedule;
+use self::full_date::date_full;
 use self::hold::hold_of;
 use crate::core::Core;
 use crate::encryption::{new_chain, open_by_any, read_ring};
@@ -180,11 +182,13 @@ async fn submit_once(
     // Take the time before reading the chain, so that any later write to it is detected when the
     // job is proposed.
     let now = core.env.clock.now();
-    let end = end_of(parsed.as_of, now)?;
+    let end = end_of(parsed.as_of, core.now_for(&source.name))?;
     let layer = match &parsed.mode {
         BackupMode::Full => {
-            let place = find_place(core, &parsed, end).await?;
+            let date = Box::pin(date_full(core, &parsed.collection, source.kind, end)).await?;
+            let place = find_place(core, &parsed, date.end).await?;
             LayerDestination {
+                note: date.note,
                 key: new_chain(core, &place.path.full, &parsed.keys).await?,
                 ..place
             }
@@ -404,7 +408,7 @@ async fn find_place(
         match check_free(core, &parsed.collection, &place.path).await {
             Err(fault) if fault.code == ErrorCode::AlreadyExists && parsed.as_of.is_none() => {
                 tokio::time::sleep(PLACE_STEP.into()).await;
-                end = Hlc::at(core.env.clock.now().max(end.wall.plus(PLACE_STEP)));
+                end = Hlc::at(core.now_for(&parsed.source).max(end.wall.plus(PLACE_STEP)));
             }
             other => return other.map(|()| place),
         }

@@ -201,6 +201,11 @@ async fn handle_worker_message(
     let incarnation = announced.incarnation;
     match message.body {
         Some(Up::Heartbeat(heartbeat)) => {
+            let received = core.env.clock.monotonic();
+            core.replica.read(|ledger| {
+                let clocks = &term.server_clocks;
+                clocks.note_readings(ledger, &heartbeat.activities, received);
+            });
             term.sessions.note_activities(worker, heartbeat.activities);
             term.sessions
                 .note_keys(worker, heartbeat.key_file, heartbeat.task_keys);

@@ -1,5 +1,7 @@
 //! Keeps the leader's list of the unconfirmed losses in the schedules' collections.
 
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
 use holdfast_collection::CollectionStore;
 use holdfast_types::{BackupTemplate, ErrorCode, Fault, LossAlarm};
 use parking_lot::Mutex;
@@ -16,14 +18,20 @@ use crate::leader_term::LeaderTerm;
 /// have an alarm, which somebody may confirm without the cluster.
 const INTERVAL: Duration = Duration::from_secs(20);
 
-/// The alarms of each collection that this leader has read.
+/// How long a list of schedules waits for the alarms of collections that are new to the leader.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The number of collections that are read at once.
+const AT_ONCE: usize = 16;
+
+/// The alarms of each collection that this leader has tried to read. `None` until that succeeds.
 #[derive(Debug, Default)]
-pub(crate) struct LossAlarms(Mutex<BTreeMap<String, Vec<LossAlarm>>>);
+pub(crate) struct LossAlarms(Mutex<BTreeMap<String, Option<Vec<LossAlarm>>>>);
 
 impl LossAlarms {
     /// Returns `None` until the collection has been read.
     pub(crate) fn of(&self, collection: &str) -> Option<Vec<LossAlarm>> {
-        self.0.lock().get(collection).cloned()
+        self.0.lock().get(collection).cloned().flatten()
     }
 
     /// Reads a collection's alarms again.
@@ -38,12 +46,27 @@ impl LossAlarms {
             .into_iter()
             .map(|(_, alarm)| alarm)
             .collect();
-        self.0.lock().insert(collection.to_owned(), alarms);
+        self.0.lock().insert(collection.to_owned(), Some(alarms));
         Ok(())
     }
 
     fn is_clear(&self, collection: &str) -> bool {
-        self.0.lock().get(collection).is_some_and(Vec::is_empty)
+        self.of(collection).is_some_and(|alarms| alarms.is_empty())
+    }
+
+    fn was_tried(&self, collection: &str) -> bool {
+        self.0.lock().contains_key(collection)
+    }
+
+    fn note_attempt(&self, collection: &str) {
+        self.0.lock().entry(collection.to_owned()).or_default();
+    }
+
+    /// A collection that does not exist yet has no alarms, unless a backup has just raised one.
+    fn note_absence(&self, collection: &str) {
+        let mut collections = self.0.lock();
+        let alarms = collections.entry(collection.to_owned()).or_default();
+        alarms.get_or_insert_default();
     }
 }
 
@@ -51,28 +74,62 @@ impl LossAlarms {
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("loss watch", core, term, |core, term| async move {
         loop {
-            let templates: BTreeMap<String, Arc<BackupTemplate>> = core.replica.read(|ledger| {
-                let templates = ledger.schedules().map(|schedule| &schedule.template);
-                let unclear =
-                    templates.filter(|template| !term.losses.is_clear(&template.collection));
-                unclear
-                    .map(|template| (template.collection.clone(), template.clone()))
-                    .collect()
-            });
-            for (collection, template) in templates {
-                let reading = async {
-                    term.losses
-                        .refresh(&collection, &open_collection(&core, &template).await?)
-                        .await
-                };
-                match core.bounded("reading the pins", Box::pin(reading)).await {
-                    Err(fault) if fault.code != ErrorCode::NotFound => {
-                        tracing::debug!(%fault, "the unconfirmed losses are not known yet");
-                    }
-                    _ => {}
-                }
-            }
+            let unclear = list_collections(&core, |collection| !term.losses.is_clear(collection));
+            read_alarms(&core, &term, &unclear).await;
             tokio::time::sleep(INTERVAL).await;
         }
     })
+}
+
+/// Reads the collections that are new to this leader, so that its first answer need not be "unknown".
+pub(crate) async fn read_new_collections(core: &Core) {
+    let Some(leader) = core.current_term.handle() else {
+        return;
+    };
+    let term = &leader.term;
+    let new = list_collections(core, |collection| !term.losses.was_tried(collection));
+    // The watch goes on with those that take longer.
+    let _ = tokio::time::timeout(FIRST_READ_TIMEOUT, read_alarms(core, term, &new)).await;
+    for template in &new {
+        term.losses.note_attempt(&template.collection);
+    }
+}
+
+/// Returns one template for each selected collection of the schedules.
+fn list_collections(core: &Core, is_selected: impl Fn(&str) -> bool) -> Vec<Arc<BackupTemplate>> {
+    core.replica.read(|ledger| {
+        let templates = ledger.schedules().map(|schedule| &schedule.template);
+        let by_collection: BTreeMap<&str, &Arc<BackupTemplate>> = templates
+            .filter(|template| is_selected(&template.collection))
+            .map(|template| (template.collection.as_str(), template))
+            .collect();
+        by_collection.into_values().cloned().collect()
+    })
+}
+
+async fn read_alarms(core: &Core, term: &LeaderTerm, templates: &[Arc<BackupTemplate>]) {
+    let readings: Vec<BoxFuture<'_, ()>> = templates
+        .iter()
+        .map(|template| read_collection(core, term, template).boxed())
+        .collect();
+    stream::iter(readings)
+        .buffer_unordered(AT_ONCE)
+        .collect::<()>()
+        .await;
+}
+
+async fn read_collection(core: &Core, term: &LeaderTerm, template: &BackupTemplate) {
+    let collection = &template.collection;
+    let reading = async {
+        let store = open_collection(core, template).await?;
+        term.losses.refresh(collection, &store).await
+    };
+    match core.bounded("reading the pins", Box::pin(reading)).await {
+        Ok(()) => {}
+        Err(fault) if fault.code == ErrorCode::NotFound => term.losses.note_absence(collection),
+        Err(fault) => {
+            tracing::debug!(%fault, "the unconfirmed losses are not known yet");
+            term.losses.note_attempt(collection);
+        }
+    }
 }

@@ -7,9 +7,12 @@
 //! incremental. If no incremental followed an extra full, the next one waits until an incremental
 //! is due, and at least as long as the last full took. All of this is computed from the ledger, so
 //! a new leader takes no extra full.
+//!
+//! A recovery point cannot be kept without a chain. So its schedule waits for no regular run, and
+//! backs off only if one full after another brings no lasting chain.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Job, LastRun, LayerRecord, Ledger, ScheduleRecord};
+use holdfast_ledger::{CLOCK_TOLERANCE, Job, LastRun, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_types::{
     ErrorCode, Fault, JobId, JobSpec, JobState, Millis, ScheduleId, ScheduledLayer, SourceName,
     Timestamp,
@@ -61,12 +64,23 @@ impl<'a> ChainEnds<'a> {
     }
 
     /// Returns why no incremental can follow. Returns `None` if one can according to the ledger, or
-    /// if the schedule takes no incrementals.
+    /// if the schedule has neither incrementals nor a recovery point.
     pub(crate) fn why(&self, record: &ScheduleRecord) -> Option<String> {
-        if record.layer != ScheduledLayer::Incremental || record.waits_for_full {
+        let needs_chain = match record.layer {
+            ScheduledLayer::Incremental => !record.waits_for_full,
+            ScheduledLayer::Full => {
+                record.partner.is_none()
+                    && has_recovery_point(record)
+                    && self
+                        .newest_full(record)
+                        .is_some_and(|full| full.keeps_history)
+            }
+        };
+        if !needs_chain {
             return None;
         }
         if let Some(fault) = end_found(record)
+            && record.layer == ScheduledLayer::Incremental
             && !self.is_past(record)
         {
             return Some(fault.message.clone());
@@ -142,14 +156,22 @@ impl<'a> ChainEnds<'a> {
     pub(crate) fn fulls_due(&self, now: Timestamp) -> Vec<(ScheduleId, String)> {
         let active = self.ledger.schedules().filter(|record| record.is_active());
         let due = active.filter_map(|record| {
-            let full = self.ledger.schedule(record.partner?)?;
+            let full = self.find_full(record)?;
             let why = self.why(record)?;
             let is_due = now < full.next_run?
-                && self.next_full(record, full)? <= now
+                && self.next_full(record, full, now)? <= now
                 && !self.is_full_under_way(record);
             is_due.then_some((full.id, why))
         });
         due.collect()
+    }
+
+    /// Returns the schedule that starts the chains of a schedule.
+    pub(crate) fn find_full(&self, record: &ScheduleRecord) -> Option<&'a ScheduleRecord> {
+        match record.layer {
+            ScheduledLayer::Full => self.ledger.schedule(record.id),
+            ScheduledLayer::Incremental => self.ledger.schedule(record.partner?),
+        }
     }
 
     /// Returns when a full follows an ended chain, or `None` if either schedule is paused.
@@ -157,14 +179,51 @@ impl<'a> ChainEnds<'a> {
         &self,
         record: &ScheduleRecord,
         full: &ScheduleRecord,
+        now: Timestamp,
     ) -> Option<Timestamp> {
         let incremental = record.next_run?;
         let regular = full.next_run?;
+        if let Some(renewal) = self.time_renewal(full, now) {
+            return Some(regular.min(renewal));
+        }
         Some(if regular <= incremental {
             regular
         } else {
             regular.min(self.backoff_until(record, full))
         })
+    }
+
+    /// Returns when a schedule with a recovery point starts another chain. Returns `None` if nothing
+    /// is gained by haste: the source can have no chain, or somebody has cancelled the last full.
+    fn time_renewal(&self, full: &ScheduleRecord, now: Timestamp) -> Option<Timestamp> {
+        let last = full.last.as_ref().and_then(|last| last.job);
+        let last = last.and_then(|job| self.ledger.job(job));
+        let is_urgent = has_recovery_point(full)
+            && self
+                .newest_full(full)
+                .is_none_or(|layer| layer.keeps_history)
+            && last.is_none_or(|job| job.state() != JobState::Canceled);
+        if !is_urgent {
+            return None;
+        }
+        let run = last.and_then(FullRun::of).unwrap_or(FullRun {
+            ended: full.last_due.unwrap_or_default(),
+            took: Millis(0),
+        });
+        if run.ended.since(now) > CLOCK_TOLERANCE {
+            return Some(now);
+        }
+        let attempts = self.count_bare_fulls(full) + full.failures_in_a_row as usize;
+        Some(run.ended.plus(wait_for_renewal(attempts, run.took)))
+    }
+
+    /// Counts the last fulls of a schedule's source that no incremental has followed.
+    fn count_bare_fulls(&self, full: &ScheduleRecord) -> usize {
+        let template = &full.template;
+        let layers = self.ledger.catalogue().of_collection(&template.collection);
+        let own = layers.rev().filter(|layer| layer.source == template.source);
+        own.take_while(|layer| layer.path.incremental.is_none())
+            .count()
     }
 
     /// Returns the time before which no further full replaces a schedule's incrementals.
@@ -195,6 +254,20 @@ impl<'a> ChainEnds<'a> {
         let catalogue = self.ledger.catalogue();
         let newest = catalogue.newest(&spec.collection, &spec.path.full);
         newest.is_some_and(|layer| layer.path.incremental.is_some())
+    }
+}
+
+fn has_recovery_point(record: &ScheduleRecord) -> bool {
+    record.template.job_options.recovery_point.is_some()
+}
+
+/// Returns the wait after the last of several fulls in a row that brought no lasting chain. A few
+/// may be failovers. More than that take at most half of the server's time.
+fn wait_for_renewal(attempts: usize, took: Millis) -> Millis {
+    match attempts {
+        0..=3 => Millis(5000),
+        4..=20 => took.max(Millis(30_000)),
+        _ => took.max(Millis(600_000)),
     }
 }
 
@@ -260,6 +333,15 @@ mod tests {
             let found = backoff_after_full("@hourly", at("08:05"), run);
             assert_eq!(found, at(expected), "{run:?}");
         }
+    }
+
+    #[test]
+    fn only_many_fulls_in_a_row_delay_a_recovery_point() {
+        let hour = Millis(3_600_000);
+        assert_eq!(wait_for_renewal(2, hour), Millis(5000));
+        assert_eq!(wait_for_renewal(4, hour), hour);
+        assert_eq!(wait_for_renewal(4, Millis(100)), Millis(30_000));
+        assert_eq!(wait_for_renewal(50, Millis(100)), Millis(600_000));
     }
 
     #[test]

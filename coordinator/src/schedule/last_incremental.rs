@@ -102,8 +102,9 @@ impl LastIncremental {
             }
             OptionSource::Follower(follower) => {
                 let now = core.env.clock.now();
+                let date = core.now_for(&follower.source);
                 let description = "automatic: a new full ends the chain".to_owned();
-                let mut spec = layer_for_follower(follower, &self.parent, now, description);
+                let mut spec = layer_for_follower(follower, &self.parent, date, description);
                 spec.job_options.next_full = next_full;
                 propose(core, JobSpec::Backup(spec), Some(self.key.clone()), now).await?
             }

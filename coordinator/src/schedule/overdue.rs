@@ -5,8 +5,10 @@
 //! made up for is not reported.
 
 use holdfast_client::Cron;
-use holdfast_ledger::{Ledger, ScheduleRecord};
+use holdfast_ledger::{CLOCK_TOLERANCE, Job, LayerRecord, Ledger, ScheduleRecord};
 use holdfast_types::{Millis, ScheduledLayer, Timestamp};
+
+use crate::api::ViewContext;
 
 /// The time that a run is allowed for starting.
 const GRACE: Millis = Millis(60_000);
@@ -16,23 +18,77 @@ const GRACE: Millis = Millis(60_000);
 pub(crate) fn overdue_since(
     ledger: &Ledger,
     record: &ScheduleRecord,
-    now: Timestamp,
+    context: ViewContext<'_>,
 ) -> Option<Timestamp> {
+    if !record.is_active() {
+        return None;
+    }
     let is_running = ledger.runs_under_way(record.id).next().is_some();
-    since(record, newest(ledger, record), is_running, now)
+    let newest = newest(ledger, record, context.now);
+    since(record, newest, is_running, limit_time(record, context))
 }
 
-/// Returns the end of the newest layer of the kind that a schedule writes.
-pub(crate) fn newest(ledger: &Ledger, record: &ScheduleRecord) -> Option<Timestamp> {
+/// Returns whether the newest backup of any kind is older than a schedule's interval allows. That
+/// also holds for a schedule that is paused.
+pub(crate) fn has_missed_interval(
+    ledger: &Ledger,
+    record: &ScheduleRecord,
+    is_running: bool,
+    context: ViewContext<'_>,
+) -> bool {
+    let dates = list_layers(ledger, record).filter_map(|layer| date(ledger, layer, context.now));
+    since(record, dates.max(), is_running, limit_time(record, context)).is_some()
+}
+
+/// Returns the time of the newest layer of the kind that a schedule writes.
+pub(crate) fn newest(
+    ledger: &Ledger,
+    record: &ScheduleRecord,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let layers = list_layers(ledger, record).filter(|layer| {
+        record.layer == ScheduledLayer::Incremental || layer.path.incremental.is_none()
+    });
+    layers.filter_map(|layer| date(ledger, layer, now)).max()
+}
+
+fn list_layers<'a>(
+    ledger: &'a Ledger,
+    record: &'a ScheduleRecord,
+) -> impl Iterator<Item = &'a LayerRecord> {
     let template = &record.template;
     let target = template.target.normal();
     let layers = ledger.catalogue().of_collection(&template.collection);
-    let layers = layers.filter(|layer| {
-        layer.source == template.source
-            && (record.layer == ScheduledLayer::Incremental || layer.path.incremental.is_none())
-            && layer.target.normal() == target
+    layers.filter(move |layer| layer.source == template.source && layer.target.normal() == target)
+}
+
+/// Returns when a layer was taken. A time in the future proves nothing, and is left out.
+fn date(ledger: &Ledger, layer: &LayerRecord, now: Timestamp) -> Option<Timestamp> {
+    let is_past = |time: &Timestamp| time.since(now) <= CLOCK_TOLERANCE;
+    let end = layer.end.wall;
+    let is_end_true = is_past(&end) && end.since(layer.committed_at) <= CLOCK_TOLERANCE;
+    let by_server = if is_end_true {
+        Some(end)
+    } else {
+        layer.complete_until.map(|until| until.wall)
+    };
+    // The server's clock may be behind the one that runs the schedule.
+    let job = ledger.job(layer.job).filter(|job| {
+        let spec = job.spec().as_backup();
+        spec.is_some_and(|spec| spec.kind.is_logged() && !spec.is_compaction())
     });
-    layers.map(|layer| layer.end.wall).max()
+    let by_leader = job.map(Job::created_at);
+    by_server.filter(is_past).max(by_leader.filter(is_past))
+}
+
+/// A leader's clock that jumps ahead makes nothing overdue.
+fn limit_time(record: &ScheduleRecord, context: ViewContext<'_>) -> Timestamp {
+    let Some(term) = context.term else {
+        return context.now;
+    };
+    let source = &record.template.source;
+    term.server_clocks
+        .limit_time(source, context.now, context.monotonic)
 }
 
 fn since(
@@ -41,9 +97,6 @@ fn since(
     is_running: bool,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    if !record.is_active() {
-        return None;
-    }
     let cron = Cron::read(&record.cron).ok()?;
     let since = match (newest, record.last_due) {
         // Runs before the schedule's creation are not expected, even if an older backup exists.
@@ -155,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_that_fail_are_overdue_and_paused_schedules_are_not() {
+    fn runs_that_fail_are_overdue_and_paused_schedules_miss_their_interval() {
         let failing = ScheduleRecord {
             last_due: Some(at("04T00:00")),
             next_run: Some(at("05T00:00")),
@@ -168,6 +221,9 @@ mod tests {
             next_run: None,
             ..failing
         };
-        assert_eq!(since(&paused, None, false, now), None);
+        let ledger = Ledger::new();
+        let context = ViewContext::at(now);
+        assert_eq!(overdue_since(&ledger, &paused, context), None);
+        assert!(has_missed_interval(&ledger, &paused, false, context));
     }
 }

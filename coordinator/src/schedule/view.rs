@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 
 use super::chain_end::ChainEnds;
 use super::overdue::{newest, overdue_since};
+use crate::api::ViewContext;
 use crate::core::Core;
 use crate::jobs::copy::CopiedSchedule;
 use crate::jobs::restore_test;
@@ -21,6 +22,7 @@ const WAITING: &str = "Waiting for initial backup to complete";
 /// Lists all schedules, the newest pair first. Within a pair, the incremental schedule comes first.
 pub(crate) async fn list(core: &Core) -> Result<v1::ListSchedulesResponse, Fault> {
     submit::catch_up(core).await?;
+    Box::pin(crate::losses::watch::read_new_collections(core)).await;
     Ok(core.replica.read(|ledger| {
         let viewer = Viewer::of(core, ledger);
         let mut listed: Vec<&ScheduleRecord> = ledger.schedules().collect();
@@ -85,6 +87,12 @@ impl<'a> Viewer<'a> {
             .map(|(_, last)| last);
         let (state, event, waiting) = self.state(record, &running, last_expiry);
         let losses = self.find_losses(record);
+        let leader = self.core.current_term.handle();
+        let context = ViewContext {
+            monotonic: self.core.env.clock.monotonic(),
+            term: leader.as_ref().map(|leader| &*leader.term),
+            ..ViewContext::at(now)
+        };
         v1::Schedule {
             losses_unknown: losses.is_none(),
             losses: losses.unwrap_or_default(),
@@ -141,8 +149,8 @@ impl<'a> Viewer<'a> {
                 Some(LastExpiry::Job(job)) => job.0,
                 _ => 0,
             },
-            overdue_since: wire_time(overdue_since(ledger, record, now)),
-            newest_backup: wire_time(newest(ledger, record)),
+            overdue_since: wire_time(overdue_since(ledger, record, context)),
+            newest_backup: wire_time(newest(ledger, record, now)),
             options: v1::JobOptions::of(template.job_options.values()),
             restore_test: restore_test::view(ledger, record, now),
             keep_calendar: keep.and_then(|retention| v1::Calendar::of(retention.keep.calendar)),
@@ -217,14 +225,14 @@ impl<'a> Viewer<'a> {
 
     /// Describes what follows an ended chain, and returns whether waiting for it loses nothing.
     fn follows(&self, record: &ScheduleRecord) -> (String, bool) {
-        let Some(full) = record.partner.and_then(|id| self.ledger.schedule(id)) else {
+        let Some(full) = self.ends.find_full(record) else {
             return ("take a full backup".to_owned(), false);
         };
         match self.ledger.runs_under_way(full.id).next() {
             Some(job) => (format!("full started (job {})", job.id()), true),
-            None if full.is_active() => match self.ends.next_full(record, full) {
+            None if full.is_active() => match self.ends.next_full(record, full, self.now) {
                 // No history is kept until the next full, so the wait needs attention if the
-                // schedule asks for history.
+                // schedule asks for history. A missed recovery point is reported by itself.
                 Some(at) if at > self.now && !self.ends.is_full_under_way(record) => (
                     format!(
                         "a full follows at {at}, or when you run schedule {}",

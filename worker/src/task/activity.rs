@@ -3,6 +3,7 @@
 use holdfast_env::Clock;
 use holdfast_proto::{Lease, v1};
 use holdfast_source::Steps;
+use holdfast_types::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,15 @@ struct ActivityState {
     /// The last observed value of the steps' change counter.
     changes: u64,
     standby: Option<v1::StandbyStatus>,
+    member_clock: Option<ClockReading>,
+}
+
+/// A time that the member's clock showed between two times of the monotonic clock.
+#[derive(Debug, Clone, Copy)]
+struct ClockReading {
+    time: Timestamp,
+    after: Duration,
+    before: Duration,
 }
 
 /// A task's current activity. Its stages write it, and heartbeats read it.
@@ -37,6 +47,7 @@ impl Activity {
                 moved,
                 changes: 0,
                 standby: None,
+                member_clock: None,
             })),
             steps: Steps::default(),
         }
@@ -63,6 +74,15 @@ impl Activity {
         self.moved().standby = Some(status);
     }
 
+    /// Records a time that the member's clock has shown since `after`, on the monotonic clock.
+    pub(crate) fn note_member_clock(&self, time: Timestamp, after: Duration) {
+        self.state.lock().member_clock = Some(ClockReading {
+            time,
+            after,
+            before: self.clock.monotonic(),
+        });
+    }
+
     /// Records bytes that were read but are not yet checkpointed.
     pub(crate) fn read(&self, bytes: u64) {
         let mut state = self.moved();
@@ -82,15 +102,22 @@ impl Activity {
             state.changes = changes;
             state.moved = now;
         }
-        let idle = now.saturating_sub(state.moved).as_millis();
+        let millis_since = |time: Duration| {
+            u64::try_from(now.saturating_sub(time).as_millis()).unwrap_or(u64::MAX)
+        };
         v1::TaskActivity {
             job: lease.task.job.0,
             task: lease.task.index,
             epoch: lease.epoch.0,
             in_flight_bytes: state.in_flight_bytes,
-            idle_ms: u64::try_from(idle).unwrap_or(u64::MAX),
+            idle_ms: millis_since(state.moved),
             doing: state.doing.clone(),
             standby: state.standby.clone(),
+            member_clock: state.member_clock.map(|reading| v1::ClockReading {
+                micros: reading.time.as_micros(),
+                min_age_ms: millis_since(reading.before),
+                max_age_ms: millis_since(reading.after),
+            }),
             step: step.map(|step| v1::TaskStep {
                 phase: step.phase,
                 done: step.done,
@@ -106,7 +133,7 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_types::{Epoch, JobId, TaskId, Timestamp};
+    use holdfast_types::{Epoch, JobId, TaskId};
 
     #[derive(Debug, Default)]
     struct At(Mutex<Duration>);

@@ -311,8 +311,8 @@ async fn store_manifest(
         exclusions: &to_commit.exclusions,
     };
     let comparing = async {
-        let (census, has_loss) = loss_check.run().await?;
-        if has_loss {
+        let (census, has_changed_alarms) = loss_check.run().await?;
+        if has_changed_alarms {
             term.losses
                 .refresh(&to_commit.destination.collection, &store)
                 .await?;

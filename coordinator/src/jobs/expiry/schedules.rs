@@ -105,7 +105,7 @@ impl DueExpiry {
         let cluster_key = &core.config.cluster_key;
         let (into, more) = written(cluster_key, &template.collection, &template.access)?;
         let collection = Collection::to_read(core, &into, &more)?;
-        let now = core.env.clock.now();
+        let now = core.now_for(&template.source);
         let order = ExpiryRequest {
             key: Some(key),
             schedule_ring: read_ring(open_keys(core, template.keys.as_ref())?)?,

@@ -272,6 +272,9 @@ impl<'a> DatabaseFollower<'a> {
             let round = context
                 .read(&self.doing, LOGGED_DEADLINE, collecting)
                 .await?;
+            if !round.is_behind && member.spec.kind.is_logged() {
+                context.activity.note_member_clock(round.until, began);
+            }
             let adopt = |points: &Points| points.adopt(&round, |point| follower.is_still_at(point));
             let update = points.map_or(PointUpdate::None, adopt);
             let may_wait = self.is_quiet(&round) && !round.is_costly && update == PointUpdate::None;
