@@ -70,6 +70,15 @@ groups:
         annotations:
           summary: The latest restorable time of {{ $labels.source }}, or of a part of it, is more than two days ago
 
+      # Fires whatever the cause is, and also if none is known.
+      - alert: HoldfastDatabaseUnprotected
+        expr: max by (source, member, database) (holdfast_database_unprotected) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Database {{ $labels.database }} on {{ $labels.member }} of {{ $labels.source }} is not protected. `holdfast health` shows why
+
       # The 30 seconds cover a change of leader or worker.
       - alert: HoldfastLogBehind
         expr: max by (source, member, database) (holdfast_log_lag_seconds > holdfast_log_recovery_point_seconds + 30)

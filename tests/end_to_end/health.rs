@@ -1,5 +1,7 @@
 //! One command shows what has failed, since when, and the remedy. The logs report each event once.
 
+mod protection;
+
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{Accounts, Cluster, Output, Shape, eventually};
 use serde_json::Value;

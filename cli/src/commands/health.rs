@@ -13,7 +13,7 @@ pub(super) async fn run(context: &Context, arguments: HealthArgs) -> Result<Exit
     if let Some((warning, until)) = arguments.acknowledge.zip(arguments.until) {
         return acknowledge(context, &api, warning, until).await;
     }
-    let asked = Health::ask(&api, v1::ListJobsRequest::default()).await;
+    let asked = Health::ask_patiently(&api).await;
     let mut health = match asked {
         Ok(health) => health,
         Err(fault) if arguments.nagios => {

@@ -189,12 +189,35 @@ pub(crate) struct HealthView {
     healthy: bool,
     sources: Vec<ProtectionView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    databases: Vec<DatabaseView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     comparisons: Vec<ComparisonView>,
     problems: Vec<ProblemView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     acknowledged: Vec<AcknowledgedView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     advice: Vec<AdviceView>,
+}
+
+/// Whether one database is protected.
+#[derive(Debug, Serialize)]
+struct DatabaseView {
+    source: String,
+    #[serde(flatten)]
+    protection: v1::DatabaseProtection,
+}
+
+impl DatabaseView {
+    fn of(sources: &[v1::Source]) -> Vec<Self> {
+        let mut all = Vec::new();
+        for source in sources {
+            all.extend(source.databases.iter().map(|protection| Self {
+                source: source.name.clone(),
+                protection: protection.clone(),
+            }));
+        }
+        all
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -217,6 +240,7 @@ impl HealthView {
     pub(crate) fn new(sources: &[v1::Source], problems: Vec<Problem>, now: Timestamp) -> Self {
         Self {
             healthy: problems.is_empty(),
+            databases: DatabaseView::of(sources),
             comparisons: ComparisonView::of(sources),
             sources: ProtectionView::of(sources, now),
             problems: problems.into_iter().map(ProblemView::from).collect(),

@@ -1,5 +1,9 @@
 //! Evaluates a cluster's health in one place for all front ends.
 //!
+//! The leader decides whether each database is protected, from its newest restorable time. This
+//! module reports that decision, finds the cause, and adds what else needs attention. Whatever is
+//! not proved is a problem, even if no cause is known.
+//!
 //! It uses only data that [`ControlApi`] offers to every client, so a custom monitoring program can
 //! use the same figures.
 
@@ -7,7 +11,9 @@ mod acknowledged;
 mod advice;
 mod alerts;
 mod copy;
+mod databases;
 mod followers;
+mod lag;
 mod logins;
 mod moves;
 mod new_protection;
@@ -37,6 +43,9 @@ use crate::ControlApi;
 /// The timeout for listing sources, schedules and jobs. A cluster that has just lost its leader is
 /// shown without them.
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long [`Health::ask_patiently`] asks again, and the pause between its questions.
+const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENT_INTERVAL: Duration = Duration::from_millis(300);
 /// The number of ended jobs that are looked at, unless the caller sets a limit.
 const ENDED_JOBS: u64 = 100;
 /// The percentage of its WAL budget at which a hold is reported.
@@ -130,7 +139,12 @@ impl Health {
             in_time(api.list_jobs(jobs))
         );
         match sources {
-            Ok(list) if list.tells_protection => health.sources = list.sources,
+            Ok(list) if list.tells_databases => health.sources = list.sources,
+            Ok(list) if list.tells_protection => {
+                health.sources = list.sources;
+                let message = "the leader runs an earlier release, which cannot tell whether databases are protected";
+                health.unanswered.push(Fault::unsupported(message));
+            }
             Ok(_) => health.unanswered.push(Fault::unsupported("this coordinator runs an earlier release, which cannot report up to when sources are protected",
             )),
             Err(fault) => health.unanswered.push(fault),
@@ -142,6 +156,26 @@ impl Health {
         match jobs {
             Ok(list) => health.jobs = Some(list.jobs),
             Err(fault) => health.unanswered.push(fault),
+        }
+        Ok(health)
+    }
+
+    /// Like [`Self::ask`], but asks again for a few seconds while a database is just behind, or
+    /// a leader is just new. For callers that ask once, and then act on the answer.
+    ///
+    /// # Errors
+    /// No coordinator responds.
+    pub async fn ask_patiently(api: &dyn ControlApi) -> Result<Self, Fault> {
+        let mut health = Self::ask(api, v1::ListJobsRequest::default()).await?;
+        let asking_again = async {
+            while health.may_improve_soon() {
+                tokio::time::sleep(PATIENT_INTERVAL).await;
+                health = Self::ask(api, v1::ListJobsRequest::default()).await?;
+            }
+            Ok::<(), Fault>(())
+        };
+        if let Ok(Err(fault)) = tokio::time::timeout(PATIENCE, Box::pin(asking_again)).await {
+            return Err(fault);
         }
         Ok(health)
     }
@@ -171,6 +205,7 @@ impl Health {
             self.check_paused_jobs(&mut found);
             // A follower is the first to notice a server or store that fails, and so names the cause.
             self.check_followers(&mut found);
+            self.check_lags(&mut found);
             self.check_logins(&mut found);
             self.check_protection(&mut found, now, max_age);
             self.check_schedules(&mut found);
@@ -179,6 +214,9 @@ impl Health {
             self.check_large_changes(&mut found, now);
             self.check_holds(&mut found);
             self.check_channels(&mut found);
+            self.check_clocks(&mut found);
+            // This comes last, because it reports what no other check has.
+            self.check_databases(&mut found);
         }
         found
     }
@@ -305,7 +343,7 @@ impl Health {
 
     fn check_schedules(&self, found: &mut Problems) {
         for schedule in &self.schedules {
-            report_losses(schedule, found);
+            self.check_losses(schedule, found);
             restore_test::report(schedule, found);
             copy::report(schedule, found);
             let id = schedule.id;
@@ -337,6 +375,9 @@ impl Health {
                     found.warning(what, remedy)
                 }
                 found.alert_state(schedule);
+                if self.has_missed_interval(schedule) {
+                    found.alert_schedule(Event::Unprotected, schedule);
+                }
             } else if !state.is_empty() && !self.is_incomplete(schedule.last_job) {
                 found.warning(
                     format!("{name}{state}"),
@@ -345,6 +386,36 @@ impl Health {
                 found.alert_state(schedule);
             }
         }
+    }
+
+    /// Reports that a schedule's source was emptied or replaced, or that the leader cannot tell.
+    fn check_losses(&self, schedule: &v1::Schedule, found: &mut Problems) {
+        let source = &schedule.source;
+        let has_backup = !schedule.newest_backup.is_empty();
+        if schedule.losses_unknown && has_backup && !self.status.leader_unheard {
+            found.warning(
+                format!(
+                    "the leader has not been able to read {}, so it cannot tell whether source \
+                     {source} has lost its data",
+                    schedule.into
+                ),
+                "check that the store can be reached from the coordinators",
+            );
+        }
+        if schedule.losses.is_empty() {
+            return;
+        }
+        found.critical(
+            format!(
+                "source {source} was emptied or replaced: {}",
+                schedule.losses.join("; ")
+            ),
+            format!(
+                "restore that state; or if the change was intended: holdfast backups confirm {}",
+                schedule.into
+            ),
+        );
+        found.alert_schedule(Event::Loss, schedule);
     }
 
     fn check_paused_jobs(&self, found: &mut Problems) {
@@ -569,25 +640,6 @@ fn describe_error(wait: &v1::JobWait) -> String {
 /// Parses a protocol time, which is RFC 3339 or empty.
 fn time(text: &str) -> Option<Timestamp> {
     text.parse().ok()
-}
-
-/// Reports that a schedule's source was emptied or replaced.
-fn report_losses(schedule: &v1::Schedule, found: &mut Problems) {
-    if schedule.losses.is_empty() {
-        return;
-    }
-    found.critical(
-        format!(
-            "source {} was emptied or replaced: {}",
-            schedule.source,
-            schedule.losses.join("; ")
-        ),
-        format!(
-            "restore that state; or if the change was intended: holdfast backups confirm {}",
-            schedule.into
-        ),
-    );
-    found.alert_schedule(Event::Loss, schedule);
 }
 
 #[cfg(test)]

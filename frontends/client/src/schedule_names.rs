@@ -3,6 +3,8 @@
 use holdfast_proto::v1;
 use holdfast_types::{Fault, ScheduledLayer};
 
+use crate::Event;
+
 /// Returns the schedule with this id, or the single schedule or pair with this label.
 ///
 /// # Errors
@@ -47,6 +49,7 @@ pub fn schedule_to_run(pair: &[v1::Schedule]) -> Option<&v1::Schedule> {
             .find(|schedule| schedule.is_active() && schedule.layer() == layer)
     };
     active(ScheduledLayer::Incremental)
+        .filter(|schedule| schedule.state_kind != Event::ChainEnded.as_str())
         .or_else(|| active(ScheduledLayer::Full))
         .or(pair.first())
 }

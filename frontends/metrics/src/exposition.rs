@@ -1,7 +1,7 @@
 //! Renders the metrics as text.
 
 use holdfast_client::standbys::{list_standbys, name_member};
-use holdfast_client::{Health, Level, protected_until, restorable_whole, v1};
+use holdfast_client::{Health, Level, ProtectionState, protected_until, restorable_whole, v1};
 use holdfast_types::{JobKind, JobState, Timestamp};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
@@ -80,6 +80,7 @@ impl ScrapeData {
             standbys(jobs, &mut page);
         }
         self.sources(&mut page);
+        self.databases(&mut page);
         self.schedules(&mut page);
         self.restore_tests(&mut page);
         self.write_holds(&mut page);
@@ -236,6 +237,47 @@ impl ScrapeData {
                     vec![("source", source.name.clone())],
                     source.stored_bytes as f64,
                 )
+            }),
+        );
+    }
+
+    fn databases(&self, page: &mut Page) {
+        let mut promised = Vec::new();
+        for source in &self.health.sources {
+            for database in &source.databases {
+                let labels = vec![
+                    ("source", source.name.clone()),
+                    ("collection", database.collection.clone()),
+                    ("member", database.member.clone()),
+                    ("database", database.database.clone()),
+                ];
+                if database.state() != ProtectionState::Unscheduled {
+                    promised.push((labels, database));
+                }
+            }
+        }
+        page.figures(
+            "holdfast_database_protected",
+            "Whether a database is proved to be within its recovery point, or else its schedule's interval",
+            promised.iter().map(|(labels, database)| {
+                (labels.clone(), flag(database.state() == ProtectionState::Protected))
+            }),
+        );
+        page.figures(
+            "holdfast_database_unprotected",
+            "Whether a database is not protected, and the grace before an alert has ended",
+            promised.iter().map(|(labels, database)| {
+                (
+                    labels.clone(),
+                    flag(database.state() == ProtectionState::Unprotected),
+                )
+            }),
+        );
+        page.figures(
+            "holdfast_database_restorable_until_timestamp_seconds",
+            "Newest time to which a database can be restored with all its objects, in seconds since 1970; 0 if it has no backup",
+            promised.iter().map(|(labels, database)| {
+                (labels.clone(), seconds(database.restorable_until.parse().ok()))
             }),
         );
     }

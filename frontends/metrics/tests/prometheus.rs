@@ -120,6 +120,10 @@ fn page(is_well: bool) -> String {
                 until: if is_well { BEFORE } else { LONG_BEFORE }.to_owned(),
                 ..v1::Protection::default()
             }],
+            databases: vec![v1::DatabaseProtection {
+                state: if is_well { "protected" } else { "unprotected" }.to_owned(),
+                ..v1::DatabaseProtection::default()
+            }],
             ..v1::Source::default()
         }],
         schedules: vec![v1::Schedule {

@@ -9,6 +9,7 @@ mod connections;
 mod contents;
 mod expire;
 mod explain;
+mod health;
 mod jobs;
 pub(crate) mod local;
 mod meaningless;
@@ -282,6 +283,8 @@ impl Execution<'_> {
             Statement::ShowAllowedStores => self.show_allowed_stores(rows).await,
             Statement::ShowAuditLog { limit } => self.show_audit_log(limit.as_ref(), rows).await,
             Statement::ShowHolds => self.show_holds(rows).await,
+            Statement::ShowHealth => self.show_health(rows).await,
+            Statement::ShowProtection => self.show_protection(rows).await,
             Statement::ShowStandbys => self.show_standbys(rows).await,
             Statement::ShowWorkers => self.show_workers(rows).await,
             Statement::ShowCluster => self.show_cluster(rows).await,

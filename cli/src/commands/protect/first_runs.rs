@@ -31,7 +31,12 @@ pub(super) async fn check_health(
         let Some(source) = judge_source(&health, name, clock.now()) else {
             return Ok(SourceState::NoBackup);
         };
-        if source.state != SourceState::AtRisk || clock.monotonic() > deadline {
+        let may_improve = match source.state {
+            SourceState::AtRisk => true,
+            SourceState::NeedsAttention => health.may_improve_soon(),
+            _ => false,
+        };
+        if !may_improve || clock.monotonic() > deadline {
             for problem in &source.problems {
                 context
                     .output

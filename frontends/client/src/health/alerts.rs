@@ -1,6 +1,6 @@
 //! The problems that notification channels receive, and the health of those channels.
 
-use holdfast_proto::v1;
+use holdfast_proto::{ProtectionState, v1};
 use holdfast_types::{Digest, Timestamp};
 
 use super::{Health, Level, Problem, Problems, names, time};
@@ -16,7 +16,7 @@ pub enum Event {
     ChainEnded,
     /// A hold has used most of its WAL budget.
     LogBudget,
-    /// A follow job does not keep its recovery point.
+    /// A database misses its recovery point.
     LogLag,
     /// A verification found damage in the newest backup.
     Damaged,
@@ -28,7 +28,8 @@ pub enum Event {
     LargeChange,
     /// A schedule's second collection is behind.
     CopyLag,
-    /// A server or a table cannot be read, or the newest backup lacks objects.
+    /// A server or a table cannot be read, the newest backup lacks objects, or nothing else explains
+    /// why a database is not protected.
     Unprotected,
     /// A standby is behind, or cannot be promoted.
     Standby,
@@ -142,7 +143,15 @@ impl Health {
                     .iter()
                     .any(|part| part.incomplete_job != 0)
         };
+        // A lag ends when the recovery point is kept, and not when the grace is.
+        let of_lag = |source: &v1::Source| {
+            key == Event::LogLag.key(&format!("source/{}", source.name))
+                && source.databases.iter().any(|database| {
+                    database.misses_recovery_point() || database.state() == ProtectionState::Unknown
+                })
+        };
         self.sources.iter().any(of_source)
+            || self.sources.iter().any(of_lag)
             || self
                 .schedules
                 .iter()

@@ -113,6 +113,8 @@ impl Health {
         }
         let mut rest = source.clone();
         rest.moved.clear();
+        rest.databases
+            .retain(|database| !has_left_member(source, &database.member, &database.database));
         rest.protection
             .retain(|part| !is_finished(source, part.target.as_ref()));
         for log in rest.protection.iter_mut().flat_map(|part| &mut part.log) {

@@ -27,6 +27,15 @@ impl Health {
                 "start the coordinators that do not answer: more than half of all coordinators must be running",
             );
         }
+        if status.leader != 0 && status.leader_unheard {
+            found.critical(
+                format!(
+                    "coordinator {} has no answer from the leader, so it cannot tell what is protected",
+                    status.node
+                ),
+                "try again, or ask another coordinator with --coordinator",
+            );
+        }
         for fault in &self.unanswered {
             let what = format!("part of the cluster's status is unavailable: {fault}");
             match fault.code {

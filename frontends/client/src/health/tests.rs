@@ -96,7 +96,33 @@ fn a_cluster_without_a_problem_is_healthy() {
 #[test]
 fn every_problem_is_named_with_what_helps() {
     type Damage = fn(&mut Health);
-    let cases: [(Damage, Level, &str, &str); 31] = [
+    let cases: [(Damage, Level, &str, &str); 34] = [
+        (
+            |health| health.status.leader_unheard = true,
+            Level::Critical,
+            "coordinator 1 has no answer from the leader",
+            "another coordinator",
+        ),
+        (
+            |health| {
+                health.schedules[0].losses_unknown = true;
+                health.schedules[0].newest_backup = BEFORE.to_owned();
+            },
+            Level::Warning,
+            "cannot tell whether source bank has lost its data",
+            "the store",
+        ),
+        (
+            |health| {
+                health.sources[0].clock_differences = vec![v1::ClockDifference {
+                    member: "m".to_owned(),
+                    seconds: -598.0,
+                }];
+            },
+            Level::Warning,
+            "behind the clock of server m of source bank",
+            "correct the clock",
+        ),
         (
             |health| health.status.starting = true,
             Level::Warning,

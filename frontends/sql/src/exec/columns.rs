@@ -4,7 +4,7 @@ use holdfast_types::JobOption;
 
 use super::contents::ExtraColumns;
 use super::session::SqlSession;
-use super::{changes, restore_test, standbys};
+use super::{changes, health, restore_test, standbys};
 use crate::error::SqlError;
 use crate::query::columns_of_select;
 use crate::rows::ColumnType::{Bool, Float, Int, Json, Text, TextArray, Time};
@@ -197,6 +197,8 @@ pub(super) fn columns_of(
             ("collection", Text),
             ("chain", Text),
         ]),
+        Statement::ShowHealth => fixed(&health::HEALTH_COLUMNS),
+        Statement::ShowProtection => fixed(&health::PROTECTION_COLUMNS),
         Statement::ShowStandbys => fixed(&standbys::COLUMNS),
         Statement::ShowWorkers => fixed(&[
             ("worker_id", Text),

@@ -257,6 +257,7 @@ impl ControlApi for FakeCluster {
         Ok(v1::ListSourcesResponse {
             sources: locked(&self.sources).clone(),
             tells_protection: true,
+            tells_databases: true,
         })
     }
 

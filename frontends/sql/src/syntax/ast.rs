@@ -69,6 +69,10 @@ pub(crate) enum Statement {
         members: Vec<String>,
     },
     ShowHolds,
+    /// `SHOW HEALTH`.
+    ShowHealth,
+    /// `SHOW PROTECTION`.
+    ShowProtection,
     DropHold {
         hold: Expr,
         force: bool,

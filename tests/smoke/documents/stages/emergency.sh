@@ -59,12 +59,15 @@ expect_schema() { says shop "SELECT count(*) FROM audit.log" 1; }
 # The drop fails while the cluster checks the database's replication slot.
 drop_database() { wait_until dropdb --force shop; }
 
-is_loss_reported() { holdfast health | grep "was emptied or replaced"; }
-have_backups_ended() { ! holdfast job list --schedule shop | grep -E "pending|running"; }
+# Whether the last run of the schedule has succeeded since the previous call.
+has_new_backup() {
+  local runs
+  runs=$(holdfast job list --all --schedule shop | grep -c succeeded) && ((runs > ${known_runs:-0})) && known_runs=$runs
+}
 
-wait_for_backup_with_alarm() {
-  wait_until is_loss_reported
-  wait_until have_backups_ended
+expect_backup_without_alarm() {
+  wait_until has_new_backup
+  holdfast health
 }
 
 lose_cluster() {

@@ -243,6 +243,8 @@ impl Parser<'_> {
             ("WORKERS", Statement::ShowWorkers),
             ("COORDINATORS", Statement::ShowCoordinators),
             ("HOLDS", Statement::ShowHolds),
+            ("HEALTH", Statement::ShowHealth),
+            ("PROTECTION", Statement::ShowProtection),
             ("USERS", Statement::ShowUsers),
             ("NOTIFICATIONS", Statement::ShowNotifications),
         ];

@@ -278,6 +278,8 @@ fn refuse_as_rows(statement: &Statement) -> Option<SqlError> {
             | Statement::ShowCreateSource(_)
             | Statement::CheckSource { .. }
             | Statement::ShowHolds
+            | Statement::ShowHealth
+            | Statement::ShowProtection
             | Statement::ShowStandbys
             | Statement::ShowWorkers
             | Statement::ShowCluster

@@ -261,6 +261,8 @@ impl Printer<'_, '_> {
                 self.put(")")
             }
             Statement::ShowHolds => self.put("SHOW HOLDS"),
+            Statement::ShowHealth => self.put("SHOW HEALTH"),
+            Statement::ShowProtection => self.put("SHOW PROTECTION"),
             Statement::DropHold { hold, force } => {
                 self.put("DROP HOLD ")?;
                 self.operand(hold)?;
