@@ -23,6 +23,7 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::DatabaseState;
 use holdfast_postgres_state::increment::KnownState;
 use holdfast_postgres_state::instant::{InstantPosition, trim_to};
+use holdfast_postgres_state::point::UnusablePoints;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{AsOf, ErrorCode, Fault, Position, Target, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,8 @@ pub struct SelectedDatabase {
     pub(crate) earlier_time: Option<Timestamp>,
     /// Whether the state is an earlier one, after which nothing changed until the requested time.
     pub(crate) is_quiet: bool,
+    /// The complete points whose changes have turned out not to fit them.
+    unusable_points: Option<UnusablePoints>,
     /// What the user is told about the state that the collected log gives.
     pub findings: Vec<Finding>,
     /// The source's databases that existed at the restore point, and that no layer has. Only the
@@ -101,6 +104,7 @@ impl SelectedDatabase {
             state: DatabaseState::new(layers),
             earlier_time: None,
             is_quiet: false,
+            unusable_points: None,
             findings: Vec::new(),
             new_databases: Vec::new(),
             name,
@@ -142,20 +146,7 @@ impl SelectedDatabase {
 
     /// Returns the relations whose rows are restored.
     pub(crate) fn restored_entries(&self) -> Result<Vec<&RelationEntry>, Fault> {
-        Ok(self.list_restored(self.newest()?).collect())
-    }
-
-    fn list_restored<'a>(
-        &'a self,
-        layer: &'a LayerCatalog,
-    ) -> impl Iterator<Item = &'a RelationEntry> {
-        let chosen = self.chosen();
-        layer.catalog.relations.iter().filter(move |entry| {
-            let oid = &entry.layout.oid;
-            entry.layout.handling.has_rows()
-                && chosen.as_ref().is_none_or(|chosen| chosen.contains(oid))
-                && !self.without.relations.contains(oid)
-        })
+        Ok(list_restored(self.newest()?, &self.into, &self.without).collect())
     }
 
     /// Returns the OIDs of the relations whose rows are restored.
@@ -163,6 +154,21 @@ impl SelectedDatabase {
         let entries = self.restored_entries()?.into_iter();
         Ok(entries.map(|entry| entry.layout.oid).collect())
     }
+}
+
+/// Lists the relations of a layer whose rows a restore puts `into` a database.
+fn list_restored<'a>(
+    layer: &'a LayerCatalog,
+    into: &TargetDatabase,
+    without: &'a SkippedObjects,
+) -> impl Iterator<Item = &'a RelationEntry> + use<'a> {
+    let chosen = into.tables();
+    layer.catalog.relations.iter().filter(move |entry| {
+        let oid = &entry.layout.oid;
+        entry.layout.handling.has_rows()
+            && chosen.as_ref().is_none_or(|chosen| chosen.contains(oid))
+            && !without.relations.contains(oid)
+    })
 }
 
 /// All databases of a restore, sorted by index.

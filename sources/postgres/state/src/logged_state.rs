@@ -327,6 +327,12 @@ impl LoggedChanges {
         self.rows.reshaped().keys().copied()
     }
 
+    /// Returns the first commit with a change of one of those relations that does not fit.
+    pub(crate) fn find_first_reshaped(&self) -> Option<WalPosition> {
+        let positions = self.rows.reshaped().values();
+        positions.map(|position| position.commit).min()
+    }
+
     /// Records these changes in the catalog of their layer. `is_counted` says whether the layer needs a
     /// balance of rows, and has all changes of the stream.
     pub fn record_in(&self, catalog: &mut DatabaseCatalog, is_counted: bool) {

@@ -202,10 +202,10 @@ impl TableStates {
             return Err(broken("a complete point does not continue its layer"));
         };
         self.tables = find_tables(&point.layer, is_wanted);
-        let reshaped = self
-            .state
-            .add_point(chain, *point, &self.tables, true)
-            .await?;
+        let folding = self.state.fold_point(chain, *point, &self.tables, true);
+        let folded = folding.await?;
+        let reshaped: BTreeSet<_> = folded.reshaped().collect();
+        self.state.add_point(chain.layer_reader, folded).await?;
         self.give_up(|oid| reshaped.contains(&oid).then_some(ALTERED))
     }
 }

@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use holdfast_env::Env;
-use holdfast_postgres_layer::catalog::{Content, DatabaseCatalog, from_json};
-use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json};
+use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_layer::point::{Piece, PointContents, PointDetails};
 use holdfast_postgres_layer::scanned_rows::{Address, LiveRows};
-use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, ChangeStream};
+use holdfast_postgres_log::changes::{ChangePosition, ChangeStream};
 use holdfast_postgres_log::fold::{Fold, FoldEntry, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::DatabaseState;
-use crate::logged_state::{LogEnd, LoggedVersions};
+use crate::logged_state::{LogEnd, LoggedChanges, LoggedVersions};
 use crate::moment::ChainReader;
 
 /// The bytes of a point's objects that are kept in memory. Many small tables share one.
@@ -37,6 +37,49 @@ pub struct StoredPoint {
     pub layer: LayerCatalog,
     /// The log from the end of those layers.
     segments: Vec<SegmentId>,
+}
+
+/// The changes that lead to a point, before they become a part of a state.
+pub struct FoldedPoint {
+    point: StoredPoint,
+    changes: LoggedChanges,
+}
+
+impl FoldedPoint {
+    /// The point's catalog.
+    pub fn layer(&self) -> &LayerCatalog {
+        &self.point.layer
+    }
+
+    /// Returns the tables whose rows are unknown, because their changes do not fit them.
+    pub fn reshaped(&self) -> impl Iterator<Item = Oid> {
+        self.changes.reshaped()
+    }
+
+    /// Returns which points cannot be restored, if this one has such tables.
+    pub fn find_unusable(&self) -> Option<UnusablePoints> {
+        Some(UnusablePoints {
+            time: self.point.time,
+            catalog: self.point.details.catalog.clone(),
+            commit: self.changes.find_first_reshaped()?,
+        })
+    }
+}
+
+/// The points from a time on, and the earlier ones that read the same change in the same way.
+#[derive(Debug, Clone)]
+pub struct UnusablePoints {
+    time: Timestamp,
+    /// The catalog of the point of that time. Only consecutive points share one.
+    catalog: String,
+    /// The first commit whose changes do not fit that catalog.
+    commit: WalPosition,
+}
+
+impl UnusablePoints {
+    pub fn contains(&self, point: &StoredPoint) -> bool {
+        point.time >= self.time || point.details.catalog == self.catalog && point.end > self.commit
+    }
 }
 
 /// Whether the point that a segment names can be used. If not, on which side those lie that can.
@@ -98,24 +141,16 @@ impl DatabaseState {
         })))
     }
 
-    /// Moves some tables to a point. Without `reads_rows`, it reads no changes. Returns the tables
-    /// whose rows are unknown, because their changes do not fit them.
-    pub async fn add_point(
-        &mut self,
+    /// Folds the changes of some tables up to a point. Without `reads_rows`, it reads none.
+    pub async fn fold_point(
+        &self,
         chain: ChainReader<'_>,
         mut point: StoredPoint,
         tables: &BTreeSet<Oid>,
         reads_rows: bool,
-    ) -> Result<Vec<Oid>, Fault> {
-        let details = point.details;
-        let contents = chain
-            .layer_reader
-            .blob(POINT_LAYER, &details.contents)
-            .await?;
-        let mut contents: PointContents = from_json(&contents)?;
-        details.update_sequences(&mut contents.sequences);
-        self.layers.truncate(point.layers);
-        let base = self.newest()?;
+    ) -> Result<FoldedPoint, Fault> {
+        let base = self.layers.iter().take(point.layers).next_back();
+        let base = base.ok_or_else(|| broken("a complete point has no layer"))?;
         if !reads_rows {
             point.segments.clear();
         }
@@ -125,26 +160,39 @@ impl DatabaseState {
         let entries = tables.iter().filter_map(|oid| point.layer.relation(*oid));
         let logged: Vec<_> = entries.filter(|entry| entry.content.continues()).collect();
         let layouts = logged.iter().map(|entry| Arc::new(entry.layout.clone()));
+        let segments = std::mem::take(&mut point.segments);
         let stored = chain
             .log
-            .changes(base.catalog.relation_id(Oid(0)), point.segments);
-        let window = details.base_end..point.end;
-        let mut stream = ChangeStream::of_snapshot(stored, window, details.snapshot, layouts);
+            .changes(base.catalog.relation_id(Oid(0)), segments);
+        let window = point.details.base_end..point.end;
+        let snapshot = point.details.snapshot.clone();
+        let mut stream = ChangeStream::of_snapshot(stored, window, snapshot, layouts);
         stream.skip_known(self.known_commits());
         for entry in logged {
             let layout = &entry.layout;
-            if let (Content::Carried { added }, Some(then)) =
-                (&entry.content, base.relation(layout.oid))
+            if let Some(then) = base.relation(layout.oid)
+                && let Some(columns) = entry.content.carry_columns(&then.layout, layout)
             {
-                stream.carry(
-                    layout.oid,
-                    CarriedColumns::new(&then.layout, layout, added.clone()),
-                );
+                stream.carry(layout.oid, columns);
             }
         }
         let versions = LoggedVersions::read(chain.scratch_dirs.take().await?, &mut stream).await?;
         let changes = versions.fold_until(point.end).await?;
-        let reshaped = changes.reshaped().collect();
+        Ok(FoldedPoint { point, changes })
+    }
+
+    /// Moves the state to a folded point.
+    pub async fn add_point(
+        &mut self,
+        layer_reader: &dyn LayerReader,
+        FoldedPoint { mut point, changes }: FoldedPoint,
+    ) -> Result<(), Fault> {
+        let details = point.details;
+        let contents = layer_reader.blob(POINT_LAYER, &details.contents).await?;
+        let mut contents: PointContents = from_json(&contents)?;
+        details.update_sequences(&mut contents.sequences);
+        self.layers.truncate(point.layers);
+        let base = self.newest()?;
         let catalog = &mut point.layer.catalog;
         changes.record_in(catalog, !base.catalog.plugin().needs_publication());
         catalog.end = point.end;
@@ -157,7 +205,7 @@ impl DatabaseState {
             cached: Mutex::default(),
         }));
         self.add_changes(point.layer, changes, end);
-        Ok(reshaped)
+        Ok(())
     }
 }
 

@@ -190,6 +190,8 @@ impl LogRestore<'_> {
         );
         Ok(match fallback.request {
             _ if options.strict => None,
+            // A name promises every commit before it.
+            TimeRequest::Name if selected.unusable_points.is_some() => None,
             _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
             TimeRequest::Latest => {
                 let lost = format!("{LATER_COMMITS} {requested}");

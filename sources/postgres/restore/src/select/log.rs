@@ -98,15 +98,7 @@ impl LogRestore<'_> {
         }
         unknown.refuse_from_log(self.as_of)?;
         for (selected, extension) in databases.iter_mut().zip(extensions) {
-            let is_log = matches!(extension, LogAddition::Log(_));
-            let mut gaps = Box::pin(self.apply(selected, extension)).await?;
-            if is_log && !gaps.is_empty() {
-                let earlier = Box::pin(self.replace_log(selected, &mut gaps)).await?;
-                if let Some(earlier) = earlier {
-                    gaps = Box::pin(self.apply(selected, earlier)).await?;
-                }
-            }
-            unknown.append(gaps);
+            unknown.append(Box::pin(self.apply_or_replace(selected, extension)).await?);
         }
         unknown.refuse_from_log(self.as_of)
     }
@@ -141,16 +133,50 @@ impl LogRestore<'_> {
         Ok(earlier.unwrap_or(LogAddition::None))
     }
 
-    /// Chooses a state that does not depend on a log whose changes have revealed `gaps`.
-    async fn replace_log(
+    /// Applies an extension. While the changes reveal gaps, it goes back to the last state that does not
+    /// depend on them. Returns the gaps if the request allows no such state.
+    async fn apply_or_replace(
         &self,
         selected: &mut SelectedDatabase,
+        mut extension: LogAddition,
+    ) -> Result<UnknownObjects, Fault> {
+        let mut has_tried_log = false;
+        loop {
+            let is_point = matches!(extension, LogAddition::Point(_));
+            has_tried_log |= !is_point;
+            let mut gaps = Box::pin(self.apply(selected, extension)).await?;
+            // An earlier point may precede the state that the reader has.
+            if gaps.is_empty() || is_point && selected.state.known.is_some() {
+                return Ok(gaps);
+            }
+            let covered = if has_tried_log {
+                None
+            } else {
+                Box::pin(self.find_covered(selected)).await?
+            };
+            match Box::pin(self.choose_replacement(selected, covered, &mut gaps)).await? {
+                Some(earlier) => extension = earlier,
+                None => return Ok(gaps),
+            }
+        }
+    }
+
+    /// Chooses another state than the one whose changes have revealed `gaps`.
+    async fn choose_replacement(
+        &self,
+        selected: &mut SelectedDatabase,
+        covered: Option<LogSelection>,
         gaps: &mut UnknownObjects,
     ) -> Result<Option<LogAddition>, Fault> {
-        if self.is_upper_bound() {
-            return self.choose_last(selected, None).await.map(Some);
+        selected.is_quiet = false;
+        if !self.is_upper_bound() {
+            return self.choose_earlier(selected, covered, gaps).await;
         }
-        self.choose_earlier(selected, None, gaps).await
+        self.restore.notes.add(format!(
+            "that state cannot be restored, because the log does not cover {}",
+            gaps.summarize()
+        ));
+        self.choose_last(selected, covered).await.map(Some)
     }
 
     /// Adds a layer to the database. Returns the gaps that only the changes reveal.

@@ -2,7 +2,9 @@
 
 use holdfast_postgres_layer::catalog::{from_json, split_relation_id};
 use holdfast_postgres_layer::description::Description;
-use holdfast_postgres_layer::gaps::{ALTERED, Gap, NEW, NOT_LOGGED, find_gaps, new_databases};
+use holdfast_postgres_layer::gaps::{
+    ALTERED, Gap, NEW, NOT_LOGGED, UNREAD_SEQUENCE, find_gaps, new_databases,
+};
 use holdfast_postgres_schema::definition_marks::ObjectKey;
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::sequences::SequenceValue;
@@ -213,15 +215,15 @@ impl<'a> GapFinder<'a> {
 
     /// Returns a gap for each sequence that was locked or set back.
     fn unread_sequences(&self, state: &SegmentState) -> Vec<Gap> {
-        let values = state.description.sequences_with(&state.details);
-        let unread = self
-            .sequences
-            .iter()
-            .filter(|sequence| !values.contains_key(&sequence.oid) && !state.was_dropped(sequence));
+        let unread = state
+            .description
+            .find_unread_sequences(&state.details, &self.sequences);
+        let unread = unread.into_iter();
+        let unread = unread.filter(|sequence| !state.was_dropped(sequence));
         let gap = |sequence: &SequenceValue| Gap {
             key: ObjectKey::new(PG_CLASS, sequence.oid),
             relation: Some((sequence.schema.clone(), sequence.name.clone())),
-            reason: "locked or set back at about that time".to_owned(),
+            reason: UNREAD_SEQUENCE.to_owned(),
             is_lasting: false,
             is_of_partition: false,
         };

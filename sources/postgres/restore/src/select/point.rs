@@ -9,7 +9,7 @@ use super::choice::choose_again;
 use super::log::LogRestore;
 use super::skipped_objects::SkippedObjects;
 use super::unknown_objects::UnknownObjects;
-use super::{SelectedDatabase, TargetDatabase};
+use super::{SelectedDatabase, TargetDatabase, list_restored};
 
 /// A complete point that has all that is restored from a database.
 pub(super) struct UsablePoint {
@@ -65,6 +65,10 @@ impl LogRestore<'_> {
             Probe::Usable(stored) => *stored,
             Probe::TooLate => return Ok(Probe::TooLate),
         };
+        let unusable = selected.unusable_points.as_ref();
+        if unusable.is_some_and(|points| points.contains(&stored)) {
+            return Ok(Probe::TooLate);
+        }
         match choose_again(self.restore, selected, &stored.layer) {
             Ok(into) => Ok(Probe::Usable(Box::new(UsablePoint { stored, into }))),
             Err(fault) if matches!(fault.code, ErrorCode::NotFound | ErrorCode::NotCovered) => {
@@ -74,7 +78,7 @@ impl LogRestore<'_> {
         }
     }
 
-    /// Moves the database to a point. The log may turn out to have `gaps`.
+    /// Moves the database to a point, unless the log turns out to have `gaps`.
     pub(super) async fn apply_point(
         &self,
         selected: &mut SelectedDatabase,
@@ -82,28 +86,28 @@ impl LogRestore<'_> {
         gaps: &mut UnknownObjects,
     ) -> Result<(), Fault> {
         let restore = self.restore;
-        selected.without =
+        let without =
             SkippedObjects::find(restore, &stored.layer, &into, self.layer_reader).await?;
-        selected.into = into;
-        let tables = selected
-            .list_restored(&stored.layer)
-            .map(|entry| entry.layout.oid);
+        let tables = list_restored(&stored.layer, &into, &without).map(|entry| entry.layout.oid);
         let tables = tables.collect();
         restore.steps.begin("reading the collected log", 0, 0);
         let reads_rows = restore.options.reads_rows();
-        let adding = selected
+        let folding = selected
             .state
-            .add_point(self.chain(), stored, &tables, reads_rows);
-        let reshaped = adding.await?;
+            .fold_point(self.chain(), stored, &tables, reads_rows);
+        let folded = folding.await?;
         restore.steps.clear();
-        let newest = selected.newest()?;
-        for entry in reshaped.into_iter().filter_map(|oid| newest.relation(oid)) {
-            gaps.add(
-                &newest.catalog.facts.name,
-                &entry.layout.display_name(),
-                ALTERED,
-            );
+        if let Some(unusable) = folded.find_unusable() {
+            selected.unusable_points = Some(unusable);
+            let layer = folded.layer();
+            for entry in folded.reshaped().filter_map(|oid| layer.relation(oid)) {
+                let table = entry.layout.display_name();
+                gaps.add(&layer.catalog.facts.name, &table, ALTERED);
+            }
+            return Ok(());
         }
-        Ok(())
+        selected.without = without;
+        selected.into = into;
+        selected.state.add_point(self.layer_reader, folded).await
     }
 }
