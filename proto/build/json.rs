@@ -84,7 +84,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("JobMember", &[(NULL, "locality")]),
     ("KeyFile", &[]),
     ("KeyNeed", &[(NULL, "key"), (IDS, "jobs")]),
-    ("LargeChange", &[(NULL, "transaction")]),
+    ("LargeChange", &[(NULL, "transaction"), (IF_SET, "table since")]),
     ("Layer", &[
         (NULL, "start"),
         (ID_OR_NULL, "job"),

@@ -195,6 +195,20 @@ impl v1::ShowBackupResponse {
     }
 }
 
+impl v1::LargeChange {
+    /// Names who has made the change, as the subject of a sentence.
+    #[must_use]
+    pub fn name_author(&self) -> String {
+        if !self.transaction.is_empty() {
+            format!("transaction {}", self.transaction)
+        } else if self.since.is_empty() {
+            "somebody".to_owned()
+        } else {
+            "a series of transactions".to_owned()
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

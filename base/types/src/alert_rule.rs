@@ -4,12 +4,13 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::added;
 use crate::changes::TransactionId;
 use crate::error::Fault;
 use crate::time::Timestamp;
 
-/// How many rows of one table a transaction may update or delete without an alert. A truncation or
-/// a dropped table always causes one.
+/// How many rows of one table a transaction may update or delete without an alert, or a burst of
+/// transactions may delete. A truncation or a dropped table always causes one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlertRule {
     /// This number.
@@ -60,6 +61,23 @@ pub struct LargeChange {
     pub transaction: Option<TransactionId>,
     /// What happened, such as `deleted 5000 rows of public.orders`.
     pub what: String,
+    /// Set if it is the sum of several transactions.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub burst: Option<DeletionBurst>,
+}
+
+/// Deletions from one table within a few minutes, which may go on after their alert.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletionBurst {
+    /// As `schema.table`.
+    pub table: String,
+    /// A time just before the first deletion.
+    pub since: Timestamp,
+}
+
+impl DeletionBurst {
+    /// The command level from which every coordinator keeps it.
+    pub const LEVEL: u32 = 5;
 }
 
 impl LargeChange {

@@ -73,7 +73,7 @@ mod user;
 mod verifier;
 
 pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
-pub use alert_rule::{AlertRule, LargeChange};
+pub use alert_rule::{AlertRule, DeletionBurst, LargeChange};
 pub use aws_partition::aws_domain;
 pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
 pub use cause::Cause;

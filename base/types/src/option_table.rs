@@ -219,7 +219,7 @@ impl JobOption {
             jobs: &[Backup],
             sources: |kind| kind.has_definitions,
             is_recorded: false,
-            help: "PostgreSQL: alert if a transaction updates or deletes more of a table (10000, 20%)",
+            help: "PostgreSQL: alert if a transaction changes more of a table, or a burst deletes more (10000, 20%)",
             field: Field::Alert,
         },
         Self {

@@ -167,10 +167,7 @@ pub(crate) fn title(job: &Job) -> String {
 /// Describes the changes of a database that its alert rule does not allow.
 pub(crate) fn large_change_lines(database: &FollowedDatabase) -> impl Iterator<Item = String> {
     database.large_changes.iter().map(|change| {
-        let who = match change.transaction.as_str() {
-            "" => "somebody".to_owned(),
-            id => format!("transaction {id}"),
-        };
+        let who = change.name_author();
         let what = &change.what;
         let name = &database.database;
         let line = format!(

@@ -20,6 +20,7 @@ pub(super) fn gap_view(gap: &LogGap) -> v1::LogGap {
 }
 
 fn large_change_view(change: &LargeChange) -> v1::LargeChange {
+    let burst = change.burst.as_ref();
     v1::LargeChange {
         time: change.time.to_string(),
         transaction: change
@@ -27,6 +28,10 @@ fn large_change_view(change: &LargeChange) -> v1::LargeChange {
             .map(|id| id.to_string())
             .unwrap_or_default(),
         what: change.what.clone(),
+        table: burst.map(|burst| burst.table.clone()).unwrap_or_default(),
+        since: burst
+            .map(|burst| burst.since.to_string())
+            .unwrap_or_default(),
     }
 }
 

@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{Fault, LogReport, NodeId};
+use holdfast_types::{DeletionBurst, Fault, LogReport, NodeId};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -388,6 +388,11 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
             if !core.replica.decodes(LogReport::POINTS_LEVEL) {
                 (report.complete_until, report.hindrance) = (None, None);
                 report.large_changes.clear();
+            }
+            if !core.replica.decodes(DeletionBurst::LEVEL) {
+                for change in &mut report.large_changes {
+                    change.burst = None;
+                }
             }
             ReportBody::Collected(report)
         }

@@ -14,6 +14,7 @@ mod copy;
 mod databases;
 mod followers;
 mod lag;
+mod large_changes;
 mod logins;
 mod moves;
 mod new_protection;

@@ -179,6 +179,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("follow", crate::follow::commands(), 2),
         ("shortfalls", shortfall_commands(), 2),
         ("points", crate::follow::point_commands(), 2),
+        ("bursts", crate::follow::burst_commands(), 2),
         ("comparisons", crate::comparisons::commands(), 2),
         ("undos", crate::undos::commands(), 2),
         ("replacement", replacement_commands(), 2),

@@ -117,6 +117,35 @@ async fn an_accident_is_reported_and_found_among_many_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deletions_in_batches_raise_one_alert_and_a_queue_raises_none() {
+    let tables = r#"CREATE TABLE "Order" (id int PRIMARY KEY); INSERT INTO "Order" SELECT generate_series(1, 2000);
+        CREATE TABLE queue (id int PRIMARY KEY)"#;
+    let shop = FollowedDatabase::with(tables, &[("alert_rows", "100")]).await;
+    let churn = "BEGIN; INSERT INTO queue SELECT generate_series(1, 90); COMMIT;
+                 BEGIN; DELETE FROM queue; COMMIT;";
+    let batch =
+        r#"BEGIN; DELETE FROM "Order" WHERE id IN (SELECT id FROM "Order" LIMIT 30); COMMIT;"#;
+    for _ in 0..2 {
+        shop.run(&[churn, batch].concat().repeat(25)).await;
+    }
+
+    let cluster = &shop.followed.system.cluster;
+    let health = cluster.command(&["health"]).stdout;
+    assert_eq!(health.matches("deleted").count(), 1, "{health}");
+    assert!(health.contains("rows of public.Order"), "{health}");
+    let (_, remedy) = health.split_once("holdfast changes ").expect("a remedy");
+    let selection = remedy.lines().next().expect("a line").replace('\'', "");
+    let selection: Vec<_> = selection.split_whitespace().collect();
+    let listed = cluster.command(&[&["changes", "--limit=99", "--json"], &selection[..]].concat());
+    let transactions = listed.json()["transactions"].as_array().map(Vec::len);
+    assert_eq!(transactions, Some(50), "{health}");
+    cluster
+        .command(&[&["undo", "--yes"], &selection[..]].concat())
+        .assert_ok();
+    assert_eq!(shop.psql(r#"SELECT count(*) FROM "Order""#), "2000");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restore_gives_the_state_on_either_side_of_a_transaction_or_only_some_rows() {
     let shop = FollowedDatabase::new(SHOP).await;
     let all = select_all(&["customers", "sales"]);
