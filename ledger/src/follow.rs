@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
     BackupSpec, DatabaseName, Epoch, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
-    LayerPath, LogGap, Millis, ParentLayer, TaskId, Timestamp, added, incremental_subdir,
+    LayerPath, LogGap, LogReport, Millis, ParentLayer, TaskId, Timestamp, added,
+    incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,41 @@ pub struct FollowedDatabase {
     /// The last changes that the job's alert rule did not allow.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub large_changes: Vec<LargeChange>,
+}
+
+impl FollowedDatabase {
+    /// Records a follower's report. No report takes back a time that was restorable.
+    pub(crate) fn take_report(&mut self, report: &LogReport) {
+        self.end = self.end.max(report.end);
+        self.until = self.until.max(report.until);
+        self.complete_until = self.complete_until.max(report.complete_until);
+        self.error.clone_from(&report.error);
+        self.hindrance.clone_from(&report.hindrance);
+        LargeChange::merge(&mut self.large_changes, &report.large_changes);
+        // A new follower that cannot connect knows of no gap.
+        if report.error.is_none() || report.end > 0 {
+            self.gaps.clone_from(&report.gaps);
+            self.gaps_total = report.gaps_total;
+        }
+    }
+
+    /// Adds what was `known` before the layer whose end this is. If the log goes beyond the layer, only
+    /// the follower's next report can say which gaps are closed.
+    pub(crate) fn continue_from(&mut self, known: &Self) {
+        self.end = known.end;
+        self.complete_until = known.complete_until;
+        self.large_changes.clone_from(&known.large_changes);
+        if known.until <= self.until {
+            return;
+        }
+        self.gaps.clone_from(&known.gaps);
+        for gap in &mut self.gaps {
+            gap.until = gap.until.max(self.until);
+        }
+        self.gaps_total = known.gaps_total;
+        self.hindrance.clone_from(&known.hindrance);
+        self.until = known.until;
+    }
 }
 
 impl Job {

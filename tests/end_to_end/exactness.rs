@@ -16,6 +16,7 @@ pub(crate) mod followed_database;
 mod injection;
 mod point_rules;
 mod points;
+mod reverted_migrations;
 mod scripts;
 mod stories;
 mod temporary_tables;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use holdfast_types::{
     ALL_DATABASES, BackupSpec, DatabaseName, Fault, HoldId, HoldUse, JobEvent, JobId, JobSpec,
-    JobState, LargeChange, LayerPath, LogGap, LogReport, Millis, RequestKey, TaskId, Timestamp,
-    fail_point, printable,
+    JobState, LayerPath, LogGap, LogReport, Millis, RequestKey, TaskId, Timestamp, fail_point,
+    printable,
 };
 
 use super::Apply;
@@ -78,8 +78,7 @@ impl Apply<'_> {
             for (now, before) in body.members.iter_mut().zip(before) {
                 for (name, database) in now {
                     if let Some(known) = before.get(name) {
-                        database.end = known.end;
-                        database.until = database.until.max(known.until);
+                        database.continue_from(known);
                     }
                 }
             }
@@ -153,20 +152,7 @@ impl Apply<'_> {
         let databases = body.members.get_mut(member.unwrap_or_default() as usize);
         // The newest layer may lack the database, and the follower has yet to notice.
         if let Some(known) = databases.and_then(|databases| databases.get_mut(&report.database)) {
-            // A follower that cannot connect knows of no point.
-            let kept = known.complete_until.filter(|_| report.error.is_some());
-            let mut large_changes = std::mem::take(&mut known.large_changes);
-            LargeChange::merge(&mut large_changes, &report.large_changes);
-            *known = FollowedDatabase {
-                complete_until: report.complete_until.max(kept),
-                hindrance: report.hindrance.clone(),
-                large_changes,
-                end: known.end.max(report.end),
-                until: known.until.max(report.until),
-                gaps: report.gaps.clone(),
-                gaps_total: report.gaps_total,
-                error: report.error.clone(),
-            };
+            known.take_report(&report);
         }
         if report.error.is_none() {
             job.counters.bytes_written += report.written;

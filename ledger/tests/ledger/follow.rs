@@ -5,8 +5,9 @@ use holdfast_ledger::{
     TaskView,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, ControlVerb, ErrorCode, Fallback, Fault, Hlc, HoldId, HoldUse, JobId,
-    JobKind, JobSpec, JobState, LogGap, LogReport, Millis, TimeRequest, Timestamp,
+    BackupSpec, ByteCount, ControlVerb, DeletionBurst, ErrorCode, Fallback, Fault, Hlc, HoldId,
+    HoldUse, JobId, JobKind, JobSpec, JobState, LargeChange, LogGap, LogReport, Millis,
+    TimeRequest, Timestamp,
 };
 
 use crate::logged::{finish, full, on, run, world};
@@ -119,6 +120,28 @@ fn point_report(chain: &FollowedChain, point: Option<u64>, error: Option<&str>) 
     body
 }
 
+/// Returns the commands of a follower that finds a burst of deletions.
+pub(crate) fn burst_commands() -> Vec<Command> {
+    let mut chain = FollowedChain::new();
+    let level = DeletionBurst::LEVEL;
+    chain.world.done(Action::RaiseLevel { level });
+    let mut body = report(chain.layer.end, 30, false);
+    if let ReportBody::Collected(report) = &mut body {
+        report.large_changes = vec![LargeChange {
+            time: Timestamp::from_millis(29_000),
+            transaction: None,
+            what: "deleted at least 1200 rows of public.orders".to_owned(),
+            burst: Some(DeletionBurst {
+                table: "public.orders".to_owned(),
+                since: Timestamp::from_millis(25_000),
+            }),
+        }];
+    }
+    chain.world.accepted(&chain.tasks[0], body);
+    let log = chain.world.log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
 /// Returns the commands of a follower that makes complete points.
 pub(crate) fn point_commands() -> Vec<Command> {
     let mut chain = FollowedChain::new();
@@ -141,18 +164,38 @@ pub(crate) fn point_commands() -> Vec<Command> {
 }
 
 #[test]
-fn an_error_does_not_take_back_a_complete_point() {
+fn no_report_takes_back_a_complete_point() {
     let mut chain = FollowedChain::new();
     let point = Some(Timestamp::from_millis(29_000));
     for (reported, error, expected) in [
         (Some(29_000), None, point),
         (None, Some("the server is gone"), point),
-        (None, None, None),
+        (None, None, point),
     ] {
         let body = point_report(&chain, reported, error);
         chain.world.accepted(&chain.tasks[0], body);
         assert_eq!(chain.shop().complete_until, expected);
     }
+}
+
+#[test]
+fn neither_a_layer_nor_a_new_follower_changes_how_far_the_log_restores() {
+    let mut chain = FollowedChain::new();
+    let body = point_report(&chain, Some(29_000), None);
+    chain.world.accepted(&chain.tasks[0], body);
+    chain.report(50, true);
+    let id = chain.backup().expect("an incremental").id();
+    finish(&mut chain.world, id, [(40, 40); 4]);
+    let mut failure = report(chain.layer.end, 0, false);
+    if let ReportBody::Collected(report) = &mut failure {
+        report.error = Some("the server is gone".to_owned());
+    }
+    chain.world.accepted(&chain.tasks[0], failure);
+    let shop = chain.shop();
+    assert_eq!(shop.complete_until, Some(Timestamp::from_millis(29_000)));
+    assert_eq!(shop.until, Timestamp::from_millis(50_000));
+    assert_eq!(shop.gaps_total, 20);
+    assert!(shop.gaps[0].until > chain.layer.end.wall, "{shop:?}");
 }
 
 #[test]

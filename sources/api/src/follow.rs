@@ -101,6 +101,13 @@ pub trait LogFollower: Send {
     /// Reads the log from the previous round's end.
     async fn collect(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault>;
 
+    /// Returns whether a restore can read the log that a point needs. It must be the point that was made
+    /// last, and the last round must have reached it.
+    fn confirms(&self, point: &CompletePoint) -> bool {
+        let _ = point;
+        true
+    }
+
     /// Returns whether the last round proves that the database is still exactly as at a point. That point
     /// then also serves for the round's time.
     fn is_still_at(&self, point: &CompletePoint) -> bool {

@@ -6,11 +6,13 @@
 
 mod alerts;
 mod ddl_watch;
+mod deletion_window;
 mod feed;
 pub(crate) mod followed_server;
 pub(crate) mod idle;
 mod kept_tables;
 mod last_changes;
+pub(crate) mod line_watch;
 mod observer;
 mod partition_watch;
 pub(crate) mod removals;
@@ -46,10 +48,12 @@ use std::time::Duration;
 
 use crate::PostgresMember;
 use crate::point::DatabasePoints;
+use alerts::AlertCandidates;
 use ddl_watch::{DdlWatch, InheritedSegment};
 use feed::Feed;
 use followed_server::FollowedServer;
 use kept_tables::{KeptScope, KeptTables};
+use line_watch::{LineWatch, SharedLines};
 use observer::Observer;
 use removals::{RemovalEnds, Removals, SharedRemovals};
 use resting::{IdleRound, StillRounds};
@@ -98,6 +102,8 @@ struct Follower {
     must_unpublish: bool,
     unusable: UnusableTables,
     removals: SharedRemovals,
+    lines: SharedLines,
+    alerts: AlertCandidates,
     /// See [`LogRound::spoilt_until`].
     spoilt_until: Option<Timestamp>,
 }
@@ -129,6 +135,11 @@ pub(crate) async fn start(
     let names = member.hold_names(request.hold, database)?;
     let position = WalPosition(request.start);
     let inherited = Box::pin(read_last_segment(&base.catalog, layer_reader)).await;
+    let mut lines = LineWatch::default();
+    if let Some(last) = &inherited {
+        lines.samples.add_all(last.misfit_lines.iter().cloned());
+    }
+    let inherited = inherited.filter(|_| base.catalog.plugin().prints_text());
     let unusable = inherited
         .as_ref()
         .map(|last| last.description.unusable.clone());
@@ -154,6 +165,8 @@ pub(crate) async fn start(
         observer: Observer::new(&base.catalog, names, request.job_options.globals, ddl),
         kept: KeptTables::default(),
         summaries: Summaries::new(position),
+        alerts: AlertCandidates::new(base.catalog.ended_at),
+        lines: Arc::new(Mutex::new(lines)),
         request: request.clone(),
         server,
         base,
@@ -181,9 +194,6 @@ async fn read_last_segment(
     base: &DatabaseCatalog,
     layer_reader: &dyn LayerReader,
 ) -> Option<InheritedSegment> {
-    if !base.plugin().prints_text() {
-        return None;
-    }
     let log = layer_reader.whole_log()?;
     let reading = async {
         let database = base.relation_id(Oid(0));
@@ -197,6 +207,7 @@ async fn read_last_segment(
             description: Description::decode(&description)?,
             snapshot: details.snapshot,
             removal_ends: details.removal_ends,
+            misfit_lines: details.misfit_lines,
             end: LogMoment {
                 end: WalPosition(last.end),
                 time: last.until,
@@ -274,17 +285,15 @@ impl Follower {
             }
         }
         let removal_ends = std::mem::take(&mut read.removal_ends);
-        let mut is_new = self.removals.lock().add(removal_ends);
-        for table in unusable {
-            let earlier = self.unusable.lock().insert(table, end);
-            is_new |= earlier.is_none_or(|earlier_end| earlier_end <= self.base.catalog.end);
-        }
-        if is_new {
+        let has_new_removal = self.removals.lock().add(removal_ends);
+        let has_new_table = self.add_unusable(unusable.into_iter().map(|table| (table, end)));
+        if has_new_removal || has_new_table {
             self.spoilt_until = Some(clock(session).await?);
         }
-        self.observer.set_unusable(&self.unusable.lock());
         let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
         let remaining = self.feed.keep_alive_during(waiting).await??;
+        let samples = std::mem::take(&mut read.lines).finish();
+        self.lines.lock().samples.add_all(samples);
         Ok(ReadEnd {
             now,
             end,
@@ -293,13 +302,30 @@ impl Follower {
         })
     }
 
+    /// Records tables that have an unusable change before some position. Returns whether the log has
+    /// covered one of them so far.
+    fn add_unusable(&mut self, tables: impl IntoIterator<Item = (Oid, WalPosition)>) -> bool {
+        let mut unusable = self.unusable.lock();
+        let mut is_new = false;
+        for (table, end) in tables {
+            let known = unusable.entry(table).or_default();
+            is_new |= *known <= self.base.catalog.end;
+            *known = end.max(*known);
+        }
+        self.observer.set_unusable(&unusable);
+        is_new
+    }
+
     /// Reads the log, and describes the database.
     async fn run_round(
         &mut self,
         session: &Session,
         sink: &mut dyn LogSink,
     ) -> Result<LogRound, Fault> {
-        let mut read = RoundSummary::default();
+        let mut read = RoundSummary {
+            alerts: std::mem::take(&mut self.alerts),
+            ..RoundSummary::default()
+        };
         let mut reads = 0;
         read.alerts.rule = self.request.job_options.alert_rows;
         let read_end = loop {
@@ -317,6 +343,14 @@ impl Follower {
                 break read_end;
             }
         };
+        let renamed = self
+            .lines
+            .lock()
+            .find_hidden_renames(&self.base.catalog, self.observer.description());
+        let has_new_table = self.add_unusable(renamed);
+        if has_new_table {
+            self.spoilt_until = Some(clock(session).await?);
+        }
         let changes = &mut self.feed.last_changes;
         let base = &self.base.catalog;
         let ending = self
@@ -361,16 +395,21 @@ impl Follower {
         summary
             .stand_ins
             .append(&mut self.summaries.of_points.lock());
-        let migrations = summary.migrations.iter().map(|own| &own.transaction);
-        for transaction in summary.stand_ins.iter().chain(migrations) {
-            read.alerts.add(transaction);
+        for stand_in in &summary.stand_ins {
+            read.alerts.add(stand_in);
         }
+        for migration in &summary.migrations {
+            read.alerts.add_single(&migration.transaction);
+        }
+        let large_changes = Box::pin(read.alerts.judge(session, until)).await?;
+        self.alerts = read.alerts;
         details.rollup = self
             .summaries
             .roll_up(summary.clone(), self.position, until);
         let is_hurried = is_hurried(session).await?;
         let is_quiet = read.transactions == 0
             && !is_hurried
+            && large_changes.is_empty()
             && observation.is_unchanged
             && summary.stand_ins.is_empty()
             && summary.migrations.is_empty()
@@ -382,6 +421,9 @@ impl Follower {
         details.quiet_since = self.quiet_since;
         details.removal_ends = self.removals.lock().list_ends(&self.base.catalog);
         details.summary = Some(summary);
+        let description = self.observer.description();
+        details.misfit_lines = self.lines.lock().list_misfits(base, description);
+        self.lines.lock().trim_to(&details.misfit_lines);
         let round = LogRound {
             end: self.position.0,
             until,
@@ -392,12 +434,12 @@ impl Follower {
             is_hurried,
             description: observation.description,
             details: to_json(&details)?,
-            gaps: gaps.objects.clone(),
+            gaps: gaps.list_with_sequences(&self.base, description, &details),
             dropped: self.observer.dropped(),
             spoilt_until: self.spoilt_until,
             needs_layer: gaps.needs_layer,
             lacks_database: gaps.lacks_database,
-            large_changes: Box::pin(read.alerts.judge(session, until)).await?,
+            large_changes,
         };
         self.gaps = Some(gaps);
         Ok(round)
@@ -517,6 +559,8 @@ impl LogFollower for Follower {
             revisions.forget_before(self.base.catalog.end);
         }
         self.removals.lock().forget_before(self.base.catalog.end);
+        let earlier_end = self.base.catalog.end;
+        self.lines.lock().samples.forget_before(earlier_end);
         self.base = base;
         self.still = None;
         if has_lag
@@ -543,6 +587,7 @@ impl LogFollower for Follower {
             changes,
             Arc::clone(&self.unusable),
             Arc::clone(&self.removals),
+            Arc::clone(&self.lines),
         )))
     }
 
@@ -551,6 +596,10 @@ impl LogFollower for Follower {
             Some(seated) => Box::pin(self.run_seated(seated, sink)).await,
             None => Box::pin(self.visit(sink)).await,
         }
+    }
+
+    fn confirms(&self, point: &CompletePoint) -> bool {
+        self.lines.lock().confirms_point(WalPosition(point.end))
     }
 
     fn is_still_at(&self, point: &CompletePoint) -> bool {

@@ -3,6 +3,8 @@
 //! # Invariants
 //! * The end of the WAL is read after the snapshot, so every commit that it sees precedes that end.
 //! * The snapshot sees all of the layer that the point continues.
+//! * A point takes a table from the log only if a restore can read its lines. The maker checks those that
+//!   were read before the snapshot, and the follower checks the rest before it stores the point.
 //! * A point holds one table's lock at a time, waits only briefly for any, and is given up if the
 //!   application waits for it.
 //!
@@ -44,6 +46,7 @@ use holdfast_source::{
 };
 use holdfast_types::{CompletePoint, Fault, Globals as Scope, Target, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use self::base::PointBase;
 use self::dated_snapshot::begin_dated_snapshot;
@@ -56,6 +59,7 @@ use self::stored_contents::StoredContents;
 use self::unlogged_changes::UnloggedChanges;
 use crate::follow::UnusableTables;
 use crate::follow::followed_server::FollowedServer;
+use crate::follow::line_watch::SharedLines;
 use crate::follow::removals::SharedRemovals;
 use crate::follow::summaries::PointChanges;
 use crate::unreadable_objects::UnreadRelation;
@@ -96,6 +100,7 @@ pub(crate) struct DatabasePoints {
     changes: PointChanges,
     unusable: UnusableTables,
     removals: SharedRemovals,
+    lines: SharedLines,
 }
 
 impl DatabasePoints {
@@ -106,6 +111,7 @@ impl DatabasePoints {
         changes: PointChanges,
         unusable: UnusableTables,
         removals: SharedRemovals,
+        lines: SharedLines,
     ) -> Self {
         let own = server
             .dsn
@@ -137,6 +143,7 @@ impl DatabasePoints {
             changes,
             unusable,
             removals,
+            lines,
         }
     }
 
@@ -223,6 +230,7 @@ impl DatabasePoints {
         control: &Session,
         meter: &mut Meter<'_>,
     ) -> Result<CompletePoint, Fault> {
+        let samples = self.lines.lock().samples.clone();
         let (snapshot, time) = begin_dated_snapshot(&mut self.snapshots, control).await?;
         let end = read_visible_end(control).await?;
         let exported = export_snapshot(control).await?;
@@ -231,7 +239,9 @@ impl DatabasePoints {
         // If the follower finds another unusable table after this check, the follower discards this
         // point.
         let base = self.base.as_mut().ok_or_else(out_of_order)?;
-        if base.give_up(&self.unusable.lock()) {
+        let has_unusable = base.give_up(&self.unusable.lock());
+        base.samples = samples;
+        if has_unusable || base.has_misfits() {
             self.definitions = None;
             self.previous = None;
         }
@@ -273,6 +283,8 @@ impl DatabasePoints {
         self.changes
             .lock()
             .extend(self.unlogged.find(time, catalog, &contents));
+        let base = self.base.as_ref().ok_or_else(out_of_order)?;
+        self.lines.lock().last_point = Arc::clone(&base.check);
         self.previous = Some((details, contents));
         Ok(point)
     }

@@ -11,7 +11,7 @@ mod stamp;
 
 use bytes::Bytes;
 use holdfast_postgres_log::carry::AddedValue;
-use holdfast_postgres_log::changes::{ChangePosition, UnplannedRelation};
+use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, UnplannedRelation};
 use holdfast_postgres_log::hold::HoldNames;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_schema::definition_marks::DefinitionState;
@@ -284,6 +284,15 @@ impl Content {
     #[must_use]
     pub fn continues(&self) -> bool {
         matches!(self, Self::Continued | Self::Carried { .. })
+    }
+
+    /// Returns how changes are fitted to the layout `now`, if the rows are carried from `then`.
+    #[must_use]
+    pub fn carry_columns(&self, then: &Layout, now: &Layout) -> Option<CarriedColumns> {
+        match self {
+            Self::Carried { added } => Some(CarriedColumns::new(then, now, added.clone())),
+            _ => None,
+        }
     }
 
     /// Whether the layer has a full copy that does not depend on older layers.

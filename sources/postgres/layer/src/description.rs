@@ -1,10 +1,12 @@
 //! The description of a database that accompanies each segment of its log. It has the evidence that
 //! a layer's catalog has too, so the two can be compared. Both parts are stored as JSON.
 
+use holdfast_postgres_log::changes::LineSample;
 use holdfast_postgres_log::summary::{Rollup, Summary};
 use holdfast_postgres_schema::MaterializedView;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_schema::globals::Globals;
+use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_types::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -101,6 +103,9 @@ pub struct Details {
     /// update or deletion. Only the next follower reads this.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removal_ends: BTreeMap<String, WalPosition>,
+    /// Samples of the lines since the newest layer that do not fit its tables. Only the next follower reads this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub misfit_lines: Vec<LineSample>,
 }
 
 /// Whether any table gained or lost a partition since the previous round.
@@ -162,6 +167,19 @@ impl Description {
         }
         values
     }
+
+    /// Returns those of a layer's sequences whose values the layer has, and a segment lacks.
+    pub fn find_unread_sequences<'a>(
+        &self,
+        details: &Details,
+        of_layer: &'a [SequenceValue],
+    ) -> Vec<&'a SequenceValue> {
+        let values = self.sequences_with(details);
+        let known = of_layer.iter().filter(|sequence| !sequence.is_unknown);
+        known
+            .filter(|sequence| !values.contains_key(&sequence.oid))
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -210,6 +228,17 @@ mod tests {
         let migration = &summary.migrations[0].transaction;
         assert_eq!(migration.alterations["public.orders"].len(), 6);
         let written = serde_json::to_value(&summary).expect("JSON");
+        let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+        assert_eq!(written, kept);
+    }
+
+    #[test]
+    fn misfit_lines_are_read_and_written_as_ever() {
+        let kept = include_str!("../../../../tests/compat/postgres-misfit-lines-v1.json");
+        let samples: Vec<LineSample> = from_json(kept.as_bytes()).expect("samples");
+        let relation = samples[0].decode_description().expect("a description");
+        assert_eq!(relation.columns[0].name, "id");
+        let written = serde_json::to_value(&samples).expect("JSON");
         let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
         assert_eq!(written, kept);
     }

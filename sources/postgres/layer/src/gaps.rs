@@ -8,6 +8,7 @@ use holdfast_env::Env;
 use holdfast_postgres_schema::PG_CLASS;
 use holdfast_postgres_schema::definition_marks::{DefinitionState, ObjectKey};
 use holdfast_postgres_schema::globals::Globals;
+use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_schema::system_catalog::Closure;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_source::{LayerReader, LoggedFollow};
@@ -15,7 +16,7 @@ use holdfast_types::{Fault, LogGap, RelationId, TableName, Target, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::catalog::{DatabaseCatalog, RelationEntry, from_json, split_relation_id};
-use crate::description::Description;
+use crate::description::{Description, Details};
 use crate::lineage::broken;
 
 pub const NEW: &str = LogGap::NEW;
@@ -27,6 +28,7 @@ const REWRITTEN: &str = "rewritten, or in a schema that was altered, since the l
 const LAGGING: &str = "its schema or a type was altered just before the last backup";
 const UNUSABLE: &str = "the log has a change that cannot be read";
 const MOVED: &str = "attached or detached since the last backup";
+pub const UNREAD_SEQUENCE: &str = "locked or set back at about that time";
 pub const NOT_LOGGED: &str = "not in the change log";
 
 /// An object that the log does not cover.
@@ -255,6 +257,7 @@ pub struct BaseState {
     pub env: Env,
     pub catalog: DatabaseCatalog,
     globals: Globals,
+    sequences: Vec<SequenceValue>,
     databases: BTreeSet<Oid>,
     /// The databases that it lacks, each with the reason.
     missing: BTreeMap<String, String>,
@@ -282,6 +285,7 @@ impl BaseState {
         Ok(Self {
             env: env.clone(),
             globals: from_json(&layer_reader.blob(layer, &catalog.globals).await?)?,
+            sequences: from_json(&layer_reader.blob(layer, &catalog.sequences).await?)?,
             catalog,
             databases: databases
                 .iter()
@@ -351,6 +355,27 @@ impl GapReport {
                 .map(|(_, name, reason)| (name, reason))
                 .collect(),
         })
+    }
+
+    /// Lists the gaps of one segment: those of this report, and the sequences that the segment lacks.
+    pub fn list_with_sequences(
+        &self,
+        base: &BaseState,
+        now: &Description,
+        details: &Details,
+    ) -> Vec<(String, String)> {
+        let mut objects = self.objects.clone();
+        for sequence in now.find_unread_sequences(details, &base.sequences) {
+            // A dropped sequence has a gap already.
+            let Some(relation) = now.schema.relations.get(&sequence.oid) else {
+                continue;
+            };
+            let name = format!("{}.{}", relation.schema, relation.name);
+            if self.objects.iter().all(|(known, _)| *known != name) {
+                objects.push((name, UNREAD_SEQUENCE.to_owned()));
+            }
+        }
+        objects
     }
 
     /// Adds the databases of a whole server that are `closed` to the role, and asks for a layer for

@@ -9,6 +9,7 @@ mod bound_tables;
 mod cell_map;
 mod event;
 mod line_binding;
+mod line_samples;
 mod reader;
 mod row_changes;
 mod signatures;
@@ -24,6 +25,7 @@ pub use event::{
     ChangePosition, Event, RowChange, RowTally, Transaction, Truncation, UnplannedRelation,
 };
 pub use line_binding::{ALWAYS, ColumnSpan, LineBinding, NameSpan};
+pub use line_samples::{LineCheck, LineSample, LineSampler, LineSamples, Misfit};
 pub use reader::{
     CHUNK, ChangeStream, FLUSH_DEADLINE, SlotMessages, WindowRequest, chunks, peek_statement,
     wait_until_flushed, wait_until_free,

@@ -48,6 +48,9 @@ const STORED_GAPS: usize = 100;
 /// sent.
 const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
 
+/// Why no complete point has all databases.
+const NEW_DATABASE: &str = "a new database is in no backup until the next incremental has ended";
+
 /// How long a follower waits for the store before it looks after its connection.
 const MAX_UNATTENDED: Duration = Duration::from_millis(500);
 
@@ -275,6 +278,9 @@ impl<'a> DatabaseFollower<'a> {
             if !round.is_behind && member.spec.kind.is_logged() {
                 context.activity.note_member_clock(round.until, began);
             }
+            if let Some(points) = points {
+                points.discard_spoilt(&round, |point| follower.confirms(point));
+            }
             let adopt = |points: &Points| points.adopt(&round, |point| follower.is_still_at(point));
             let update = points.map_or(PointUpdate::None, adopt);
             let may_wait = self.is_quiet(&round) && !round.is_costly && update == PointUpdate::None;
@@ -470,7 +476,12 @@ impl<'a> DatabaseFollower<'a> {
         let of_points = points.map(Points::take_for_segment);
         let (segment, object) = writer.finish(round, stored, of_points).await?;
         let points = if round.lacks_database { None } else { points };
-        let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
+        let newest_point = points.and_then(Points::newest).map(|point| point.time);
+        let hindrance = if round.lacks_database {
+            Some(NEW_DATABASE.to_owned())
+        } else {
+            points.and_then(|points| points.hindrance(self.base.until, segment.until))
+        };
 
         self.gap_times.record(round, &gaps, segment.until);
         if let Some(points) = points {
@@ -485,7 +496,7 @@ impl<'a> DatabaseFollower<'a> {
         self.report = LogReport {
             end: segment.end,
             until: segment.until,
-            complete_until: points.and_then(Points::newest).map(|point| point.time),
+            complete_until: newest_point.or(self.report.complete_until),
             hindrance: if gaps.is_empty() { None } else { hindrance },
             gaps_total: gaps.len() as u64,
             gaps,

@@ -7,7 +7,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_format::SegmentPoints;
-use holdfast_source::{LogRound, PointMaker, PointSink};
+use holdfast_source::{LogRound, PointAttempt, PointMaker, PointSink};
 use holdfast_types::{CompletePoint, Fault, LogGap, Millis, RelationId, Timestamp};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -33,12 +33,24 @@ const HURRIED_REST: Duration = Duration::from_millis(20);
 /// The bytes that points may add to the spool in one outage. The rest of the spool is for the log.
 const SPOOLED_BYTES: u64 = 256 << 20;
 
+const BEHIND: &str = "the follower has not caught up with the server's log";
+const DISCARDED: &str = "a restore could not have read the changes before the last complete point, \
+                         so another one is being made";
+const SLOW: &str = "complete points take long, because the server or the store answers slowly, or a \
+                    table needs its first copy";
+
 /// A point that waits for its log.
 struct WaitingPoint {
     point: CompletePoint,
     /// The request that it fulfils.
     request: u64,
     is_unchanged: bool,
+}
+
+impl WaitingPoint {
+    fn is_reached_by(&self, round: &LogRound) -> bool {
+        self.point.end <= round.end && self.point.time <= round.until
+    }
 }
 
 /// The effect of a round on the newest point.
@@ -58,6 +70,10 @@ struct PointState {
     /// Whether DDL has spoilt the last point while it waited, so that the next one is due at once.
     is_discarded: bool,
     is_making: bool,
+    /// The time of the last round before the last attempt.
+    attempted_after: Timestamp,
+    /// Whether the last round has left a part of the log unread.
+    is_behind: bool,
     /// Whether a point was made since the last round began.
     needs_round: bool,
     /// The time to which rounds have extended the maker's last point.
@@ -91,6 +107,8 @@ impl Points {
             waiting: None,
             is_discarded: false,
             is_making: false,
+            attempted_after: Timestamp::default(),
+            is_behind: false,
             needs_round: false,
             extended_until: None,
             hindrance: None,
@@ -119,6 +137,27 @@ impl Points {
             .await;
     }
 
+    /// Discards the waiting point if a restore would refuse it. `confirms` is asked once the round has
+    /// reached the point.
+    pub(super) fn discard_spoilt(
+        &self,
+        round: &LogRound,
+        confirms: impl Fn(&CompletePoint) -> bool,
+    ) {
+        let is_spoilt = |waiting: &WaitingPoint| {
+            Some(waiting.point.time) <= round.spoilt_until
+                || waiting.is_reached_by(round) && !confirms(&waiting.point)
+        };
+        if !self.state.borrow().waiting.as_ref().is_some_and(is_spoilt) {
+            return;
+        }
+        self.state.send_modify(|state| {
+            state.waiting = None;
+            state.is_discarded = true;
+            state.hindrance = Some(DISCARDED.to_owned());
+        });
+    }
+
     /// Makes the waiting point the newest point, if the round has reached it. If the database
     /// `is_still_at` the newest point, that point gets the round's time, and no new point is
     /// needed.
@@ -132,13 +171,11 @@ impl Points {
             state.is_wanted = !round.is_costly || !round.gaps.is_empty();
             // Without gaps, the log alone restores the present.
             state.is_hurried = round.is_hurried && !round.gaps.is_empty();
-            let is_spoilt =
-                |waiting: &mut WaitingPoint| Some(waiting.point.time) <= round.spoilt_until;
-            let spoilt = state.waiting.take_if(is_spoilt);
-            state.is_discarded |= spoilt.is_some();
-            let is_reached = |waiting: &mut WaitingPoint| {
-                waiting.point.end <= round.end && waiting.point.time <= round.until
-            };
+            state.is_behind = round.is_behind;
+            if !state.is_making {
+                state.attempted_after = round.until;
+            }
+            let is_reached = |waiting: &mut WaitingPoint| waiting.is_reached_by(round);
             let stored = &mut state.stored;
             if let Some(reached) = state.waiting.take_if(is_reached) {
                 update = if reached.is_unchanged && reached.request <= stored.request {
@@ -182,12 +219,16 @@ impl Points {
         let state = self.state.borrow();
         let newest = state.stored.newest.as_ref();
         let last = newest.map_or(layer, |point| point.time.max(layer));
-        let is_overdue = now.since(last) > state.stored.recovery_point;
-        if is_overdue {
-            state.hindrance.clone()
-        } else {
-            None
+        let recovery_point = state.stored.recovery_point;
+        if now.since(last) <= recovery_point {
+            return None;
         }
+        if state.is_behind && state.waiting.is_some() {
+            return Some(BEHIND.to_owned());
+        }
+        let is_slow = state.is_making && now.since(state.attempted_after) > recovery_point;
+        let slow = is_slow.then(|| SLOW.to_owned());
+        state.hindrance.clone().or(slow)
     }
 
     /// Gives each gap the statement that would close it, if one is known.
@@ -268,10 +309,8 @@ impl Points {
                     base.databases.len(),
                 )
             };
-            let hindrance = match &attempt.point {
-                Ok(_) => attempt.advice,
-                Err(fault) => Some(describe(fault)),
-            };
+            let took = now.saturating_sub(began);
+            let hindrance = explain_delay(&attempt, took, debt, interval);
             tracing::debug!(cost = ?attempt.cost, ?debt, hindrance, "tried a complete point");
             self.state.send_modify(|state| {
                 state.waiting = attempt.point.ok().map(|point| WaitingPoint {
@@ -308,6 +347,21 @@ impl Points {
                 () = tokio::time::sleep(left) => {}
             }
         }
+    }
+}
+
+/// Returns why an attempt delays the next point beyond `interval`, if it does. The costliest table is
+/// to blame only if the cost causes the delay.
+fn explain_delay(
+    attempt: &PointAttempt,
+    took: Duration,
+    debt: Duration,
+    interval: Duration,
+) -> Option<String> {
+    match &attempt.point {
+        Err(fault) => Some(describe(fault)),
+        Ok(_) if debt.max(attempt.cost) > interval => attempt.advice.clone(),
+        Ok(_) => (took > interval).then(|| SLOW.to_owned()),
     }
 }
 
@@ -393,6 +447,29 @@ mod tests {
         assert!(adopt(50, 5) && !adopt(60, 6));
         let stored = points.take_for_segment();
         assert_eq!((stored.newest, stored.request), (Some(point), 3));
+    }
+
+    #[test]
+    fn a_table_is_blamed_only_for_a_delay_that_its_cost_causes() {
+        let attempt = PointAttempt {
+            point: Ok(CompletePoint {
+                time: at(5),
+                end: 50,
+                details: Bytes::new(),
+            }),
+            is_unchanged: false,
+            is_spoilt: false,
+            cost: Duration::from_millis(10),
+            schema_cost: Duration::ZERO,
+            advice: Some("add a key".to_owned()),
+            remedies: None,
+        };
+        let seconds = Duration::from_secs;
+        let explain =
+            |took, debt| explain_delay(&attempt, seconds(took), seconds(debt), seconds(5));
+        assert_eq!(explain(1, 0), None);
+        assert_eq!(explain(60, 0).as_deref(), Some(SLOW));
+        assert_eq!(explain(1, 60).as_deref(), Some("add a key"));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::description::{Description, RelationState, SchemaState};
 use holdfast_postgres_layer::revisions::{LogMoment, RevisedTable, Revision, Revisions};
 use holdfast_postgres_layer::schema_changes::NamedMarks;
+use holdfast_postgres_log::changes::LineSample;
 use holdfast_postgres_log::snapshot::{clock, log_end};
 use holdfast_postgres_log::summary::Summary;
 use holdfast_postgres_log::visibility::{SnapshotIds, low_bits};
@@ -60,6 +61,7 @@ pub(super) struct DdlWatch {
 /// The last segment that an earlier follower has stored.
 pub(super) struct InheritedSegment {
     pub(super) removal_ends: RemovalEnds,
+    pub(super) misfit_lines: Vec<LineSample>,
     pub(super) description: Description,
     pub(super) snapshot: String,
     pub(super) end: LogMoment,

@@ -264,6 +264,7 @@ impl Observer {
             rollup: None,
             quiet_since: None,
             removal_ends: BTreeMap::new(),
+            misfit_lines: Vec::new(),
         };
         Ok(Observation {
             description: self.encoded.clone(),

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_log::changes::{
-    MessageFilter, SlotMessages, TextDecoder, begun_by, erase_time, frame,
+    LineSampler, MessageFilter, SlotMessages, TextDecoder, begun_by, erase_time, frame,
 };
 use holdfast_postgres_log::summary::{Summary, TransactionCounter};
 use holdfast_postgres_server::layout::WalPosition;
@@ -42,6 +42,7 @@ pub(super) struct RoundSummary {
     pub(super) alerts: AlertCandidates,
     pub(super) commits: RoundCommits,
     pub(super) removal_ends: RemovalEnds,
+    pub(super) lines: LineSampler,
 }
 
 impl RoundSummary {
@@ -218,6 +219,7 @@ impl WindowWriter<'_> {
             if passed.first() == Some(&b'D') && fail_point::is_active("drops-deletions") {
                 continue;
             }
+            self.summary.lines.add(&passed)?;
             frame(&passed, &mut self.batch);
             if passed.first() == Some(&b'U')
                 && fail_point::is_active("alters-updates")

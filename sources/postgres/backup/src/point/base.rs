@@ -4,7 +4,7 @@ use holdfast_postgres_layer::catalog::{Content, RelationEntry, RelationStamp};
 use holdfast_postgres_layer::gaps::BaseState;
 use holdfast_postgres_layer::lineage::{LayerCatalog, broken};
 use holdfast_postgres_log::carry::{can_carry, read_added_values};
-use holdfast_postgres_log::changes::CarriedColumns;
+use holdfast_postgres_log::changes::{CarriedColumns, LineCheck, LineSamples};
 use holdfast_postgres_log::visibility::{SnapshotIds, low_bits};
 use holdfast_postgres_schema::definition_marks::{DefinitionState, ObjectKey};
 use holdfast_postgres_schema::{PG_CLASS, system_catalog};
@@ -13,6 +13,7 @@ use holdfast_postgres_server::session::Session;
 use holdfast_source::LayerReader;
 use holdfast_types::{Fault, RelationId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::FollowedServer;
 use crate::follow::removals::SharedRemovals;
@@ -48,6 +49,10 @@ pub(super) struct PointBase {
     /// The tables that a point could not read.
     pub(super) unreadable: Vec<UnreadRelation>,
     removals: SharedRemovals,
+    /// The lines that were read before the point's snapshot.
+    pub(super) samples: LineSamples,
+    /// How a restore reads the covered tables whose stamps have changed. No others can have misfits.
+    pub(super) check: Arc<LineCheck>,
 }
 
 fn newest_name(layer_reader: &dyn LayerReader) -> Option<Timestamp> {
@@ -79,6 +84,8 @@ impl PointBase {
             stamps: BTreeMap::new(),
             unreadable: Vec::new(),
             removals,
+            samples: LineSamples::default(),
+            check: Arc::default(),
         })
     }
 
@@ -156,7 +163,62 @@ impl PointBase {
                 }
             }
         }
+        self.fit_to_lines(session, layouts, &mut logged, &since)
+            .await?;
         Ok(logged)
+    }
+
+    /// Whether a restore could not read the lines as the last choice of tables needs.
+    pub(super) fn has_misfits(&self) -> bool {
+        !self.check.find_misfits(&self.samples).is_empty()
+    }
+
+    /// Corrects the `logged` tables whose lines a restore would refuse. Stamps may excuse a column that
+    /// was renamed and renamed back. Such a table is carried if its columns can be told apart, and is
+    /// otherwise scanned.
+    async fn fit_to_lines(
+        &mut self,
+        session: &Session,
+        layouts: &[&Layout],
+        logged: &mut BTreeMap<Oid, Content>,
+        since: &str,
+    ) -> Result<(), Fault> {
+        let mut check = LineCheck::new(self.layer.catalog.end);
+        let mut touched = Vec::new();
+        for &layout in layouts {
+            if let Some(content) = logged.get(&layout.oid)
+                && let Some(then) = self.layer.relation(layout.oid)
+                && let Some(stamp) = self.stamps.get(&layout.oid)
+                && *stamp != then.standing
+            {
+                check.add(layout, content.carry_columns(&then.layout, layout));
+                touched.push((then, layout, stamp));
+            }
+        }
+        let refused = self.find_refused(&check);
+        for (then, layout, stamp) in touched {
+            if !refused.contains(&layout.oid) {
+                continue;
+            }
+            let excused = then.standing.excuse_harmless_ddl(stamp);
+            let carrying = carry_table(session, then, (layout, stamp), &excused, since);
+            if let Some(content) = carrying.await? {
+                check.add(layout, content.carry_columns(&then.layout, layout));
+                logged.insert(layout.oid, content);
+            }
+        }
+        for table in self.find_refused(&check) {
+            check.remove(table);
+            logged.remove(&table);
+            self.uncovered.insert(table);
+        }
+        self.check = Arc::new(check);
+        Ok(())
+    }
+
+    fn find_refused(&self, check: &LineCheck) -> BTreeSet<Oid> {
+        let misfits = check.find_misfits(&self.samples);
+        misfits.iter().map(|misfit| misfit.table).collect()
     }
 
     /// Measures the tables whose size decides whether the log continues them.
@@ -256,7 +318,18 @@ async fn continue_table(
     {
         return Ok(Some(Content::Continued));
     }
-    if !stamp.can_carry_from(&excused)
+    carry_table(session, then, (layout, stamp), &excused, since).await
+}
+
+/// Returns how the log carries a table across DDL, if it can. `excused` stands for the layer's stamp.
+async fn carry_table(
+    session: &Session,
+    then: &RelationEntry,
+    (layout, stamp): (&Layout, &RelationStamp),
+    excused: &RelationStamp,
+    since: &str,
+) -> Result<Option<Content>, Fault> {
+    if !stamp.can_carry_from(excused)
         || !can_carry(&then.layout, then.standing.last_generated, layout)
     {
         return Ok(None);

@@ -113,6 +113,18 @@ impl Translator {
         }
     }
 
+    /// Creates a translator for changes that come without their transactions.
+    pub(super) fn inside_transaction(layouts: impl IntoIterator<Item = Arc<Layout>>) -> Self {
+        Self {
+            open: Some(OpenTransaction {
+                transaction: transaction(WalPosition::ZERO, 0, 0),
+                next: 0,
+                is_wanted: true,
+            }),
+            ..Self::new(super::ALWAYS, layouts)
+        }
+    }
+
     pub(super) fn layouts(&self) -> impl Iterator<Item = &Layout> {
         self.layouts.values().map(AsRef::as_ref)
     }
