@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A limit above the number of unfinished jobs that a cluster accepts, so that the list is
 /// complete.
-const MOST_JOBS: u32 = 10_000;
+pub(crate) const MOST_JOBS: u32 = 10_000;
 
 /// A source with all the objects of the cluster that belong to it.
 pub(crate) struct Holdings {
@@ -84,7 +84,7 @@ pub(crate) async fn remove_source(
 }
 
 /// Ignores the error for a job, schedule or hold that has ended or was removed in the meantime.
-fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
+pub(crate) fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
     match result {
         Err(fault)
             if !matches!(

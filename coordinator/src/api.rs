@@ -22,6 +22,7 @@ mod job_waits;
 mod jobs;
 mod keys;
 pub(crate) mod log_windows;
+mod lost_commits;
 mod members;
 mod misspelt;
 mod peers;

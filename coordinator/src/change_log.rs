@@ -76,6 +76,7 @@ fn describe(action: &Action) -> Option<String> {
         Action::ControlSchedule { schedule, verb } => {
             let done = match verb {
                 ScheduleVerb::Pause => "paused",
+                ScheduleVerb::PauseForUpgrade => "paused for an upgrade",
                 ScheduleVerb::Resume { .. } => "resumed",
                 ScheduleVerb::RunNow => "triggered",
                 ScheduleVerb::Drop => "dropped",

@@ -16,7 +16,7 @@ use holdfast_types::{
 use std::cmp::Reverse;
 use std::fmt::Display;
 
-use self::comparison::{Loss, find_loss};
+use self::comparison::{Loss, find_loss, went_back_before};
 use self::recovery::Recovery;
 use crate::api::log_windows::log_end;
 use crate::core::Core;
@@ -261,7 +261,18 @@ impl LossCheck<'_> {
         let backup_end = earlier.end.wall;
         let describe =
             |time: &dyn Display| format!("the last state before is --subdir {full} --as-of {time}");
-        if self.store.log_until(full).await? <= Some(backup_end) {
+        let has_log = self.store.log_until(full).await? > Some(backup_end);
+        if self.has_gone_back(earlier) {
+            let last_state = if has_log {
+                describe(&"latest")
+            } else {
+                describe(&backup_end)
+            };
+            return Ok(format!(
+                "the server went back to an earlier time; {last_state}"
+            ));
+        }
+        if !has_log {
             return Ok(describe(&backup_end));
         }
         if !loss.is_replacement {
@@ -280,6 +291,22 @@ impl LossCheck<'_> {
             "{} (`holdfast changes SOURCE --largest` shows if rows were deleted before that)",
             describe(&end.unwrap_or(backup_end))
         ))
+    }
+
+    /// Returns whether an incremental on an earlier backup has found that the server went back behind it.
+    fn has_gone_back(&self, earlier: &EarlierBackup) -> bool {
+        self.core.replica.read(|ledger| {
+            ledger.jobs().any(|job| {
+                let spec = job.spec().as_backup();
+                let follows_it = spec.is_some_and(|spec| {
+                    let parent = spec.parent.as_ref();
+                    spec.source == self.manifest.source
+                        && parent.is_some_and(|parent| parent.path == earlier.path)
+                });
+                let mut lost = job.list_lost_commits().into_iter();
+                follows_it && lost.any(|(_, commits)| went_back_before(&commits, earlier.end.wall))
+            })
+        })
     }
 
     /// Returns the name of the only affected database. A pin is not encrypted, so it has no name that is.

@@ -12,6 +12,7 @@ mod last_incremental;
 mod overdue;
 mod pace;
 mod rewind;
+pub(crate) mod upgrade_watch;
 mod view;
 
 pub(crate) use alter::alter;

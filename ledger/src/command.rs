@@ -4,10 +4,10 @@
 use holdfast_types::{
     ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
     ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
-    KeepChange, LayerPath, Locality, LogReport, MemberName, Millis, NewSchedule, ObjectRef, Party,
-    PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult, ScheduleChange, ScheduleId,
-    ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId, Timestamp,
-    UserName, UserRecord, WorkerId, added,
+    KeepChange, LayerPath, Locality, LogReport, LostCommits, MemberName, Millis, NewSchedule,
+    ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult, ScheduleChange,
+    ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId,
+    Timestamp, UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,8 @@ use crate::version_1;
 /// Level 1 brought the tagged encoding. Level 2 adds the shortfalls of a restore, and level 3
 /// the comparisons of chains with their servers. Level 4 adds the options `replace`, `exclude_table_data`
 /// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
-/// Level 5 adds the recovery from a wrong clock.
+/// Level 5 adds the recovery from a wrong clock, lost commits, the transaction for which a new database waits,
+/// and the pause for an upgrade of PostgreSQL.
 pub const COMMAND_LEVEL: u32 = 5;
 
 /// The command level from which the ledger recovers from a clock that was ahead.
@@ -423,6 +424,10 @@ impl Action {
             Self::Access(change) if change.names_role(Role::Promoter) => 3,
             Self::Access(change) if change.names_role(Role::Undoer) => 2,
             _ if self.has_copy_or_calendar() => 2,
+            Self::ControlSchedule {
+                verb: ScheduleVerb::PauseForUpgrade,
+                ..
+            } => 5,
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
             Self::NoteLoneFollowers { .. } | Self::LoneFollowerStopped { .. } => 4,
             Self::RewindSchedule { .. } => WRONG_CLOCK_LEVEL,
@@ -546,6 +551,8 @@ pub enum ReportBody {
     },
     /// A follower has made more of a database's log durable, or cannot. The task continues.
     Collected(Box<LogReport>),
+    /// An incremental has found commits in its chain's log that the member no longer has. The task continues.
+    CommitsLost(LostCommits),
 }
 
 impl ReportBody {

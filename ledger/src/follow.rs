@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
     BackupSpec, DatabaseName, Epoch, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
-    LayerPath, LogGap, LogReport, Millis, ParentLayer, TaskId, Timestamp, added,
+    LayerPath, LogGap, LogReport, Millis, OpenTransaction, ParentLayer, TaskId, Timestamp, added,
     incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,9 @@ pub struct FollowedDatabase {
     /// The last changes that the job's alert rule did not allow.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub large_changes: Vec<LargeChange>,
+    /// The transaction for which the first backup of a new database has to wait.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub open_transaction: Option<OpenTransaction>,
 }
 
 impl FollowedDatabase {
@@ -65,6 +68,7 @@ impl FollowedDatabase {
         self.complete_until = self.complete_until.max(report.complete_until);
         self.error.clone_from(&report.error);
         self.hindrance.clone_from(&report.hindrance);
+        self.open_transaction.clone_from(&report.open_transaction);
         LargeChange::merge(&mut self.large_changes, &report.large_changes);
         // A new follower that cannot connect knows of no gap.
         if report.error.is_none() || report.end > 0 {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_types::{ByteCount, Digest, Findings, JobKind, JobSpec, RowCount};
+use holdfast_types::{ByteCount, Digest, Findings, JobKind, JobSpec, LostCommits, RowCount, added};
 use serde::{Deserialize, Serialize};
 
 use crate::command::PartRef;
@@ -58,6 +58,9 @@ pub(crate) struct BackupBody {
     pub(crate) swept: Option<SweepTotals>,
     /// The layer left the catalogue because its chain was removed.
     pub(crate) layer_expired: bool,
+    /// By the member's index, the commits in the chain's log that the member no longer has.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub(crate) lost_commits: BTreeMap<u32, LostCommits>,
 }
 
 /// The results of a restore's finish tasks.

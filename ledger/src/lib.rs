@@ -38,6 +38,7 @@ mod job_body;
 mod job_note;
 mod keep;
 mod ledger;
+mod lost_commits;
 mod member_state;
 mod notify;
 mod outage;

@@ -63,6 +63,9 @@ pub struct ScheduleRecord {
     /// Who created it. Its runs have the same owner.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub owner: Principal,
+    /// When it was paused for an upgrade of its source's servers, while that pause lasts.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub upgrade_since: Option<Timestamp>,
 }
 
 /// A run of a schedule.

@@ -62,7 +62,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Fault", &[(NULL, "hint")]),
     ("FollowedDatabase", &[
         (NULL, "position error complete_until hindrance"),
-        (IF_SET, "large_changes"),
+        (IF_SET, "large_changes new_databases open_transaction"),
     ]),
     ("Hold", &[
         (ID, "id"),
@@ -109,9 +109,11 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("MemberResidency", &[(NULL, "locality")]),
     ("NamedPoint", &[]),
     ("NamedPoints", &[]),
+    ("NewDatabase", &[]),
     ("ObjectChange", &[]),
     ("Notification", &[(ID, "id"), (NULL, "source resolved")]),
     ("NotificationChannel", &[(NULL, "source last_delivery failing_since last_error")]),
+    ("OpenTransaction", &[(NULL, "pid")]),
     ("PinBackupResponse", &[]),
     ("ProcessKeys", &[]),
     ("RefusedPath", &[]),
@@ -142,7 +144,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Source", &[
         (NULL, "registered"),
         (SKIP, "collections moved protection notes stored_bytes"),
-        (SKIP, "databases clock_differences"),
+        (SKIP, "databases clock_differences lost_commits"),
     ]),
     ("StoreResidency", &[(NULL, "tier")]),
     ("RowChange", &[]),

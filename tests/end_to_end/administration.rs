@@ -46,6 +46,12 @@ const BACKUPS: &[Case] = &[
     ("hold show 4711", 3, "no hold 4711"),
     ("hold remove 4711", 3, "no hold 4711"),
     ("hold remove $HOLD --force", 0, "hold"),
+    (
+        "source prepare-upgrade other",
+        3,
+        "no PostgreSQL source other",
+    ),
+    ("source prepare-upgrade shop", 0, "has no replication slots"),
     ("job watch 4711", 3, "no job 4711"),
     ("job resume 4711", 3, "no job 4711"),
     ("job cancel 4711", 3, "no job 4711"),

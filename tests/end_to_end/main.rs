@@ -22,6 +22,7 @@ mod faults;
 mod first_backup;
 mod fleet;
 mod health;
+mod histories;
 mod mishaps;
 mod notifications;
 mod one_shot;

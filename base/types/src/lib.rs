@@ -37,6 +37,7 @@ mod layer_path;
 mod locality;
 mod log;
 mod loss;
+mod lost_commits;
 mod lsn;
 mod moved_database;
 mod name_ending;
@@ -100,9 +101,11 @@ pub use keep::{Age, Calendar, CalendarChange, Keep, KeepChange};
 pub use layer_path::{LayerPath, full_subdir, incremental_subdir};
 pub use locality::{Locality, LocalityError, Tier};
 pub use log::{
-    ALL_DATABASES, LogGap, LogPoint, LogReport, MAX_FOLLOWED_MEMBERS, MIN_RECOVERY_POINT, SegmentId,
+    ALL_DATABASES, LogGap, LogPoint, LogReport, MAX_FOLLOWED_MEMBERS, MIN_RECOVERY_POINT,
+    OpenTransaction, SegmentId,
 };
 pub use loss::{LossAlarm, has_lost_most_rows};
+pub use lost_commits::LostCommits;
 pub use lsn::Lsn;
 pub use moved_database::MovedDatabase;
 pub use name_ending::with_ending;

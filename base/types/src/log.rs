@@ -196,7 +196,14 @@ impl LogGap {
     /// Returns whether this gap is a database that no layer has yet.
     #[must_use]
     pub fn is_new_database(&self) -> bool {
-        self.object.starts_with(Self::DATABASE) && self.reason == Self::NEW
+        self.find_new_database().is_some()
+    }
+
+    /// Returns the name of the database, if this gap is a database that no layer has yet.
+    #[must_use]
+    pub fn find_new_database(&self) -> Option<&str> {
+        let name = self.object.strip_prefix(Self::DATABASE);
+        name.filter(|_| self.reason == Self::NEW)
     }
 
     /// Names an object that the follower of `database` has reported.
@@ -215,6 +222,20 @@ impl LogGap {
         let object = Self::locate(&self.object, database);
         printable(&format!("{object} is not protected: {}", self.reason))
     }
+}
+
+/// A write transaction that stays open on a server. No backup of that server can end before it does.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    /// The id of its process. A prepared transaction has none.
+    pub pid: Option<i32>,
+    /// Its process, role, database and start, for display.
+    pub description: String,
+}
+
+impl OpenTransaction {
+    /// The command level from which a follow job records it.
+    pub const LEVEL: u32 = 5;
 }
 
 /// A follower's report about one database.
@@ -248,6 +269,9 @@ pub struct LogReport {
     /// The recent changes that the job's alert rule does not allow.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub large_changes: Vec<LargeChange>,
+    /// The transaction for which the first backup of a new database has to wait.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub open_transaction: Option<OpenTransaction>,
 }
 
 impl LogReport {
@@ -267,6 +291,11 @@ impl LogReport {
         let texts = gaps.flat_map(|gap| [&mut gap.object, &mut gap.reason]);
         self.large_changes.truncate(LargeChange::MAX_KEPT);
         let texts = texts.chain(self.large_changes.iter_mut().map(|change| &mut change.what));
+        let texts = texts.chain(
+            self.open_transaction
+                .as_mut()
+                .map(|open| &mut open.description),
+        );
         for text in texts.chain(&mut self.error).chain(&mut self.hindrance) {
             text.truncate(text.floor_char_boundary(Self::MAX_TEXT_BYTES));
         }

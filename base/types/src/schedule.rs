@@ -145,6 +145,8 @@ pub enum ScheduleVerb {
     /// Remove the schedule. Dropping a full schedule also drops its incremental schedule. Jobs keep
     /// running.
     Drop,
+    /// Stop running until the source's servers have a newer major version. The leader then resumes.
+    PauseForUpgrade,
 }
 
 /// A request to create a full schedule and, unless every run is a full, an incremental schedule.

@@ -251,6 +251,11 @@ pub enum SourceCommand {
         #[arg(long, value_name = "NAME")]
         member: Vec<String>,
     },
+    /// End the chains before pg_upgrade; the schedules start new ones by themselves afterwards
+    PrepareUpgrade {
+        /// The source's name
+        name: String,
+    },
     /// List all sources
     #[command(alias = "ls")]
     List,

@@ -1,5 +1,7 @@
 //! `holdfast source`.
 
+mod upgrade;
+
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{SettingOrigin, is_same_login};
 use holdfast_types::{ErrorCode, Fault, name_server};
@@ -67,6 +69,9 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
         }
         SourceCommand::Check { name, member } => {
             return check(context, &api, name, member).await;
+        }
+        SourceCommand::PrepareUpgrade { name } => {
+            return upgrade::prepare(context, &api, name).await;
         }
         SourceCommand::List => list(context, &api, None).await?,
         SourceCommand::Show { name } => list(context, &api, name).await?,

@@ -441,7 +441,9 @@ impl ControlApi for Guard {
         request: v1::ControlScheduleRequest,
     ) -> Result<v1::ControlScheduleResponse, Fault> {
         let need = match request.verb.as_str() {
-            "pause" | "resume" | "run" | "test" => RunSchedule(request.schedule),
+            "pause" | "pause-for-upgrade" | "resume" | "run" | "test" => {
+                RunSchedule(request.schedule)
+            }
             _ => ChangeSchedule(request.schedule),
         };
         let rule = Rule::change("ControlSchedule", need);

@@ -5,7 +5,8 @@ use futures::future::LocalBoxFuture;
 use holdfast_ledger::{Action, Ledger, Outcome};
 use holdfast_proto::{HoldOrder, v1};
 use holdfast_types::{
-    Fault, HoldId, JobId, LayerPath, MemberName, MemberRecord, Position, SourceKind, SourceName,
+    Fault, HoldId, JobId, JobState, LayerPath, MemberName, MemberRecord, Millis, Position,
+    SourceKind, SourceName, Timestamp,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,9 @@ use crate::leader_term::LeaderTerm;
 
 /// How long a worker may take to release or advance a hold.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long after a layer its hold waits for a follower that is behind, such as one that reconnects.
+const FOLLOWER_PATIENCE: Millis = Millis(60_000);
 
 /// A pending change to a hold on one member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +89,13 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
         HoldChange::Release => None,
         HoldChange::Advance(layer, to) => Some((layer, to)),
     };
+    let now = core.env.clock.now();
+    if core
+        .replica
+        .read(|ledger| awaits_follower(ledger, &key, now))
+    {
+        return Err(EffectError::Later);
+    }
     if let Some((kind, member)) = core.replica.read(|ledger| find_member(ledger, &key)) {
         let order = HoldOrder {
             hold: key.hold,
@@ -110,6 +121,30 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
         Outcome::Refused(fault) => Err(fault.into()),
         _ => Ok(()),
     }
+}
+
+/// Returns whether advancing a hold would take commits from a follower that may yet collect them.
+fn awaits_follower(ledger: &Ledger, key: &MemberHold, now: Timestamp) -> bool {
+    let HoldChange::Advance(path, Position::Lsn(to)) = &key.change else {
+        return false;
+    };
+    let follower = ledger.follower(key.hold);
+    let Some(follower) = follower.filter(|job| job.state() == JobState::Running) else {
+        return false;
+    };
+    let chain = ledger.hold(key.hold).and_then(|hold| hold.chain.as_ref());
+    let layer = chain.and_then(|chain| ledger.catalogue().layer(&chain.collection, path));
+    let is_recent = layer.is_some_and(|layer| {
+        (layer.committed_at..layer.committed_at.plus(FOLLOWER_PATIENCE)).contains(&now)
+    });
+    let members = follower.spec().members();
+    let is_behind = follower.followed().any(|(index, _, database)| {
+        let member = members.get(index as usize);
+        // A follower that has stored nothing yet starts at the layer.
+        member.is_some_and(|member| member.name == key.member)
+            && (1..to.lsn).contains(&database.end)
+    });
+    is_recent && is_behind
 }
 
 /// Has a worker near the member carry out a hold order.

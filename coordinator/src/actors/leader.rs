@@ -154,6 +154,7 @@ impl LeaderTasks {
                 copy::clock::start(core, &term),
                 trend_clock::start(core, &term),
                 crate::losses::watch::start(core, &term),
+                crate::schedule::upgrade_watch::start(core, &term),
                 restore_test::clock::start(core, &term),
                 standby::clock::start(core, &term),
                 compactor::start(core, &term),

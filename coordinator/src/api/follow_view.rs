@@ -2,7 +2,7 @@
 
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
-use holdfast_types::{Hlc, JobSpec, LargeChange, LogGap, Lsn, Millis, Timestamp};
+use holdfast_types::{Hlc, JobSpec, LargeChange, LogGap, Lsn, Millis, OpenTransaction, Timestamp};
 use std::collections::BTreeMap;
 
 use super::view_context::ViewContext;
@@ -32,6 +32,20 @@ fn large_change_view(change: &LargeChange) -> v1::LargeChange {
         since: burst
             .map(|burst| burst.since.to_string())
             .unwrap_or_default(),
+    }
+}
+
+fn new_database_view(gap: &LogGap) -> Option<v1::NewDatabase> {
+    Some(v1::NewDatabase {
+        name: gap.find_new_database()?.to_owned(),
+        since: gap.until.to_string(),
+    })
+}
+
+fn open_transaction_view(transaction: &OpenTransaction) -> v1::OpenTransaction {
+    v1::OpenTransaction {
+        pid: transaction.pid.unwrap_or_default(),
+        description: transaction.description.clone(),
     }
 }
 
@@ -76,6 +90,11 @@ pub(super) fn followed(job: &Job, context: ViewContext<'_>) -> Vec<v1::FollowedD
             },
             gaps: database.gaps.iter().map(gap_view).collect(),
             gaps_total: database.gaps_total,
+            new_databases: database.gaps.iter().filter_map(new_database_view).collect(),
+            open_transaction: database
+                .open_transaction
+                .as_ref()
+                .map(open_transaction_view),
             error: database.error.clone().unwrap_or_default(),
             complete_until: database
                 .complete_until
@@ -118,8 +137,20 @@ pub(super) fn following_status(job: &Job) -> String {
             ))
         })
     };
+    let waiting = || {
+        job.followed().find_map(|(_, _, database)| {
+            let name = database.gaps.iter().find_map(LogGap::find_new_database)?;
+            let transaction = database.open_transaction.as_ref()?;
+            Some(format!(
+                "following, but the new database {} waits for the transaction of {}",
+                name.escape_debug(),
+                transaction.description
+            ))
+        })
+    };
     failed
         .or_else(unprotected)
+        .or_else(waiting)
         .or_else(hindered)
         .unwrap_or_else(|| "following".to_owned())
 }

@@ -43,6 +43,7 @@ pub(super) fn sources(
     let damaged = damaged_chains(ledger);
     let followers = followers(ledger);
     let moved = moved_databases::list(ledger);
+    let lost = super::lost_commits::list_by_source(ledger);
     let view = |layer: &LayerRecord| {
         let job = ledger.job(layer.job);
         let incomplete = job.filter(|job| !job.problems().named.is_empty());
@@ -68,6 +69,7 @@ pub(super) fn sources(
         v1::Source {
             collections: collections.collect(),
             moved: moved.get(&source.name).cloned().unwrap_or_default(),
+            lost_commits: lost.get(&source.name).cloned().unwrap_or_default(),
             stored_bytes: stored.get(&source.name).copied().unwrap_or_default(),
             protection: layers.map(|layer| view(layer)).collect(),
             ..submit::source_view(source)

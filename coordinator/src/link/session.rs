@@ -4,7 +4,7 @@ use holdfast_ledger::{Checkpoint, Report, ReportBody};
 use holdfast_proto::{
     CheckAnswer, HoldAnswer, Lease, LeaseReport, LeaseReportBody, fault_to_wire, v1, wire_to_fault,
 };
-use holdfast_types::{DeletionBurst, Fault, LogReport, NodeId};
+use holdfast_types::{DeletionBurst, Fault, LogReport, LostCommits, NodeId, OpenTransaction};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -394,8 +394,20 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
                     change.burst = None;
                 }
             }
+            if !core.replica.decodes(OpenTransaction::LEVEL) {
+                report.open_transaction = None;
+            }
             ReportBody::Collected(report)
         }
+        LeaseReportBody::CommitsLost(commits) if core.replica.decodes(LostCommits::LEVEL) => {
+            ReportBody::CommitsLost(commits)
+        }
+        LeaseReportBody::CommitsLost(LostCommits { first, last, .. }) => ReportBody::Notes {
+            notes: vec![format!(
+                "the server lacks the commits from {first} to {last}, which the collection has"
+            )],
+            problems: Vec::new(),
+        },
         LeaseReportBody::Released => ReportBody::Released,
         LeaseReportBody::Failed { fault } if core.replica.is_upgraded() => ReportBody::FailedBy {
             party: fault.party,

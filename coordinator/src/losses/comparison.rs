@@ -1,7 +1,7 @@
 //! Decides from two censuses of a member whether it has been emptied or replaced.
 
 use holdfast_collection::{DatabaseCensus, MemberCensus};
-use holdfast_types::{count_of, has_lost_most_rows};
+use holdfast_types::{LostCommits, Timestamp, count_of, has_lost_most_rows};
 
 /// A change that somebody must confirm.
 #[derive(Debug, PartialEq, Eq)]
@@ -114,6 +114,12 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
         rows_before: sum_rows(pairs.iter().map(|(old, _)| *old)),
         rows_after: sum_rows(pairs.iter().map(|(_, new)| *new)),
     })
+}
+
+/// Returns whether a server has lost commits that a backup of that time has. Rows may then be gone
+/// although no transaction has deleted them.
+pub(super) fn went_back_before(lost: &LostCommits, backup_end: Timestamp) -> bool {
+    lost.precedes_chain || lost.first <= backup_end
 }
 
 fn has_id(member: &MemberCensus, id: u64) -> bool {

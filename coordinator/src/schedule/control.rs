@@ -32,6 +32,7 @@ pub(crate) async fn control(
     let control = |verb| Action::ControlSchedule { schedule: id, verb };
     let action = match request.verb.as_str() {
         "pause" => control(ScheduleVerb::Pause),
+        "pause-for-upgrade" => control(ScheduleVerb::PauseForUpgrade),
         "resume" => control(ScheduleVerb::Resume {
             next: next_of(&Cron::read(&cron)?, now)?,
         }),

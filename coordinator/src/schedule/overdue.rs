@@ -162,6 +162,7 @@ mod tests {
             keys_version: 0,
             former_keys: Vec::new(),
             owner: holdfast_ledger::Principal::Anonymous,
+            upgrade_since: None,
         }
     }
 

@@ -180,6 +180,11 @@ impl<'a> Viewer<'a> {
         running: &[u64],
         last_expiry: Option<&LastExpiry>,
     ) -> (String, Option<Event>, bool) {
+        if let Some(end) = super::upgrade_watch::find_pause_end(record) {
+            let state =
+                format!("it resumes by itself after the upgrade of PostgreSQL, or at {end}");
+            return (state, None, false);
+        }
         if record.waits_for_full {
             return (WAITING.to_owned(), None, true);
         }

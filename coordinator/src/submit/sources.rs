@@ -279,6 +279,7 @@ fn seal_password(
 pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     v1::Source {
         moved: Vec::new(),
+        lost_commits: Vec::new(),
         stored_bytes: 0,
         name: source.name.to_string(),
         kind: source.kind.to_string(),

@@ -16,7 +16,9 @@ mod followers;
 mod lag;
 mod large_changes;
 mod logins;
+mod lost_commits;
 mod moves;
+mod new_databases;
 mod new_protection;
 mod processes;
 mod protection;
@@ -213,6 +215,8 @@ impl Health {
             self.check_jobs(&mut found, now);
             self.check_standbys(&mut found);
             self.check_large_changes(&mut found, now);
+            self.check_lost_commits(&mut found, now);
+            self.check_new_databases(&mut found, now);
             self.check_holds(&mut found);
             self.check_channels(&mut found);
             self.check_clocks(&mut found);

@@ -18,6 +18,7 @@
 //! | plan batch: anything else | `Refused` |
 //! | findings | as their checkpoint; `Refused` unless the job is a verification |
 //! | collected log | `Accepted` if the job is a follow job; the log's end never moves back |
+//! | lost commits | `Accepted` if the job is a backup |
 //! | notes, problems | `Accepted`: new ones are kept, up to a limit |
 //! | its kind does not fit the task | `Refused` |
 
@@ -82,6 +83,7 @@ impl Apply<'_> {
                 | ReportBody::FailedBy { .. }
                 | ReportBody::Held { .. }
                 | ReportBody::Collected(_)
+                | ReportBody::CommitsLost(_)
                 | ReportBody::Notes { .. } => ReportOutcome::Stale,
             },
             EpochStatus::Ended if report.body == ReportBody::Released => ReportOutcome::Accepted,
@@ -101,6 +103,7 @@ impl Apply<'_> {
                 | ReportBody::Findings { .. }
                 | ReportBody::Held { .. }
                 | ReportBody::Collected(_)
+                | ReportBody::CommitsLost(_)
                 | ReportBody::Notes { .. } => ReportOutcome::Stale,
             },
             EpochStatus::Ended | EpochStatus::Stale => ReportOutcome::Stale,
@@ -128,6 +131,9 @@ impl Apply<'_> {
                 notes.iter().for_each(|text| job.note(member, text));
                 problems.iter().for_each(|text| job.problem(member, text));
                 Ok(())
+            }
+            (ReportBody::CommitsLost(commits), _) => {
+                self.job_mut(task.job)?.record_lost_commits(task, *commits)
             }
             (ReportBody::Failed { fault }, _) => {
                 self.task_failed(task, fault);

@@ -62,6 +62,7 @@ impl Apply<'_> {
             keys_version: 0,
             former_keys: Vec::new(),
             owner: self.caller.clone(),
+            upgrade_since: None,
         };
         if let Some((id, cron)) = &new.incremental {
             check_cron(cron)?;
@@ -87,6 +88,7 @@ impl Apply<'_> {
             on_previous: OnPrevious::Wait,
             paused: false,
             waits_for_full: true,
+            upgrade_since: None,
             next_run: None,
             last_due: None,
             last: None,
@@ -137,11 +139,24 @@ impl Apply<'_> {
         let at = self.at;
         let record = self.schedule_mut(id)?;
         match verb {
-            ScheduleVerb::Pause if record.paused => return Ok(Outcome::NoOp),
-            ScheduleVerb::Pause => record.pause(),
+            // An ordinary pause does not end by itself, so a pause for an upgrade never replaces it.
+            ScheduleVerb::Pause | ScheduleVerb::PauseForUpgrade
+                if record.paused && record.upgrade_since.is_none() =>
+            {
+                return Ok(Outcome::NoOp);
+            }
+            ScheduleVerb::Pause => {
+                record.pause();
+                record.upgrade_since = None;
+            }
+            ScheduleVerb::PauseForUpgrade => {
+                record.pause();
+                record.upgrade_since = Some(at);
+            }
             ScheduleVerb::Resume { .. } if !record.paused => return Ok(Outcome::NoOp),
             ScheduleVerb::Resume { next } => {
                 record.paused = false;
+                record.upgrade_since = None;
                 record.failures_in_a_row = 0;
                 if record.is_active() {
                     record.run_at(next);

@@ -21,8 +21,8 @@ use holdfast_ledger::{
 use holdfast_types::Timestamp;
 
 use self::commands::{
-    commands, commands_with_options, cutover_commands, held_commands, later_commands,
-    later_table_commands, moving_commands, placing_commands, replacement_commands,
+    commands, commands_with_options, cutover_commands, held_commands, history_commands,
+    later_commands, later_table_commands, moving_commands, placing_commands, replacement_commands,
     replica_commands, resealing_commands, sample_commands, shortfall_commands, waiting_commands,
 };
 
@@ -189,6 +189,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("rewind", crate::schedules::rewind_commands(), 1),
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
+        ("histories", history_commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);

@@ -34,6 +34,7 @@ pub(crate) fn report(base: Hlc, end: u64, needs_layer: bool) -> ReportBody {
         complete_until: None,
         hindrance: None,
         large_changes: Vec::new(),
+        open_transaction: None,
     }))
 }
 

@@ -415,7 +415,8 @@ impl Fuzz {
                 schedule,
                 verb: match b % 8 {
                     0 => ScheduleVerb::Drop,
-                    1 | 2 => ScheduleVerb::Pause,
+                    1 => ScheduleVerb::Pause,
+                    2 => ScheduleVerb::PauseForUpgrade,
                     3..=5 => ScheduleVerb::Resume { next },
                     _ => ScheduleVerb::RunNow,
                 },

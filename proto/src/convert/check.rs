@@ -45,6 +45,8 @@ pub enum CheckWhat {
     Missing(Target),
     /// The suffixes with which the name of any of these tables is taken.
     TakenEndings(Vec<TableName>, Vec<String>),
+    /// Its major version.
+    MajorVersion,
     /// The earlier form of [`WorkerRequest::Changes`](super::WorkerRequest::Changes).
     #[doc(hidden)]
     Changes(Box<ChangeOrder>),
@@ -59,7 +61,7 @@ pub enum CheckWhat {
 /// The result of a check on a member.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct CheckReport {
-    /// JSON of `holdfast_source::MemberCheck`, of `holdfast_source::Definitions` or of a list of
+    /// JSON of `holdfast_source::MemberCheck`, of `holdfast_source::Definitions`, of a version, or of a list of
     /// names or suffixes, depending on the request. Empty for a check of a hold.
     pub report: Bytes,
     /// The status of the requested hold, or of all holds.
@@ -96,6 +98,11 @@ impl From<&CheckOrder> for v1::CheckOrder {
             CheckWhat::AllHolds => Self {
                 hold: NO_HOLD,
                 all_holds: true,
+                ..wire
+            },
+            CheckWhat::MajorVersion => Self {
+                hold: NO_HOLD,
+                major_version: true,
                 ..wire
             },
             CheckWhat::Restore(spec, member) => Self {
@@ -147,6 +154,7 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
             member: from_json(&wire.member, "check_order.member")?,
             what: match (wire.hold, wire.restore.is_empty()) {
                 _ if wire.all_holds => CheckWhat::AllHolds,
+                _ if wire.major_version => CheckWhat::MajorVersion,
                 _ if !wire.changes.is_empty() => {
                     CheckWhat::Changes(from_json(&wire.changes, "check_order.changes")?)
                 }
@@ -277,6 +285,7 @@ mod tests {
             CheckWhat::Backup,
             CheckWhat::Hold(HoldId(5)),
             CheckWhat::AllHolds,
+            CheckWhat::MajorVersion,
             CheckWhat::Restore(Box::new(restore()), 2),
             CheckWhat::Restore(
                 Box::new(RestoreSpec {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, Digest, Fault, Findings, LogReport, ObjectRef, Party, PlannedSpan, Relation,
-    RowCount, SealedBytes, SettledDatabase,
+    ByteCount, Digest, Fault, Findings, LogReport, LostCommits, ObjectRef, Party, PlannedSpan,
+    Relation, RowCount, SealedBytes, SettledDatabase,
 };
 use std::collections::BTreeSet;
 
@@ -85,6 +85,8 @@ pub enum LeaseReportBody {
     },
     /// A follower has made more of a database's log durable, or cannot.
     Collected(Box<LogReport>),
+    /// An incremental has found commits in its chain's log that the member no longer has.
+    CommitsLost(LostCommits),
     /// The worker returns the lease; nothing is in flight.
     Released,
     /// The task failed.
@@ -100,7 +102,9 @@ impl LeaseReportBody {
     pub fn is_final(&self) -> bool {
         match self {
             Self::Plan { last, .. } | Self::Checkpoint { last, .. } => *last,
-            Self::Notes { .. } | Self::Held { .. } | Self::Collected(_) => false,
+            Self::Notes { .. } | Self::Held { .. } | Self::Collected(_) | Self::CommitsLost(_) => {
+                false
+            }
             Self::Done { .. } | Self::Released | Self::Failed { .. } => true,
         }
     }
@@ -158,6 +162,9 @@ impl From<&LeaseReport> for v1::TaskReport {
             }),
             LeaseReportBody::Collected(report) => Wire::Collected(v1::LogCollected {
                 report: to_json(report),
+            }),
+            LeaseReportBody::CommitsLost(commits) => Wire::CommitsLost(v1::CommitsLost {
+                commits: to_json(commits),
             }),
             LeaseReportBody::Released => Wire::Released(v1::TaskReleased {}),
             LeaseReportBody::Failed { fault } => Wire::Failed(v1::TaskFailed {
@@ -244,6 +251,9 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
             }
             Some(Wire::Collected(collected)) => {
                 LeaseReportBody::Collected(from_json(&collected.report, "collected.report")?)
+            }
+            Some(Wire::CommitsLost(lost)) => {
+                LeaseReportBody::CommitsLost(from_json(&lost.commits, "commits_lost.commits")?)
             }
             Some(Wire::Held(held)) => LeaseReportBody::Held {
                 relations: held

@@ -116,7 +116,7 @@ impl LogFollower for ModelFollower {
             gaps: uncovered.clone().map(gap).collect(),
             dropped: Vec::new(),
             large_changes: Vec::new(),
-            lacks_database: false,
+            open_transaction: None,
             needs_layer: uncovered.clone().any(|entry| entry.layout.is_tracked()),
         })
     }

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use holdfast_types::{
-    CompletePoint, Fault, HoldId, JobOptions, LargeChange, RelationId, SegmentId, Target, Timestamp,
+    CompletePoint, Fault, HoldId, JobOptions, LargeChange, OpenTransaction, RelationId, SegmentId,
+    Target, Timestamp,
 };
 use std::fmt::Debug;
 use std::time::Duration;
@@ -79,8 +80,8 @@ pub struct LogRound {
     pub spoilt_until: Option<Timestamp>,
     /// Whether a new layer would close a gap.
     pub needs_layer: bool,
-    /// Whether the chain lacks a new database. No complete point makes up for that.
-    pub lacks_database: bool,
+    /// If the chain lacks a new database, the transaction for which its first backup has to wait.
+    pub open_transaction: Option<OpenTransaction>,
     /// The changes that the job's alert rule does not allow.
     pub large_changes: Vec<LargeChange>,
 }

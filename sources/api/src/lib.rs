@@ -11,6 +11,7 @@ mod follow;
 mod history;
 mod keys;
 mod logged;
+mod lost_commits;
 mod notes;
 mod point;
 mod row;
@@ -31,6 +32,7 @@ pub use logged::{
     LayerReader, LayerWriter, LoadProgress, LoggedBackup, LoggedCompaction, LoggedRelation,
     LoggedRestore, LoggedSource, NumberedRows, PLANNED_BYTES, TupleBlock, TupleWriter,
 };
+pub use lost_commits::LostCommitSink;
 pub use notes::{Note, Notes};
 pub use point::{POINT_LAYER, PointAttempt, PointMaker, PointSink};
 pub use row::{Change, Row, RowBatch};

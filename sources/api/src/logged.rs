@@ -28,6 +28,7 @@ use std::sync::Arc;
 use crate::definition::ObjectDefinition;
 use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::keys::{KeyLookup, TupleKey};
+use crate::lost_commits::LostCommitSink;
 use crate::notes::Notes;
 use crate::row::RowBatch;
 use crate::standby::StandbyStep;
@@ -75,6 +76,8 @@ pub struct LoggedBackup {
     pub notes: Notes,
     /// Receives the progress of the current phase.
     pub steps: Steps,
+    /// Receives the commits that the chain has and the member lacks, even if the backup then fails.
+    pub lost_commits: LostCommitSink,
 }
 
 /// A relation and its spans, which cover it from the open start to the open end.
@@ -488,6 +491,13 @@ pub trait LoggedSource: Debug + Send + Sync {
     /// Returns the status of all Holdfast holds on the member, from any cluster.
     async fn look_at_holds(&self) -> Result<Vec<HoldStatus>, Fault> {
         Ok(Vec::new())
+    }
+
+    /// Returns the major version of the member's server.
+    async fn read_major_version(&self) -> Result<u32, Fault> {
+        Err(Fault::unsupported(
+            "this kind of source has no major version",
+        ))
     }
 
     /// Releases a hold. Succeeds if the hold does not exist.

@@ -78,6 +78,7 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
             format!("checking member {}", order.member.name)
         }
         CheckWhat::Hold(_) | CheckWhat::AllHolds => "checking the replication slots".to_owned(),
+        CheckWhat::MajorVersion => format!("reading the version of member {}", order.member.name),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
         CheckWhat::Missing(_) | CheckWhat::TakenEndings(..) => {
@@ -113,6 +114,10 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
             }),
             CheckWhat::Hold(hold) => source.look_after_hold(*hold).await.map(standings),
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
+            CheckWhat::MajorVersion => Ok(CheckReport {
+                report: to_json(&source.read_major_version().await?),
+                holds: Vec::new(),
+            }),
             _ => Err(no_check()),
         }
     };

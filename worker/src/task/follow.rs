@@ -60,6 +60,8 @@ use crate::bounds::MANIFEST_DEADLINE;
 struct BaseLayer {
     reader: JobLayerReader,
     path: LayerPath,
+    /// The layer that this one continues.
+    parent: Option<LayerPath>,
     end: Hlc,
     /// The member's index in the manifest.
     member: u16,
@@ -82,6 +84,7 @@ enum FollowedSource {
 struct MemberFollower<'a> {
     context: &'a TaskContext,
     spec: &'a BackupSpec,
+    name: &'a MemberName,
     hold: HoldId,
     source: FollowedSource,
     store: CollectionStore,
@@ -123,6 +126,7 @@ async fn follow_member(
     let follower = MemberFollower {
         context,
         spec,
+        name,
         hold: *hold,
         source: if spec.kind.is_logged() {
             FollowedSource::Logged(context.logged(spec.kind, member)?)
@@ -146,7 +150,7 @@ async fn follow_member(
     context
         .read("following the log", MANIFEST_DEADLINE, checking)
         .await?;
-    let Some(first) = follower.layer_after(name, None).await? else {
+    let Some(first) = follower.layer_after(None).await? else {
         return Err(follower.store.chain_gone_error(full).into());
     };
     let opening = async {
@@ -159,7 +163,7 @@ async fn follow_member(
     let guard = ChainGuard::new(&follower, member);
     guard.renew_mark(1).await?;
     let mut guarding = Box::pin(guard.run(layers.clone()));
-    let mut watching = pin!(follower.watch_layers(name, sender));
+    let mut watching = pin!(follower.watch_layers(sender));
     let slices = TimeSlices::default();
     let mut loops = FuturesUnordered::new();
     let mut followed = BTreeSet::new();
@@ -194,7 +198,7 @@ async fn follow_member(
 
 impl MemberFollower<'_> {
     /// Passes each new layer and request for a point to the loops. Returns only when the task must end.
-    async fn watch_layers(&self, name: &MemberName, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
+    async fn watch_layers(&self, sender: watch::Sender<Arc<BaseLayer>>) -> Halt {
         let clock = &self.context.shared.env.clock;
         let mut announced = self.newest_layer.subscribe();
         let mut next_listing = Duration::ZERO;
@@ -221,7 +225,7 @@ impl MemberFollower<'_> {
                 if is_current && !is_due {
                     return Ok(None);
                 }
-                self.layer_after(name, Some(known)).await
+                self.layer_after(Some(known)).await
             };
             match looking.await {
                 Ok(Some(layer)) => {
@@ -259,18 +263,14 @@ impl MemberFollower<'_> {
     }
 
     /// Returns the chain's newest layer, if it ends after `known`.
-    async fn layer_after(
-        &self,
-        name: &MemberName,
-        known: Option<Hlc>,
-    ) -> Result<Option<BaseLayer>, Halt> {
+    async fn layer_after(&self, known: Option<Hlc>) -> Result<Option<BaseLayer>, Halt> {
         let loading = async {
             let newest = self.store.newest_indexed(&self.spec.path.full).await?;
             if newest.is_none() {
                 self.store.check_followable(&self.spec.path).await?;
             }
             match newest.filter(|(end, _)| Some(*end) > known) {
-                Some((_, path)) => self.load(name, &path).await.map(Some),
+                Some((_, path)) => self.load(&path).await.map(Some),
                 None => Ok(None),
             }
         };
@@ -278,7 +278,8 @@ impl MemberFollower<'_> {
         self.context.read(doing, MANIFEST_DEADLINE, loading).await
     }
 
-    async fn load(&self, name: &MemberName, path: &LayerPath) -> Result<BaseLayer, Fault> {
+    async fn load(&self, path: &LayerPath) -> Result<BaseLayer, Fault> {
+        let name = self.name;
         let layer = self.store.load_layer(path).await?;
         let manifest = &layer.manifest;
         let mut members = (0u16..).zip(&manifest.members);
@@ -296,12 +297,14 @@ impl MemberFollower<'_> {
             .filter(|relation| !manifest.kind.is_logged() && relation.dropped_at.is_none());
         let relations = relations.cloned().collect();
         let end = manifest.end;
+        let parent = manifest.parent.as_ref().map(|parent| parent.path.clone());
         let until = own.complete_until.unwrap_or(manifest.end);
         let layers = JobLayers::of_layers(self.store.clone(), vec![layer]);
         Ok(BaseLayer {
             reader: JobLayerReader::without_task(&self.context.shared, layers, name)
                 .with_gate(self.context.gate.clone()),
             path: path.clone(),
+            parent,
             end,
             member,
             start,

@@ -20,6 +20,7 @@ mod draft;
 pub(super) mod layer_reader;
 mod listing;
 pub(crate) mod log_reader;
+pub(super) mod lost_commits;
 mod merge;
 pub(super) mod notes;
 mod object_writer;

@@ -24,7 +24,7 @@ const PROBLEM_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) enum FollowEnd {
     /// The command is over.
     Exit(Exit),
-    /// The followed chain is no longer in its collection.
+    /// The followed chain has ended, or is no longer in its collection.
     ChainGone(Fault),
 }
 
@@ -109,14 +109,36 @@ pub(super) async fn watch(
         if let Some(fault) = fault.filter(|fault| fault.code == ErrorCode::ChainRule) {
             return Ok(FollowEnd::ChainGone(fault));
         }
-        let message = "the chain has ended, because the server no longer keeps its log";
-        return Err(Fault::new(ErrorCode::HistoryGone, message)
-            .hint("run the command again without --append: it starts a new chain"));
+        let cause = find_end_cause(cluster, job.id).await;
+        let cause = cause
+            .as_deref()
+            .unwrap_or("the server no longer keeps its log");
+        let fault = Fault::new(
+            ErrorCode::HistoryGone,
+            format!("the chain has ended: {cause}"),
+        )
+        .hint("run the command again without --append: it starts a new chain");
+        return Ok(FollowEnd::ChainGone(fault));
     }
     context
         .output
         .note("stopped following: the server keeps its log until the same command is run again");
     Ok(FollowEnd::Exit(Exit::Interrupted))
+}
+
+/// Returns the error of the incremental that has found the end of a follow job's chain.
+async fn find_end_cause(cluster: &LocalCluster, follower: u64) -> Option<String> {
+    let request = v1::ListJobsRequest::default();
+    let jobs = cluster
+        .api()
+        .list_jobs(request)
+        .await
+        .ok()?
+        .jobs
+        .into_iter();
+    let later = jobs.filter(|job| job.id > follower && job.kind() == Some(JobKind::Backup));
+    let fault = wire_to_fault(later.max_by_key(|job| job.id)?.error?);
+    (fault.code == ErrorCode::HistoryGone).then_some(fault.message)
 }
 
 /// Prints the problems of the incrementals that the follow job starts, which nobody else sees.

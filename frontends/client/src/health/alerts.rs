@@ -35,6 +35,8 @@ pub enum Event {
     Standby,
     /// A source was emptied or replaced, and nobody has confirmed that.
     Loss,
+    /// A server has lost commits that its collection has.
+    LostCommits,
 }
 
 impl Event {
@@ -54,6 +56,7 @@ impl Event {
             Self::CopyLag => "copy_lag",
             Self::Standby => "standby",
             Self::Loss => "loss",
+            Self::LostCommits => "lost_commits",
             Self::Unprotected => "unprotected",
         }
     }
@@ -235,6 +238,11 @@ impl Problems {
             source,
             &format!("source/{source}/{}", time.as_micros()),
         );
+    }
+
+    pub(super) fn alert_lost_commits(&mut self, source: &str, member: &str, first: Timestamp) {
+        let subject = format!("source/{source}/{member}/{}", first.as_micros());
+        self.alert(Event::LostCommits, source, &subject);
     }
 
     pub(super) fn alert_damage(&mut self, source: &str, part: &v1::Protection) {

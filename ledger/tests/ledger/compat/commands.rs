@@ -5,8 +5,8 @@ use holdfast_ledger::{
 };
 use holdfast_types::{
     BackupSpec, ByteCount, CalendarChange, ClusterId, ControlVerb, Digest, Epoch, Fault, HoldId,
-    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, Millis, Party, RowCount,
-    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
+    Incarnation, JobId, JobOptions, JobSpec, KeepChange, LayerPath, LostCommits, Millis, Party,
+    RowCount, RunResult, ScheduleChange, ScheduleId, ScheduleVerb, TaskId, Timestamp,
 };
 
 use crate::specs;
@@ -226,6 +226,30 @@ pub(super) fn cutover_commands() -> Vec<Command> {
     }
     assert_eq!(world.submission(spec.clone()).level(), 4);
     world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
+/// Returns the commits that a backup has found lost, and a pause for an upgrade of PostgreSQL.
+pub(super) fn history_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 5 });
+    let job = world.submit(JobSpec::Backup(specs::full("app", &["eu"], 20)));
+    world.done(Action::StartJob { job });
+    let plan = world.lease_all(job).remove(0);
+    let commits = LostCommits {
+        first: Timestamp::from_millis(1_000),
+        last: Timestamp::from_millis(2_000),
+        precedes_chain: true,
+    };
+    world.accepted(&plan, ReportBody::CommitsLost(commits));
+    world.done(Action::CreateSchedule {
+        schedule: Box::new(specs::schedule(7, Some(8), Timestamp::from_millis(5_000))),
+        if_not_exists: false,
+    });
+    world.done(Action::ControlSchedule {
+        schedule: ScheduleId(7),
+        verb: ScheduleVerb::PauseForUpgrade,
+    });
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 

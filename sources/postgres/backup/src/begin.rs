@@ -28,7 +28,8 @@ use crate::plan::{LogPlan, ReadPurpose};
 use crate::settle::window::WindowStart;
 use crate::spans::{RelationSize, SpanCutter, keep_largest, with_spans};
 use crate::{
-    PostgresMember, moved_databases, named_tables, notes, omissions, preflight, wal_budget,
+    PostgresMember, lost_commits, moved_databases, named_tables, notes, omissions, preflight,
+    rollback, wal_budget,
 };
 
 use crate::preflight::{Mode, PublicationReason, Request};
@@ -155,6 +156,7 @@ async fn plan(
         let fork = fork_after(member, backup, parent, &identity).await;
         if parent.system_id == identity.system_id && parent.timeline < identity.timeline {
             note_former_primary(backup);
+            lost_commits::record(member, backup).await?;
         }
         fork?;
     }
@@ -185,6 +187,10 @@ async fn plan(
             Err(fault) if omissions::affects_only_one_database(&fault) => {
                 relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
+            }
+            Err(fault) if fault.code == ErrorCode::HistoryGone => {
+                lost_commits::record(member, backup).await?;
+                return Err(fault.context(&database.name));
             }
             Err(fault) => return Err(fault.context(&database.name)),
         }
@@ -460,6 +466,7 @@ async fn continue_chain(
     }
     let fork = fork_after(member, backup, parent, identity).await?;
     let session = member.pooled(&database.name, Purpose::Control).await?;
+    rollback::check_history(member, &session, parent, backup.log.as_deref()).await?;
     hold::verify_present(
         &session,
         &names.slot,

@@ -4,6 +4,7 @@
 //! ends by the fork, and the standby has the slot. Whatever was collected past the fork is not part
 //! of the standby's history, so the next layer ignores it.
 
+use holdfast_postgres_history::HistoryFork;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::hold::PREFIX;
@@ -94,17 +95,31 @@ pub(crate) fn note_former_primary(backup: &LoggedBackup) {
     ));
 }
 
-/// Finds the fork from `timeline`, which must not precede `end`. Each line of a history file has an
-/// ancestor timeline and the position at which it was left.
-fn find_fork(history: &str, timeline: u32, end: WalPosition) -> Result<Fork, Fault> {
-    let entry = |line: &str| {
-        let mut fields = line.split_whitespace();
-        Some(Fork {
-            timeline: fields.next()?.parse().ok()?,
-            at: fields.next()?.parse().ok()?,
+/// Parses a line of a history file: an ancestor timeline, the position at which it was left, and why.
+fn parse_fork(line: &str) -> Option<Fork> {
+    let mut fields = line.split_whitespace();
+    Some(Fork {
+        timeline: fields.next()?.parse().ok()?,
+        at: fields.next()?.parse().ok()?,
+    })
+}
+
+/// Finds where a server with this history file stops sharing the WAL of a chain on `timeline`.
+pub(crate) fn find_last_shared(history: &str, timeline: u32) -> Option<HistoryFork> {
+    history.lines().rev().find_map(|line| {
+        let fork = parse_fork(line).filter(|fork| fork.timeline <= timeline)?;
+        // A recovery to a time states the time of the first commit that it left out.
+        let reason = line.split_once("\tbefore ");
+        Some(HistoryFork {
+            position: fork.at,
+            first_lost_at: reason.and_then(|(_, time)| time.parse().ok()),
         })
-    };
-    let mut forks = history.lines().filter_map(entry);
+    })
+}
+
+/// Finds the fork from `timeline`, which must not precede `end`.
+fn find_fork(history: &str, timeline: u32, end: WalPosition) -> Result<Fork, Fault> {
+    let mut forks = history.lines().filter_map(parse_fork);
     let message = match forks.find(|fork| fork.timeline == timeline) {
         Some(fork) if end <= fork.at => return Ok(fork),
         Some(fork) => format!(
@@ -121,8 +136,7 @@ fn find_fork(history: &str, timeline: u32, end: WalPosition) -> Result<Fork, Fau
 mod tests {
     use super::*;
 
-    const HISTORY: &str =
-        "1\t0/3000000\tno recovery target specified\n\n# a comment\n3\t1/A0\tbefore 2026-11-23\n";
+    const HISTORY: &str = "1\t0/3000000\tno recovery target specified\n\n# a comment\n3\t1/A0\tbefore 2026-11-23 20:08:00.5+01\n";
 
     #[test]
     fn a_layer_must_end_by_the_fork_of_an_ancestor() {
@@ -134,5 +148,20 @@ mod tests {
         assert_eq!(at(3, 7), Ok(0x1_0000_00A0));
         assert_eq!(at(1, 0x300_0001), Err(ErrorCode::HistoryGone));
         assert_eq!(at(2, 7), Err(ErrorCode::HistoryGone));
+    }
+
+    #[test]
+    fn a_timeline_is_shared_until_the_server_left_it_or_its_ancestor() {
+        let promoted = HistoryFork {
+            position: WalPosition(0x300_0000),
+            first_lost_at: None,
+        };
+        assert_eq!(find_last_shared(HISTORY, 1), Some(promoted));
+        assert_eq!(find_last_shared(HISTORY, 2), Some(promoted));
+        let restored = HistoryFork {
+            position: WalPosition(0x1_0000_00A0),
+            first_lost_at: Some("2026-11-23T19:08:00.5Z".parse().expect("a time")),
+        };
+        assert_eq!(find_last_shared(HISTORY, 3), Some(restored));
     }
 }

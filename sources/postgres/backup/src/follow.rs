@@ -14,6 +14,7 @@ mod kept_tables;
 mod last_changes;
 pub(crate) mod line_watch;
 mod observer;
+mod oldest_writer;
 mod partition_watch;
 pub(crate) mod removals;
 mod resting;
@@ -31,7 +32,7 @@ use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json, split_relatio
 use holdfast_postgres_layer::description::{Description, Details};
 use holdfast_postgres_layer::gaps::{BaseState, GapReport};
 use holdfast_postgres_layer::revisions::LogMoment;
-use holdfast_postgres_log::changes::wait_until_flushed;
+use holdfast_postgres_log::changes::{Transaction, wait_until_flushed};
 use holdfast_postgres_log::hold;
 use holdfast_postgres_log::snapshot::{clock, log_end};
 use holdfast_postgres_log::standby::read_log_time;
@@ -48,6 +49,7 @@ use std::time::Duration;
 
 use crate::PostgresMember;
 use crate::point::DatabasePoints;
+use crate::rollback::{ChainTip, check_history, read_start_time};
 use alerts::AlertCandidates;
 use ddl_watch::{DdlWatch, InheritedSegment};
 use feed::Feed;
@@ -55,6 +57,7 @@ use followed_server::FollowedServer;
 use kept_tables::{KeptScope, KeptTables};
 use line_watch::{LineWatch, SharedLines};
 use observer::Observer;
+use oldest_writer::OldestWriter;
 use removals::{RemovalEnds, Removals, SharedRemovals};
 use resting::{IdleRound, StillRounds};
 use seats::Seat;
@@ -95,6 +98,13 @@ struct Follower {
     writers: OpenWriters,
     /// The end of the previous round.
     position: WalPosition,
+    /// See [`Details::reached_at`].
+    reached_at: Option<Timestamp>,
+    /// See [`Details::last_commit`].
+    last_commit: Option<Transaction>,
+    /// When the server was started, by its own clock.
+    server_started_at: Timestamp,
+    oldest_writer: OldestWriter,
     /// The gaps, until the description or the base changes.
     gaps: Option<GapReport>,
     unreadable: UnreadableTables,
@@ -133,7 +143,14 @@ pub(crate) async fn start(
     let base = BaseState::read(&member.env, request.database, layer_reader).await?;
     let database = split_relation_id(request.database).0;
     let names = member.hold_names(request.hold, database)?;
-    let position = WalPosition(request.start);
+    let mut position = WalPosition(request.start);
+    if !base.catalog.continues {
+        // The request starts where the layer's first database ends. This database has all commits up to
+        // its own end, and the full may have moved its slot that far.
+        position = position.max(base.catalog.end);
+    }
+    let log = layer_reader.whole_log();
+    let tip = Box::pin(ChainTip::read(&base.catalog, log.as_deref())).await?;
     let inherited = Box::pin(read_last_segment(&base.catalog, layer_reader)).await;
     let mut lines = LineWatch::default();
     if let Some(last) = &inherited {
@@ -151,6 +168,8 @@ pub(crate) async fn start(
     let _visit = member.seats.visit().await?;
     let session = member.control(&base.catalog.facts.name).await?;
     let server = FollowedServer::of(member, &session, &base.catalog).await?;
+    check_history(member, &session, &base.catalog, log.as_deref()).await?;
+    let server_started_at = read_start_time(&session).await?;
     let seat = member.seats.take(Connections::read(&session).await?);
     server.set_seated(seat.is_some());
     let feed = Box::pin(Feed::open(
@@ -180,6 +199,10 @@ pub(crate) async fn start(
         feed,
         writers: OpenWriters::default(),
         position,
+        reached_at: None,
+        last_commit: tip.last_commit,
+        server_started_at,
+        oldest_writer: OldestWriter::default(),
         gaps: None,
         unreadable: UnreadableTables::default(),
         must_unpublish: false,
@@ -257,8 +280,13 @@ impl Follower {
         // Read the clock first, so that every commit acknowledged by then precedes the end.
         let now = read_log_time(session).await?;
         let server_end = log_end(session).await?.max(self.position);
-        let open = hold::writers(session).await?.into_iter();
-        let open: BTreeSet<u32> = open.map(|writer| writer.xid).collect();
+        if server_end > self.position || self.reached_at.is_none() {
+            self.reached_at = Some(clock(session).await?);
+        }
+        let open = hold::writers(session).await?;
+        let monotonic = self.server.member.env.clock.monotonic();
+        self.oldest_writer.update(&open, monotonic);
+        let open: BTreeSet<u32> = open.iter().map(|writer| writer.xid).collect();
         self.writers.update(server_end, &open);
         // Unflushed log can be lost in a crash, and other records then take its positions.
         wait_until_flushed(session, server_end).await?;
@@ -277,6 +305,7 @@ impl Follower {
             .read(session, self.position..server_end, &open, sink, read);
         let end = Box::pin(reading).await?;
         let window = std::mem::replace(&mut self.position, end)..end;
+        self.last_commit = self.last_commit.max(read.last_commit);
         let mut unusable = BTreeSet::new();
         if let Some(decoder) = &mut self.feed.decoder {
             unusable = std::mem::take(&mut decoder.unusable);
@@ -424,6 +453,10 @@ impl Follower {
         let description = self.observer.description();
         details.misfit_lines = self.lines.lock().list_misfits(base, description);
         self.lines.lock().trim_to(&details.misfit_lines);
+        details.last_commit = self.last_commit;
+        details.reached_at = self.reached_at;
+        let monotonic = self.server.member.env.clock.monotonic();
+        let open_transaction = self.oldest_writer.find_long(monotonic);
         let round = LogRound {
             end: self.position.0,
             until,
@@ -438,7 +471,7 @@ impl Follower {
             dropped: self.observer.dropped(),
             spoilt_until: self.spoilt_until,
             needs_layer: gaps.needs_layer,
-            lacks_database: gaps.lacks_database,
+            open_transaction: open_transaction.filter(|_| gaps.lacks_database),
             large_changes,
         };
         self.gaps = Some(gaps);
@@ -545,6 +578,14 @@ impl LogFollower for Follower {
         if base.catalog.timeline != self.base.catalog.timeline {
             let message = "the chain continues on a promoted standby";
             return Err(Fault::unavailable(message));
+        }
+        // Only a new connection checks that a restarted server still has the layer's history.
+        if base.catalog.end > self.position
+            && self.server_started_at > ChainTip::of_layer(&base.catalog).reached_at
+        {
+            return Err(Fault::unavailable(
+                "the server was restarted after the last backup",
+            ));
         }
         let has_lag = base
             .catalog

@@ -114,6 +114,10 @@ impl LoggedSource for PostgresMember {
         hold_status::all(self, &session).await
     }
 
+    async fn read_major_version(&self) -> Result<u32, Fault> {
+        Ok(any_database(self).await?.info().major())
+    }
+
     async fn release(&self, hold: HoldId) -> Result<(), Fault> {
         holds::release(self, hold).await
     }

@@ -69,7 +69,7 @@ use holdfast_types::{ErrorCode, Fault, Relation};
 
 use crate::failover::follow_promotion;
 use crate::plan::{DatabasePlan, database_plan};
-use crate::{PostgresMember, any_database, unreadable_objects};
+use crate::{PostgresMember, any_database, lost_commits, unreadable_objects};
 
 use settler::settle_window;
 use source_database::SourceDatabase;
@@ -105,6 +105,7 @@ pub(crate) async fn settle(
         if !is_gone {
             break settled;
         }
+        lost_commits::record(member, backup).await?;
         let is_promoted = Box::pin(follow_promotion(member, backup, &mut plan)).await?;
         if !is_promoted {
             break settled;

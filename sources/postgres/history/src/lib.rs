@@ -3,6 +3,7 @@
 //! * `windows` finds where a database's changes are stored: in the collected log, or in layers with history.
 //!   `chains` joins the windows of several chains.
 //! * `walk` visits the summaries of transactions, from which `listing` selects. `row_versions` follows one key.
+//!   `lost_commits` finds those that the server no longer has.
 //! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
 //! * `stretches` finds the ranges of commits in which all rows of a table are known. `lines` reads the changes
 //!   there, `trails` adds the old row to each change, and `row_filter` tests the result.
@@ -27,6 +28,7 @@ mod labels;
 mod lines;
 mod listing;
 mod live_database;
+mod lost_commits;
 mod patterns;
 mod row_filter;
 mod row_versions;
@@ -53,6 +55,7 @@ use holdfast_types::{Fault, RowCount};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::lost_commits::{HistoryFork, find_lost_commits};
 use self::undo::{PreparedUndo, UndoRequest};
 use self::windows::DatabaseHistory;
 

@@ -44,13 +44,21 @@ pub(crate) async fn list(
             kept: Vec::new(),
         };
         list.notes.extend(history.walk(&mut selection).await?);
+        // A promoted server uses the ids of lost transactions again, so an id never means one of those.
+        if selection.test.ids.is_none() {
+            history.walk_former_logs(&mut selection).await?;
+            list.notes
+                .extend(history.describe_listed_holes(scope.since, scope.until));
+        } else {
+            list.notes
+                .extend(history.describe_holes(scope.since, scope.until));
+        }
         list.transactions.append(&mut selection.kept);
         if filter.buckets > 0 {
             history.walk(&mut timeline).await?;
         }
-        list.notes
-            .extend(history.describe_holes(scope.since, scope.until));
-        let kept = history.windows.iter().filter(|window| {
+        let windows = history.windows.iter().chain(&history.former_logs);
+        let kept = windows.filter(|window| {
             window.since < window.until && window.overlaps(scope.since, scope.until)
         });
         list.kept_until = list.kept_until.max(kept.map(|window| window.until).max());
@@ -120,6 +128,13 @@ impl Visitor for TransactionSelection<'_> {
         let place = self
             .kept
             .partition_point(|kept| kept.rank() > listed.rank());
+        // A former primary's log may repeat a transaction of a layer's history.
+        let is_repeated = |kept: &ListedTransaction| {
+            listed.summary.commit.is_some() && kept.rank() == listed.rank()
+        };
+        if self.kept.get(place).is_some_and(is_repeated) {
+            return;
+        }
         self.kept.insert(place, listed);
         self.kept.truncate(filter.limit as usize);
     }

@@ -128,6 +128,15 @@ impl DatabaseHistory<'_> {
         Ok(notes)
     }
 
+    /// Visits the logs of former primaries. They may repeat transactions of a layer's history.
+    pub(crate) async fn walk_former_logs(&self, visitor: &mut dyn Visitor) -> Result<(), Fault> {
+        for window in self.former_logs.iter().rev() {
+            let segments = window.segments.as_deref().unwrap_or_default();
+            self.walk_log(&split(window, segments), visitor).await?;
+        }
+        Ok(())
+    }
+
     /// Joins the windows that share a run of segments, because layers end inside segments and rollups.
     fn join_windows(&self) -> Vec<HistoryWindow> {
         let mut joined: Vec<HistoryWindow> = Vec::new();

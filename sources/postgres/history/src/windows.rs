@@ -30,6 +30,9 @@ pub(crate) struct DatabaseHistory<'a> {
     pub(crate) layers: Vec<LayerCatalog>,
     /// One for each layer from about the scope's start on, oldest first.
     pub(crate) windows: Vec<HistoryWindow>,
+    /// The logs of former primaries, each after the last layer of its timeline. They may end with commits
+    /// that the promoted server never had, so they are only listed.
+    pub(crate) former_logs: Vec<HistoryWindow>,
     /// The names of the chain's other databases.
     pub(crate) others: Vec<String>,
 }
@@ -90,6 +93,7 @@ impl<'a> DatabaseHistory<'a> {
                 name,
                 layers,
                 windows: Vec::new(),
+                former_logs: Vec::new(),
                 others,
             };
             database.find_windows(scope.since.minus(LOOK_BACK)).await?;
@@ -162,6 +166,10 @@ impl<'a> DatabaseHistory<'a> {
                 let description = Description::decode(&description)?;
                 window.courses = Courses::of(layer, description).map(Arc::new);
             }
+            if next.is_some_and(|next| next.timeline != layer.timeline) {
+                let former = choose_window(place, layer, None, &run);
+                self.former_logs.push(former);
+            }
             self.windows.push(window);
         }
         Ok(())
@@ -173,6 +181,26 @@ impl<'a> DatabaseHistory<'a> {
             .into_iter()
             .map(|hole| self.describe_hole(hole.start, hole.end))
             .collect()
+    }
+
+    /// Like [`Self::describe_holes`], for a list that includes the [former logs](Self::former_logs).
+    pub(crate) fn describe_listed_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
+        let mut windows = self.windows.clone();
+        let mut notes = Vec::new();
+        for former in &self.former_logs {
+            if let Some(window) = windows.iter_mut().find(|own| own.place == former.place) {
+                window.until = window.until.max(former.until);
+            }
+            if former.since < former.until && former.overlaps(since, until) {
+                notes.push(format!(
+                    "the server of database {} was promoted or restored after {}: it may lack the last transactions before that",
+                    self.name, former.until
+                ));
+            }
+        }
+        let holes = find_holes(&windows, since, until).into_iter();
+        notes.extend(holes.map(|hole| self.describe_hole(hole.start, hole.end)));
+        notes
     }
 
     pub(crate) fn describe_hole(&self, since: Timestamp, until: Timestamp) -> String {

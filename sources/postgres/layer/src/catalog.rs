@@ -11,7 +11,9 @@ mod stamp;
 
 use bytes::Bytes;
 use holdfast_postgres_log::carry::AddedValue;
-use holdfast_postgres_log::changes::{CarriedColumns, ChangePosition, UnplannedRelation};
+use holdfast_postgres_log::changes::{
+    CarriedColumns, ChangePosition, Transaction, UnplannedRelation,
+};
 use holdfast_postgres_log::hold::HoldNames;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_schema::definition_marks::DefinitionState;
@@ -84,6 +86,10 @@ pub struct DatabaseCatalog {
     /// time if that is later. A time read after the snapshot would cover commits that are not in
     /// the layer.
     pub ended_at: Timestamp,
+    /// The last commit before [`Self::end`] that the chain has read from the log. A server that lacks it
+    /// has another history. `None` in layers from releases that did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_commit: Option<Transaction>,
     /// Whether this layer continues an older layer of the chain.
     pub continues: bool,
     /// Whether [`Self::versions`] has every change in the window, so that any commit in it can be

@@ -1,7 +1,7 @@
 //! The description of a database that accompanies each segment of its log. It has the evidence that
 //! a layer's catalog has too, so the two can be compared. Both parts are stored as JSON.
 
-use holdfast_postgres_log::changes::LineSample;
+use holdfast_postgres_log::changes::{LineSample, Transaction};
 use holdfast_postgres_log::summary::{Rollup, Summary};
 use holdfast_postgres_schema::MaterializedView;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
@@ -106,6 +106,13 @@ pub struct Details {
     /// Samples of the lines since the newest layer that do not fit its tables. Only the next follower reads this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub misfit_lines: Vec<LineSample>,
+    /// The last commit that the chain has read from the log. A server that lacks it has another history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_commit: Option<Transaction>,
+    /// A time by the server's clock at which its WAL had reached the segment's end. `None` in segments
+    /// from releases that did not record this and the last commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached_at: Option<Timestamp>,
 }
 
 /// Whether any table gained or lost a partition since the previous round.
@@ -217,6 +224,19 @@ mod tests {
         let written = serde_json::to_value(&details).expect("JSON");
         let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
         for field in ["summary", "rollup"] {
+            assert_eq!(written[field], kept[field]);
+        }
+    }
+
+    #[test]
+    fn the_last_commit_is_read_and_written_as_ever() {
+        let kept = include_str!("../../../../tests/compat/postgres-last-commit-v1.json");
+        let details: Details = from_json(kept.as_bytes()).expect("details");
+        let commit = details.last_commit.map(|last| last.commit);
+        assert_eq!(commit, Some(WalPosition(4096)));
+        let written = serde_json::to_value(&details).expect("JSON");
+        let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+        for field in ["last_commit", "reached_at"] {
             assert_eq!(written[field], kept[field]);
         }
     }

@@ -8,6 +8,7 @@ use crate::bounds::LOGGED_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 use crate::task::logged::layer_reader::backup_of;
+use crate::task::logged::lost_commits::report_lost_commits;
 use crate::task::logged::notes::noting;
 use crate::task::plan_batches::PlanBatches;
 
@@ -21,10 +22,12 @@ pub(crate) async fn run(context: &TaskContext, spec: &BackupSpec, member: u32) -
     );
     let beginning = source.begin(&backup);
     let beginning = context.write(&doing, LOGGED_DEADLINE, beginning);
-    let (settling, others): (Vec<_>, Vec<_>) = noting(context, &backup.notes, &doing, beginning)
-        .await?
-        .into_iter()
-        .partition(|planned| planned.settles);
+    let begun = noting(context, &backup.notes, &doing, beginning).await;
+    let (settling, others): (Vec<_>, Vec<_>) =
+        report_lost_commits(context, &backup.lost_commits, begun)
+            .await?
+            .into_iter()
+            .partition(|planned| planned.settles);
     let mut bytes: BTreeMap<&DatabaseName, usize> = BTreeMap::new();
     for planned in &others {
         let relation = &planned.relation;

@@ -6,6 +6,7 @@ use holdfast_types::{BackupSpec, KeyRange};
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
 use crate::task::logged::layer_reader::backup_of;
+use crate::task::logged::lost_commits::report_lost_commits;
 use crate::task::logged::notes::noting;
 use crate::task::logged::relation_of;
 use crate::task::logged::span_writer::SpanWriter;
@@ -28,6 +29,7 @@ pub(crate) async fn run(
     let settling = source.settle(&backup, relation, &span.planned, &mut layer_writer);
     let settling = context.drive(&doing, settling);
     let found = noting(context, notes, &doing, settling).await;
+    let found = report_lost_commits(context, &backup.lost_commits, found).await;
     let outcome = layer_writer.end_settling(context, &doing, found).await;
     layer_writer.conclude(outcome)
 }

@@ -48,9 +48,6 @@ const STORED_GAPS: usize = 100;
 /// sent.
 const REPEAT_LARGE_CHANGES: Millis = Millis(10 * 60_000);
 
-/// Why no complete point has all databases.
-const NEW_DATABASE: &str = "a new database is in no backup until the next incremental has ended";
-
 /// How long a follower waits for the store before it looks after its connection.
 const MAX_UNATTENDED: Duration = Duration::from_millis(500);
 
@@ -89,6 +86,16 @@ struct BuiltSegment {
     report: LogReport,
 }
 
+/// The end of a database's collected log after a layer.
+struct CollectedEnd {
+    log: DatabaseLog,
+    timeline: u32,
+    /// `None` if no segment continues the layer.
+    last: Option<SegmentId>,
+    /// That segment's record of complete points.
+    points: Option<SegmentPoints>,
+}
+
 /// A reader of the log, from where the collection's segments end.
 struct LogConnection<'a> {
     follower: Box<dyn LogFollower>,
@@ -120,6 +127,7 @@ pub(super) async fn follow<'a>(
         complete_until: None,
         hindrance: None,
         large_changes: Vec::new(),
+        open_transaction: None,
     };
     let opening = member.store.log(&base.path, base.member, id);
     let log = member
@@ -334,9 +342,52 @@ impl<'a> DatabaseFollower<'a> {
 
     /// Finds the end of the collected log, and starts reading there.
     async fn connect(&self) -> Result<LogConnection<'a>, Halt> {
+        let end = self.find_end(&self.base).await?;
+        if end.last.is_none() {
+            match Box::pin(self.connect_before_layer(end.timeline)).await {
+                Ok(Some(connection)) => return Ok(connection),
+                Ok(None) => {}
+                Err(Halt::Failed(fault)) => {
+                    tracing::debug!(%fault, "the log before the newest layer is not collected");
+                }
+                Err(halt) => return Err(halt),
+            }
+        }
+        self.connect_at(&self.base, end).await
+    }
+
+    /// Continues a log that ends before the newest layer, because an incremental ran while the follower
+    /// was away. The commits in between stay restorable one by one, if the hold still has them.
+    async fn connect_before_layer(&self, timeline: u32) -> Result<Option<LogConnection<'a>>, Halt> {
         let member = self.member;
-        let context = self.member.context;
-        let base = &self.base;
+        let context = member.context;
+        let parent = self.base.parent.as_ref();
+        let Some(parent) = parent.filter(|_| member.spec.kind.is_logged()) else {
+            return Ok(None);
+        };
+        let loading = member.load(parent);
+        let earlier = Arc::new(
+            context
+                .read(&self.doing, MANIFEST_DEADLINE, loading)
+                .await?,
+        );
+        if !earlier.databases.contains_key(&self.id) {
+            return Ok(None);
+        }
+        let end = self.find_end(&earlier).await?;
+        if end.last.is_none() || end.timeline != timeline {
+            return Ok(None);
+        }
+        let mut connection = self.connect_at(&earlier, end).await?;
+        let rebasing = connection.follower.rebase(&self.base.reader);
+        context
+            .read(&self.doing, MANIFEST_DEADLINE, rebasing)
+            .await?;
+        Ok(Some(connection))
+    }
+
+    async fn find_end(&self, base: &BaseLayer) -> Result<CollectedEnd, Halt> {
+        let member = self.member;
         let listing = async {
             let timeline = match &member.source {
                 FollowedSource::Logged(source) => source.timeline(self.id, &base.reader).await?,
@@ -349,11 +400,33 @@ impl<'a> DatabaseFollower<'a> {
                 Some(last) if member.spec.kind.is_logged() => read_points(&log, last).await?,
                 _ => None,
             };
-            Ok((log, timeline, last, points))
+            Ok(CollectedEnd {
+                log,
+                timeline,
+                last,
+                points,
+            })
         };
-        let (log, timeline, last, points) = context
+        member
+            .context
             .read(&self.doing, MANIFEST_DEADLINE, listing)
-            .await?;
+            .await
+    }
+
+    /// Starts reading at the end of the collected log after `base`.
+    async fn connect_at(
+        &self,
+        base: &Arc<BaseLayer>,
+        end: CollectedEnd,
+    ) -> Result<LogConnection<'a>, Halt> {
+        let member = self.member;
+        let context = member.context;
+        let CollectedEnd {
+            log,
+            timeline,
+            last,
+            points,
+        } = end;
         let start = last.map_or(base.start, |last| last.end);
         let until = last.map_or(base.until, |last| last.until.max(base.until));
         let target = member.spec.target.clone();
@@ -475,13 +548,8 @@ impl<'a> DatabaseFollower<'a> {
         };
         let of_points = points.map(Points::take_for_segment);
         let (segment, object) = writer.finish(round, stored, of_points).await?;
-        let points = if round.lacks_database { None } else { points };
         let newest_point = points.and_then(Points::newest).map(|point| point.time);
-        let hindrance = if round.lacks_database {
-            Some(NEW_DATABASE.to_owned())
-        } else {
-            points.and_then(|points| points.hindrance(self.base.until, segment.until))
-        };
+        let hindrance = points.and_then(|points| points.hindrance(self.base.until, segment.until));
 
         self.gap_times.record(round, &gaps, segment.until);
         if let Some(points) = points {
@@ -501,6 +569,7 @@ impl<'a> DatabaseFollower<'a> {
             gaps_total: gaps.len() as u64,
             gaps,
             needs_layer: round.needs_layer,
+            open_transaction: round.open_transaction.clone(),
             ..self.report.clone()
         };
         self.has_compared = true;

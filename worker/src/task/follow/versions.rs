@@ -171,7 +171,7 @@ impl LogFollower for VersionFollower {
             is_costly: false,
             is_hurried: false,
             is_idle: false,
-            lacks_database: false,
+            open_transaction: None,
             large_changes: Vec::new(),
         })
     }

@@ -7,8 +7,8 @@ use futures::{StreamExt, TryStreamExt};
 use holdfast_collection::CollectionStore;
 use holdfast_format::{GroupValues, KeyProbes, TupleRows};
 use holdfast_source::{
-    KeyLookup, LayerReader, LogReader, LoggedBackup, LoggedRestore, Notes, POINT_LAYER, Row,
-    RowBatch, TupleBlock,
+    KeyLookup, LayerReader, LogReader, LoggedBackup, LoggedRestore, LostCommitSink, Notes,
+    POINT_LAYER, Row, RowBatch, TupleBlock,
 };
 use holdfast_types::undo::LaterChain;
 use holdfast_types::{
@@ -500,6 +500,7 @@ pub(crate) async fn backup_of(
         job_options: spec.job_options.clone(),
         notes: notes_of(&spec.job_options),
         steps: context.activity.steps(),
+        lost_commits: LostCommitSink::default(),
     })
 }
 

@@ -8,6 +8,7 @@ pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
     v1::Source {
         stored_bytes: 0,
         moved: Vec::new(),
+        lost_commits: Vec::new(),
         name: name.to_owned(),
         kind: kind.to_owned(),
         members: vec![v1::Member {

@@ -265,6 +265,8 @@ impl Observer {
             quiet_since: None,
             removal_ends: BTreeMap::new(),
             misfit_lines: Vec::new(),
+            last_commit: None,
+            reached_at: None,
         };
         Ok(Observation {
             description: self.encoded.clone(),

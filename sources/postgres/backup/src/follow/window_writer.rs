@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_log::changes::{
-    LineSampler, MessageFilter, SlotMessages, TextDecoder, begun_by, erase_time, frame,
+    LineSampler, MessageFilter, SlotMessages, TextDecoder, Transaction, begun_by, erase_time, frame,
 };
 use holdfast_postgres_log::summary::{Summary, TransactionCounter};
 use holdfast_postgres_server::layout::WalPosition;
@@ -36,6 +36,7 @@ pub(super) struct RoundSummary {
     pub(super) transactions: u64,
     /// The latest commit time.
     pub(super) latest: Timestamp,
+    pub(super) last_commit: Option<Transaction>,
     /// The transactions that have committed although they were still open at the window's end.
     pub(super) open_committed: BTreeSet<u32>,
     pub(super) changes: Summary,
@@ -198,6 +199,7 @@ impl WindowWriter<'_> {
             }
             if begun.commit >= self.window.start {
                 self.summary.transactions += 1;
+                self.summary.last_commit = Some(begun);
                 self.begun = begun.time.map(|time| (time, self.batch.len()));
             }
         }

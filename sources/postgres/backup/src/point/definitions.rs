@@ -270,6 +270,7 @@ async fn read_catalog(
         start: base.end,
         end: base.end,
         ended_at: base.ended_at,
+        last_commit: None,
         continues: true,
         history: false,
         relations,

@@ -325,7 +325,7 @@ async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
         }
     } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
         let what = "it stops at Holdfast's replication slots";
-        let remedy = "before an upgrade, end the chains with `holdfast hold remove`; afterwards, take a full backup";
+        let remedy = "before an upgrade, run `holdfast source prepare-upgrade SOURCE`";
         findings.push(Finding::new(Severity::Note, "pg_upgrade", what).with_remedy(remedy));
     }
     Ok(findings)

@@ -44,6 +44,7 @@ pub(super) struct ChangeCollector {
     keyless: BTreeSet<Oid>,
     /// The latest commit time.
     latest: Timestamp,
+    last_commit: Option<Transaction>,
 }
 
 struct Folds {
@@ -72,6 +73,7 @@ pub(super) struct WindowHistory {
     pub(super) keyless: BTreeSet<Oid>,
     /// The latest commit time.
     pub(super) latest: Timestamp,
+    pub(super) last_commit: Option<Transaction>,
 }
 
 impl WindowHistory {
@@ -140,6 +142,7 @@ impl ChangeCollector {
             tallies: BTreeMap::new(),
             keyless: BTreeSet::new(),
             latest: Timestamp::default(),
+            last_commit: None,
         })
     }
 
@@ -208,6 +211,7 @@ impl ChangeCollector {
                 if let Event::Commit(transaction) = &event {
                     debug_assert!(window.contains(&transaction.commit));
                     self.latest = self.latest.max(transaction.time.unwrap_or_default());
+                    self.last_commit = Some(*transaction);
                     if let Some((writer, counted)) =
                         self.transactions.as_mut().zip(stream.take_counted())
                     {
@@ -282,6 +286,7 @@ pub(super) async fn end(
         tallies: collector.tallies,
         keyless: collector.keyless,
         latest,
+        last_commit: collector.last_commit,
     };
     Ok((folded, rest))
 }

@@ -1,5 +1,6 @@
 //! Checks that the server, the database and the hold are still those that were planned.
 
+use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::hold;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
@@ -14,6 +15,7 @@ use crate::PostgresMember;
 use crate::begin::system;
 use crate::holds::needed_from;
 use crate::plan::DatabasePlan;
+use crate::rollback::check_history;
 
 /// Reads the server's system id in the same way as planning did. A managed service may deny access
 /// to the SQL function.
@@ -84,6 +86,12 @@ pub(super) async fn check_source(
     let database = &source.plan.name;
     let from = needed_from(source.backup, log.start);
     hold::verify_present(&source.session, slot, database, from, &then, &now).await?;
+    if log.continues
+        && let Some(parent) = DatabaseCatalog::find(&source.backup.parent, source.plan.database)?
+    {
+        let collected = source.backup.log.as_deref();
+        check_history(source.member, &source.session, &parent, collected).await?;
+    }
     guard.check_wal_budget().await
 }
 

@@ -92,6 +92,9 @@ pub(super) fn draft_catalog(
         start: log.map_or(held.lsn(), |log| log.start),
         end: held.lsn(),
         ended_at: holdfast_types::Timestamp::default(),
+        last_commit: changes
+            .and_then(|changes| changes.rest.last_commit)
+            .or_else(|| window.parent.as_ref()?.last_commit),
         continues: log.is_some_and(|log| log.continues),
         history: changes.is_some_and(|changes| changes.rest.history.is_some()),
         relations: view.relations.iter().map(entry).collect(),

@@ -4,6 +4,7 @@
 use holdfast_postgres_layer::catalog::{
     DatabaseCatalog, LargeObjectParts, RelationStamp, split_relation_id,
 };
+use holdfast_postgres_log::changes::Transaction;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::coverage::covered_relations;
 use holdfast_postgres_schema::definition_marks::DefinitionState;
@@ -53,6 +54,8 @@ pub(crate) struct WindowStart {
 /// The end of the parent layer.
 pub(crate) struct ParentState {
     pub(crate) end: LayerEnd,
+    /// See [`DatabaseCatalog::last_commit`].
+    pub(super) last_commit: Option<Transaction>,
     /// The snapshot and the definitions are `None` in layers from older releases.
     pub(crate) snapshot: Option<SnapshotIds>,
     pub(super) definitions: Option<DefinitionState>,
@@ -81,6 +84,7 @@ impl ParentState {
         });
         Self {
             end: catalog.layer_end(),
+            last_commit: catalog.last_commit,
             snapshot: catalog
                 .definitions
                 .as_ref()

@@ -107,6 +107,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         start: WalPosition(100),
         end: WalPosition(200),
         ended_at: Timestamp::from_micros(1_790_000_000_000_000),
+        last_commit: None,
         continues: false,
         history: false,
         relations: relations.into_iter().map(entry).collect(),

@@ -124,6 +124,7 @@ impl Job {
             job_options: self.options.clone(),
             notes: self.notes.clone(),
             steps: holdfast_source::Steps::default(),
+            lost_commits: holdfast_source::LostCommitSink::default(),
         }
     }
 

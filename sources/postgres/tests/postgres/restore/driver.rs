@@ -74,6 +74,7 @@ impl Chain {
             job_options,
             notes: holdfast_source::Notes::default(),
             steps: holdfast_source::Steps::default(),
+            lost_commits: holdfast_source::LostCommitSink::default(),
         };
         let layer = SharedLayer::default();
         let relations = member.begin(&backup).await.expect("a plan");

@@ -1,0 +1,116 @@
+//! Routine events beside a follower: a full, an incremental while it is away, and a new database.
+
+use holdfast_postgres_testing::connect;
+use holdfast_tests::{ShopServer, TestDirectory, eventually};
+
+use super::{ORDERS, wait_for_point, wait_for_text};
+use crate::protect::Machine;
+
+fn protect_server(machine: &Machine<'_>, shop: &ShopServer, options: &str) {
+    let server = format!("postgres://postgres@127.0.0.1:{}", shop.server.port());
+    let options = format!("--name all --recovery-point 1s --no-encryption --prove never {options}");
+    machine.expect(&machine.protect_at(&server, &options), 0, "is protected");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn each_database_is_followed_from_its_own_end_of_a_full() {
+    // The last step of the full copies a table without a key, and meanwhile moves that database's slot.
+    let shop = ShopServer::new(
+        "CREATE TABLE visits AS SELECT n, repeat(md5(n::text), 8) FROM generate_series(1, 80000) n",
+    );
+    let writer = connect(&shop.server, "shop").await;
+    let writing = tokio::spawn(async move {
+        let write = "INSERT INTO visits VALUES (0, ''); SELECT pg_switch_wal(), pg_sleep(2)";
+        while writer.batch_execute(write).await.is_ok() {}
+    });
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect_server(&machine, &shop, "--max-rate-mib 1");
+    wait_for_point(&machine).await;
+    writing.abort();
+
+    let shown = machine.types("holdfast backups show $C").stdout;
+    assert!(!shown.contains("incremental"), "{shown}");
+    assert!(!shown.contains("no collected log"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_follower_that_returns_after_an_incremental_collects_the_commits_before_it() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect_server(&machine, &shop, "");
+    wait_for_point(&machine).await;
+    let control_follower = |verb: &str| {
+        let job = "holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }'";
+        let line = format!("holdfast job {verb} $({job}) --wait");
+        machine.types(&line).assert_ok();
+    };
+    let data = shop.server.data().display().to_string();
+    let copy_slots = |from: &str, to: &str| {
+        shop.server.stop();
+        let line = format!("cp -a {from}/pg_replslot {to}");
+        shop.types(&line).assert_ok();
+        shop.server.launch();
+    };
+
+    // A slot waits only for a running follower. So the test moves it back, as if it had waited.
+    control_follower("pause");
+    copy_slots(&data, ".");
+    let deletion = shop.sql("WITH gone AS (DELETE FROM orders WHERE id = 1) SELECT txid_current()");
+    let deleted = shop.sql("SELECT pg_current_wal_insert_lsn()");
+    machine.expect("holdfast backup all INTO $C --append", 0, "succeeded");
+    let moved =
+        format!("SELECT bool_and(confirmed_flush_lsn >= '{deleted}') FROM pg_replication_slots");
+    eventually("the slots have moved", || async {
+        (shop.sql(&moved) == "t").then_some(())
+    })
+    .await;
+    copy_slots(".", &data);
+    control_follower("resume");
+    wait_for_point(&machine).await;
+    let listing = format!("holdfast changes all --transaction {deletion}");
+    machine.expect(&listing, 0, "public.orders");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn only_a_new_database_waits_for_an_open_transaction() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect_server(&machine, &shop, "");
+    let open = connect(&shop.server, "shop").await;
+    let begin = "BEGIN; INSERT INTO orders VALUES (0)";
+    open.batch_execute(begin).await.expect("a transaction");
+    shop.sql("CREATE DATABASE tenant");
+
+    let waiting = "the new database tenant of source all has no backup yet, because";
+    let health = wait_for_text(&machine, "holdfast health", waiting).await;
+    assert!(!health.contains("primary key"), "{health}");
+    assert!(!health.contains("cannot restore"), "{health}");
+    shop.sql("DELETE FROM orders WHERE id = 1");
+    machine.expect(
+        "holdfast point add stored",
+        8,
+        "tenant is not in this point",
+    );
+    let restore = "HOLDFAST_COORDINATOR= holdfast restore $C --database shop --as-of latest";
+    let spare = ShopServer::new("SELECT");
+    let to = spare.server.dsn("copy");
+    machine.expect(&format!("{restore} --to {to}"), 0, "99 rows");
+
+    let (_, statement) = health.split_once("roll it back: ").expect("a way out");
+    let (statement, _) = statement.split_once(';').expect("a statement");
+    assert_eq!(shop.sql(statement), "t");
+    eventually("the new database is in a point", || async {
+        (machine.types("holdfast point add whole").code == 0).then_some(())
+    })
+    .await;
+    wait_for_text(&machine, "holdfast health", "all is well").await;
+}

@@ -1,0 +1,116 @@
+//! A disk that goes back to a snapshot ends the chain, and a crash does not.
+
+use holdfast_tests::{ShopServer, assert_ends, eventually};
+
+use super::ORDERS;
+
+const APPEND: &str = "holdfast backup $SERVER/shop INTO ./c --append";
+const WENT_BACK: &str = "the server went back in time";
+
+/// Runs a shell line while the server is stopped. `$DATA` is its directory.
+fn run_while_stopped(shop: &ShopServer, line: &str) {
+    shop.server.stop();
+    let data = shop.server.data();
+    shop.types(&format!("DATA={}; {line}", data.display()))
+        .assert_ok();
+    shop.server.launch();
+}
+
+fn take_snapshot(shop: &ShopServer) {
+    run_while_stopped(shop, "cp -a $DATA snapshot");
+}
+
+/// Returns to the snapshot, runs `sql`, and writes WAL beyond every position that the server had reached.
+fn roll_back(shop: &ShopServer, sql: &str) {
+    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
+    run_while_stopped(shop, "rm -r $DATA && cp -a snapshot $DATA");
+    shop.sql(sql);
+    let is_beyond = format!("SELECT pg_current_wal_insert_lsn() > '{reached}'");
+    while shop.sql(&is_beyond) != "t" {
+        let fill = "SELECT pg_logical_emit_message(true, 'test', ''), pg_switch_wal()";
+        shop.server.psql("postgres", fill);
+    }
+}
+
+/// Kills the server, and sets its slots back as far as a crash can.
+fn crash(shop: &ShopServer) {
+    shop.server.kill();
+    let data = shop.server.data();
+    let line = format!("cp -a snapshot/pg_replslot {}", data.display());
+    shop.types(&line).assert_ok();
+    shop.server.launch();
+}
+
+fn start_chain(options: &str) -> ShopServer {
+    let shop = ShopServer::new(ORDERS);
+    let full = format!("holdfast backup $SERVER/shop INTO ./c --start-chain {options}");
+    shop.types(&full).assert_ok();
+    take_snapshot(&shop);
+    shop
+}
+
+fn assert_restores(shop: &ShopServer, name: &str, rows: &str) {
+    let restore = format!("holdfast restore ./c --to $SERVER/{name} --as-of latest");
+    assert_ends(&shop.types(&restore), 0, rows);
+}
+
+fn check_incrementals(options: &str) {
+    let shop = start_chain(options);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    shop.types(APPEND).assert_ok();
+    crash(&shop);
+    shop.types(APPEND).assert_ok();
+
+    // The new history has no commit in this database.
+    roll_back(&shop, "SELECT");
+    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+    assert_restores(&shop, "before", "90 rows");
+}
+
+#[test]
+fn an_incremental_tells_a_rollback_from_a_crash() {
+    check_incrementals("");
+}
+
+#[test]
+#[ignore = "long"]
+fn an_incremental_with_a_publication_tells_a_rollback_from_a_crash() {
+    check_incrementals("--publication");
+}
+
+#[test]
+#[ignore = "long"]
+fn an_incremental_does_not_skip_the_first_commits_after_a_rollback() {
+    let shop = start_chain("");
+    shop.server.psql(
+        "postgres",
+        "CREATE TABLE elsewhere AS SELECT generate_series(1, 10000)",
+    );
+    shop.types(APPEND).assert_ok();
+    roll_back(&shop, "DELETE FROM orders WHERE id <= 10");
+    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[tokio::test]
+async fn a_follower_goes_on_after_a_crash_and_starts_a_new_chain_after_a_rollback() {
+    let shop = ShopServer::new(ORDERS);
+    let follower = shop.follow().await;
+    take_snapshot(&shop);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    shop.wait_for_log().await;
+    crash(&shop);
+    shop.wait_for_log().await;
+    assert!(!follower.log().contains("new chain"), "{}", follower.log());
+
+    follower.freeze(true);
+    roll_back(&shop, "INSERT INTO orders VALUES (0)");
+    follower.freeze(false);
+    eventually("a second chain is followed", || async {
+        (follower.log().matches("following the log:").count() == 2).then_some(())
+    })
+    .await;
+    assert!(follower.log().contains(WENT_BACK), "{}", follower.log());
+    assert_restores(&shop, "after", "101 rows");
+    let oldest = "$(cd c; ls -d 2*/*/* | head -1)";
+    assert_restores(&shop, &format!("before --subdir {oldest}"), "90 rows");
+}
