@@ -171,7 +171,7 @@ impl Core {
         self.record_own_address().await?;
         match change {
             NodeChange::Add { node, address } => {
-                self.add_learner(node, &address).await?;
+                self.add_learner(node, &address, None).await?;
                 self.apply_change(ChangeMembers::AddVoterIds(BTreeSet::from([node])))
                     .await
             }
@@ -190,7 +190,7 @@ impl Core {
                 if !voters.contains(&old) && !self.machine.is_retired(old) {
                     return Err(self.unknown_node(old));
                 }
-                self.add_learner(new, &address).await?;
+                self.add_learner(new, &address, Some(old)).await?;
                 let voters = voters
                     .into_iter()
                     .filter(|voter| *voter != old)
@@ -275,8 +275,14 @@ impl Core {
         (member, votes)
     }
 
-    /// Adds a node as a learner, and waits until it has caught up.
-    async fn add_learner(&self, node: u64, address: &str) -> Result<(), Fault> {
+    /// Adds a node as a learner, and waits until it has caught up. It may have the address of the
+    /// node that it replaces, because a node refuses messages that are meant for another.
+    async fn add_learner(
+        &self,
+        node: u64,
+        address: &str,
+        replaced: Option<u64>,
+    ) -> Result<(), Fault> {
         let members: BTreeMap<u64, ClusterNode> = self
             .nodes()
             .into_iter()
@@ -300,13 +306,17 @@ impl Core {
         }
         if let Some(member) = members
             .values()
+            .filter(|member| Some(member.node.0) != replaced)
             .find(|member| member.address == address && member.node.0 != node)
         {
             return Err(Fault::new(
                 ErrorCode::AlreadyExists,
                 format!("{address} is the address of node {}", member.node),
             )
-            .hint("give every coordinator its own address"));
+            .hint(format!(
+                "give every coordinator its own address, or replace that one: holdfast member add {node}={address} --replace {}",
+                member.node
+            )));
         }
         if members.get(&node).is_some_and(|member| member.is_voter) {
             return Ok(());

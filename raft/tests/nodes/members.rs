@@ -47,6 +47,30 @@ async fn a_new_voter_votes_from_the_first_moment() {
 }
 
 #[tokio::test]
+async fn a_new_node_may_have_the_address_of_the_one_that_it_replaces() {
+    let mut hosts = found(3, |_| ()).await;
+    let victim = (leader(&hosts).await + 1) % 3;
+    let mut machine = hosts.remove(victim).stop().await;
+    let old = NodeId(machine.id);
+    machine.id = 4;
+    machine.disk = MemoryDisk::new();
+    let host = machine.start().await;
+    let node = &hosts[leader(&hosts).await].node;
+    insist(async || node.replace_node(old, NodeId(4), &host.address).await).await;
+    let members: Vec<NodeId> = node.nodes().iter().map(|member| member.node).collect();
+    assert!(
+        members.contains(&NodeId(4)) && !members.contains(&old),
+        "{members:?}"
+    );
+    hosts.push(host);
+    hosts[leader(&hosts).await]
+        .append(1)
+        .await
+        .expect("is committed");
+    converge(&hosts).await;
+}
+
+#[tokio::test]
 async fn a_new_node_catches_up_by_a_snapshot() {
     let mut hosts = found(1, short_log).await;
     leader(&hosts).await;
