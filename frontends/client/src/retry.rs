@@ -9,6 +9,7 @@ use holdfast_proto::{CallKind, ChannelOptions, MAX_MESSAGE_SIZE, channel, status
 use holdfast_types::{ErrorCode, Fault};
 use std::error::Error;
 use std::future::Future;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -215,6 +216,7 @@ impl Endpoints {
                 if let Some(header) = self.authorization.clone() {
                     request.metadata_mut().insert("authorization", header);
                 }
+                let sent_at = self.env.clock.monotonic();
                 let sending = send(endpoint.client.clone(), request);
                 let status = match tokio::time::timeout(deadline, Box::pin(sending)).await {
                     Ok(Ok(response)) => {
@@ -229,9 +231,15 @@ impl Endpoints {
                     )),
                 };
                 let connected = !is_connect_error(&status);
-                is_any_slow |= !connected && has_timed_out(&status);
+                let took = self.env.clock.monotonic().saturating_sub(sent_at);
+                let is_slow = !connected && self.is_slow_connection(&status, took);
+                is_any_slow |= is_slow;
                 self.reached.fetch_or(connected, Ordering::Relaxed);
-                let fault = self.explain(idempotency, &status, &endpoint.address, connected);
+                let fault = if is_slow {
+                    explain_slow_connection(&endpoint.address)
+                } else {
+                    self.explain(idempotency, &status, &endpoint.address, connected)
+                };
                 if !idempotency.may_retry(&fault, connected) {
                     return Err(fault);
                 }
@@ -250,6 +258,19 @@ impl Endpoints {
             }
             tokio::time::sleep(self.jittered(wait)).await;
             wait = (wait * 2).min(MAX_ROUND_BACKOFF);
+        }
+    }
+
+    /// Returns whether a connection has failed for lack of time. A coordinator closes a connection
+    /// whose handshake is late, and may do so before the client's own timeout. A port of another
+    /// service closes it at once.
+    fn is_slow_connection(&self, status: &Status, took: Duration) -> bool {
+        match find_io_error(status) {
+            Some(ErrorKind::TimedOut) => true,
+            Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
+                took >= self.options.connect_timeout
+            }
+            _ => false,
         }
     }
 
@@ -278,10 +299,6 @@ impl Endpoints {
         address: &str,
         connected: bool,
     ) -> Fault {
-        if !connected && has_timed_out(status) {
-            return Fault::unavailable(format!("coordinator {address} has not answered in time"))
-                .hint("its machine may be overloaded or off, or a firewall may drop the packets");
-        }
         if !connected {
             let fault = status_to_fault(status, CallKind::Repeatable);
             // The coordinator was reached, and the TLS handshake explains what is wrong.
@@ -334,11 +351,18 @@ fn is_connect_error(status: &Status) -> bool {
     false
 }
 
-fn has_timed_out(status: &Status) -> bool {
+fn explain_slow_connection(address: &str) -> Fault {
+    Fault::unavailable(format!("coordinator {address} has not answered in time"))
+        .hint("its machine may be overloaded or off, or a firewall may drop the packets")
+}
+
+/// Returns the kind of the innermost I/O error behind a status.
+fn find_io_error(status: &Status) -> Option<ErrorKind> {
     let causes = std::iter::successors(Error::source(status), |error| (*error).source());
     causes
         .filter_map(|error| error.downcast_ref::<std::io::Error>())
-        .any(|error| error.kind() == std::io::ErrorKind::TimedOut)
+        .last()
+        .map(std::io::Error::kind)
 }
 
 #[cfg(test)]
@@ -384,6 +408,22 @@ mod tests {
         let status = Status::unavailable("broken");
         let fault = endpoints.explain(Idempotency::Repeatable, &status, &address, true);
         assert!(fault.hint.is_some_and(|hint| hint.contains("--listen")));
+    }
+
+    #[tokio::test]
+    async fn a_handshake_that_is_closed_late_counts_as_slow() {
+        // No call is made, so nothing connects.
+        let addresses = ["127.0.0.1:1".to_owned()];
+        let endpoints = Endpoints::new(Env::system(), &addresses, ClientOptions::default());
+        let endpoints = endpoints.expect("a client");
+        let is_slow = |kind: ErrorKind, seconds| {
+            let status = Status::from_error(Box::new(std::io::Error::from(kind)));
+            endpoints.is_slow_connection(&status, Duration::from_secs(seconds))
+        };
+        assert!(is_slow(ErrorKind::UnexpectedEof, 5));
+        assert!(!is_slow(ErrorKind::UnexpectedEof, 0));
+        assert!(!is_slow(ErrorKind::ConnectionRefused, 5));
+        assert!(is_slow(ErrorKind::TimedOut, 0));
     }
 
     #[test]
