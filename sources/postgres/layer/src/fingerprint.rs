@@ -27,6 +27,9 @@ pub struct TableSum {
     /// The sum of their canonical forms, if any of those differs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     canonical: Option<RowSum>,
+    /// The sum of the canonical forms after a table has padded them, if that changes any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    padded: Option<RowSum>,
     /// See [`crate::row_balance`].
     #[serde(default)]
     pub surplus: i64,
@@ -38,12 +41,23 @@ impl TableSum {
         self.canonical.unwrap_or(self.stored)
     }
 
+    /// Returns the sum that rows keep when they are loaded into a table. A `character(n)` that
+    /// ends at a zero byte gets its length back there.
+    pub fn padded(&self) -> RowSum {
+        self.padded.unwrap_or(self.canonical())
+    }
+
     /// Whether a sum is of the same rows, in either form.
     pub fn has(&self, sum: &RowSum) -> bool {
         self.stored == *sum || self.canonical() == *sum
     }
 
     pub fn merge(&mut self, other: &Self) {
+        if self.padded.or(other.padded).is_some() {
+            let mut padded = self.padded();
+            padded.merge(&other.padded());
+            self.padded = Some(padded);
+        }
         if self.canonical.or(other.canonical).is_some() {
             let canonical = self.canonical.get_or_insert(self.stored);
             canonical.merge(&other.canonical());

@@ -94,6 +94,21 @@ impl ValueShape {
         }
     }
 
+    /// Returns the shape that pads the values of a `character(n)` column, or of an array of those.
+    pub fn of_padding(column: &Column) -> Self {
+        // The type modifier includes the four bytes of a length.
+        let length = usize::try_from(column.typmod.saturating_sub(4)).ok();
+        let Some(length) = length.filter(|_| !column.as_text) else {
+            return Self::Plain;
+        };
+        let text = Self::Scalar(ScalarKind::PaddedText(length));
+        match Type::from_oid(column.type_oid.0) {
+            Some(Type::BPCHAR) => text,
+            Some(Type::BPCHAR_ARRAY) => Self::Array(Box::new(text)),
+            _ => Self::Plain,
+        }
+    }
+
     /// Whether a shape within it passes a test.
     fn contains(&self, test: &impl Fn(&Self) -> bool) -> bool {
         test(self)

@@ -17,6 +17,8 @@ use super::TableSum;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowForms {
     pub shapes: Vec<ValueShape>,
+    /// The shapes that pad the columns. Empty if no column is padded.
+    paddings: Vec<ValueShape>,
     key: Vec<usize>,
     has_oids: bool,
     is_plain: bool,
@@ -30,6 +32,7 @@ pub struct SumBuffers {
     key: Vec<u8>,
     neutral: Vec<u8>,
     comparable: Vec<u8>,
+    padded: Vec<u8>,
 }
 
 impl RowForms {
@@ -46,7 +49,12 @@ impl RowForms {
                 }
             })
             .collect();
+        let mut paddings: Vec<_> = layout.columns.iter().map(ValueShape::of_padding).collect();
+        if paddings.iter().all(|shape| *shape == ValueShape::Plain) {
+            paddings.clear();
+        }
         Self {
+            paddings,
             key: layout.key.clone(),
             has_oids: shapes.iter().any(ValueShape::has_oids),
             is_plain: shapes.iter().all(|shape| *shape == ValueShape::Plain),
@@ -119,6 +127,7 @@ impl RowForms {
     pub fn counting() -> Self {
         Self {
             shapes: Vec::new(),
+            paddings: Vec::new(),
             key: Vec::new(),
             has_oids: false,
             is_plain: true,
@@ -165,6 +174,19 @@ impl RowForms {
         }
         let neutral = self.make_neutral(row, &mut buffers.neutral)?;
         let comparable = self.make_comparable(row, &mut buffers.comparable)?;
+        if !self.paddings.is_empty() {
+            let padded = convert_row(
+                comparable,
+                &self.paddings,
+                ValueForm::Comparable,
+                &mut buffers.padded,
+            );
+            let padded = padded.unwrap_or(comparable);
+            if sum.padded.is_some() || !std::ptr::eq(padded, comparable) && padded != comparable {
+                let earlier = sum.padded();
+                self.add_bytes(sum.padded.insert(earlier), padded, &mut buffers.key)?;
+            }
+        }
         if sum.canonical.is_some() || !std::ptr::eq(comparable, neutral) && comparable != neutral {
             let canonical = sum.canonical.get_or_insert(sum.stored);
             self.add_bytes(canonical, comparable, &mut buffers.key)?;

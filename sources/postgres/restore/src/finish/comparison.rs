@@ -162,7 +162,7 @@ async fn compare_one(
     let sent = loaded.stored.rows.0;
     let held = if is_summed(session, layout, target, &loaded.stored) {
         let held = sum_table(session, layout, &target.schema, &target.table).await?;
-        if held.canonical() == loaded.canonical() {
+        if held.padded() == loaded.padded() {
             return Ok(None);
         }
         Some(held.stored.rows.0)

@@ -307,7 +307,7 @@ impl<'a> Step<'a> {
                 .await?
                 .sum(forms, self.layer_reader)
                 .await??;
-            if own.canonical() != expected.canonical() {
+            if own.padded() != expected.padded() {
                 self.record(oid, ApplyOutcome::Drifted, false);
             }
         }

@@ -30,6 +30,10 @@ pub enum ScalarKind {
     OidVector,
     /// PostGIS rejects open rings and lines of one point, unless the same bytes come as text in hex.
     Geometry,
+    /// Text that input pads with spaces to this many characters. Only a column has that length, so
+    /// no catalog records this kind.
+    #[serde(skip)]
+    PaddedText(usize),
 }
 
 /// The size of the header of an array with one dimension, in bytes.
@@ -110,6 +114,7 @@ impl ScalarKind {
             Self::TextQuery => false,
             Self::Int2Vector | Self::OidVector => value.len() > ARRAY_HEADER,
             Self::Geometry => true,
+            Self::PaddedText(length) => count_characters(value) >= length,
         }
     }
 
@@ -117,6 +122,10 @@ impl ScalarKind {
     pub(super) fn convert(self, value: &[u8], form: ValueForm, out: &mut Vec<u8>) -> Option<()> {
         match (self, form) {
             (Self::Text, _) => out.put_slice(value.split(|byte| *byte == 0).next()?),
+            (Self::PaddedText(length), _) => {
+                out.put_slice(value);
+                out.put_bytes(b' ', length.saturating_sub(count_characters(value)));
+            }
             (Self::TextQuery, ValueForm::Loadable) => text_query::put_loadable(value, out),
             (Self::Int2Vector | Self::OidVector, ValueForm::Loadable) => {
                 self.put_vector(&PLACEHOLDER_NUMBERS, out)?;
@@ -163,6 +172,11 @@ impl ScalarKind {
         }
         Some(())
     }
+}
+
+/// Counts the characters of a text. One that is not UTF-8 is taken to have a byte for each.
+fn count_characters(text: &[u8]) -> usize {
+    std::str::from_utf8(text).map_or(text.len(), |text| text.chars().count())
 }
 
 /// Returns a box with its upper right corner first, if it is not stored so.

@@ -112,7 +112,7 @@ impl Comparison {
             let is_equal = if table.has_text_columns() || table.columns.iter().any(is_xml) {
                 old.stored.rows == new.stored.rows
             } else {
-                old.canonical() == new.canonical()
+                old.padded() == new.padded()
             };
             if !is_equal {
                 let message = format!(
