@@ -6,6 +6,7 @@ mod bugs_and_migrations;
 mod collections;
 mod comparisons;
 mod deploys;
+mod limits;
 mod merges;
 mod omissions;
 mod overlooked_ddl;

@@ -535,7 +535,7 @@ impl Follower {
         let _visit = member.seats.visit().await?;
         let session = self.server.connect(Purpose::Control).await?;
         let connections = Connections::read(&session).await?;
-        connections.check_available(0)?;
+        connections.check_available(&session, 0)?;
         self.observer.forget_session();
         if let Some(upto) = self.confirmed.take() {
             match self.feed.confirm(&session, upto).await {

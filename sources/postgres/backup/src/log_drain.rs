@@ -238,7 +238,9 @@ impl LogDrain<'_> {
         if !is_locked {
             return Ok(());
         }
-        Connections::read(&control).await?.check_available(1)?;
+        Connections::read(&control)
+            .await?
+            .check_available(&control, 1)?;
         let round = DrainRound {
             member,
             backup: self.backup,

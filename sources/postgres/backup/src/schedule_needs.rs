@@ -7,7 +7,7 @@ use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::lock_capacity::LockCapacity;
 use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::{CLIENTS, Session, sql_state};
-use holdfast_postgres_server::throttle::{SETTLING, SPARE_CONNECTIONS};
+use holdfast_postgres_server::throttle::{BACKUP_CONNECTIONS, SETTLING, SPARE_CONNECTIONS};
 use holdfast_types::check::{Lack, MemberCheck, Need, ScheduleScope};
 use holdfast_types::{ErrorCode, Fault, count_of};
 use std::collections::BTreeSet;
@@ -15,9 +15,6 @@ use std::collections::BTreeSet;
 use crate::PostgresMember;
 use crate::follow::seats;
 use crate::preflight::PreflightReport;
-
-/// The connections with which a backup still ends. It takes more only while they are free.
-const BACKUP_CONNECTIONS: i64 = 9;
 
 /// The WAL senders of two final snapshots and a new slot. Followers do without any if they must.
 const SENDERS: i64 = 3;

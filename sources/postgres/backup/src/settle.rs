@@ -130,13 +130,15 @@ async fn settle_database(
     layer_writer: &mut dyn LayerWriter,
 ) -> Result<SettledDatabase, Fault> {
     let window = WindowStart::of(backup, plan, planned)?;
-    let session = if plan.is_exact {
-        member.pooled(&plan.name, Purpose::Control).await?
-    } else {
-        // This session checks the server, so it must be with the one that the address leads to now.
-        member.control(&plan.name).await?
+    let connect = || async move {
+        if plan.is_exact {
+            member.pooled(&plan.name, Purpose::Control).await
+        } else {
+            // This session checks the server, so it must be with the one that the address leads to now.
+            member.control(&plan.name).await
+        }
     };
-    let _turn = member.throttle.make_room_to_settle(&session).await?;
+    let (session, _turn) = Box::pin(member.throttle.make_room_to_settle(connect)).await?;
     let source = SourceDatabase {
         member,
         backup,

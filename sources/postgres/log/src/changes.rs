@@ -12,6 +12,7 @@ mod line_binding;
 mod line_samples;
 mod reader;
 mod row_changes;
+mod sender_read;
 mod signatures;
 mod stored_messages;
 mod text_decoder;

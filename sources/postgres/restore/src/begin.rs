@@ -6,6 +6,7 @@ pub(crate) mod globals;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::throttle::check_connection_limits;
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::BTreeSet;
@@ -22,6 +23,9 @@ use crate::select::{SelectedDatabase, SelectedRelation, SelectionStage, skipped_
 use crate::standby::opening::StandbyOpening;
 use crate::test_owners::{fit_to_role, note_untested};
 use crate::{DatabaseRestore, RestoreReporter, is_rejection, usable_tablespaces};
+
+/// The lowest `CONNECTION LIMIT` under which a restore can end.
+const LEAST_CONNECTIONS: i64 = 3;
 
 /// The minimum number of base objects per span, so that a span is worth a lease.
 const MIN_OBJECTS_PER_SPAN: usize = 2;
@@ -68,6 +72,7 @@ pub(crate) async fn begin_restore(
     let restore = fitted.as_deref().unwrap_or(restore);
     note_untested(restore);
     let maintenance = server.maintenance().await?;
+    check_connection_limits(&maintenance, &[], "a restore", LEAST_CONNECTIONS).await?;
     let mut plan = Box::pin(plan_restore(
         resources,
         restore,

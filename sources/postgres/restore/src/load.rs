@@ -314,7 +314,11 @@ impl<'a> SpanLoader<'a> {
         let objects = table.base_objects();
         target.freezes =
             objects == 1 && changed.is_none() && matches!(destination, DatabaseDestination::New(_));
-        let session = destination.session().await?;
+        let (session, _open) = self
+            .resources
+            .limits
+            .open_load_session(&destination)
+            .await?;
         use_money_locale(&session, self.database, layout).await?;
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;

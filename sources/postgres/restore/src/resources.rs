@@ -4,10 +4,14 @@ use holdfast_env::Env;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_schema::DumpTool;
 use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::session::{Session, is_out_of_connections};
+use holdfast_postgres_server::throttle::{OpenSession, OpenSessions};
 use holdfast_types::{Fault, JobId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::DatabaseDestination;
 use crate::selector::Selector;
 use crate::table_cache::TableCache;
 use crate::{IndexLimits, RestoreServer};
@@ -17,6 +21,9 @@ const MIN_SESSIONS: usize = 4;
 
 /// The server memory that those sessions share, in MiB.
 const INDEX_MEMORY_MIB: u64 = 1024;
+
+/// The usual time of a login.
+const LOGIN_TIME: Duration = Duration::from_millis(250);
 
 /// The parts that the steps of a restore borrow. A step that needs only one part takes only that part.
 #[derive(Debug)]
@@ -62,6 +69,9 @@ pub(crate) struct SessionLimits {
     streams: Semaphore,
     /// The number of sessions for work that is not split into spans.
     pub(crate) sessions: usize,
+    load_sessions: OpenSessions,
+    /// Held by the load that gets the next free connection.
+    next_load: tokio::sync::Mutex<()>,
 }
 
 impl Default for SessionLimits {
@@ -69,6 +79,8 @@ impl Default for SessionLimits {
         Self {
             streams: Semaphore::new(Semaphore::MAX_PERMITS),
             sessions: MIN_SESSIONS,
+            load_sessions: OpenSessions::default(),
+            next_load: tokio::sync::Mutex::default(),
         }
     }
 }
@@ -80,6 +92,7 @@ impl SessionLimits {
             streams: Semaphore::new(streams.clamp(1, Semaphore::MAX_PERMITS)),
             // An index build has parallel workers of its own.
             sessions: (streams / 2).max(MIN_SESSIONS),
+            ..Self::default()
         }
     }
 
@@ -88,6 +101,26 @@ impl SessionLimits {
             sessions: self.sessions,
             memory: INDEX_MEMORY_MIB,
         }
+    }
+
+    /// Opens the session of a load. If connections are few, the loads take turns.
+    pub(crate) async fn open_load_session(
+        &self,
+        destination: &DatabaseDestination,
+    ) -> Result<(Session, OpenSession<'_>), Fault> {
+        let outcome = Box::pin(destination.session()).await;
+        if !outcome.as_ref().is_err_and(is_out_of_connections) {
+            return Ok((outcome?, self.load_sessions.add()));
+        }
+        let _turn = self.next_load.lock().await;
+        // Other loads may have the connections, and still be logging in.
+        tokio::time::sleep(LOGIN_TIME).await;
+        let mut outcome = Box::pin(destination.session()).await;
+        while outcome.as_ref().is_err_and(is_out_of_connections) && !self.load_sessions.is_empty() {
+            self.load_sessions.wait_for_end().await;
+            outcome = Box::pin(destination.session()).await;
+        }
+        Ok((outcome?, self.load_sessions.add()))
     }
 
     /// Waits for a free stream to the server.

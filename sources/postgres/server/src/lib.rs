@@ -1,6 +1,7 @@
 //! Talks to a server: connections, sessions, `COPY`, the replication protocol and their values.
 
 pub mod backslashes;
+mod connections;
 pub mod copy;
 pub mod database_lock;
 pub mod dsn;

@@ -34,8 +34,8 @@ pub use copy_out::CopyOut;
 pub use enclosure::UnitStatements;
 pub(crate) use error::{ServerError, server_fault};
 pub use error::{
-    describe, fault, is_password_missing, is_past_login, is_permanent_read_error,
-    is_undefined_function, sql_state,
+    describe, fault, is_out_of_connections, is_password_missing, is_past_login,
+    is_permanent_read_error, is_temp_file_limit, is_undefined_function, sql_state,
 };
 pub(crate) use lease_mark::LeaseMark;
 pub(crate) use liveness::IDLE_TIMEOUT;
@@ -62,6 +62,7 @@ use tokio_postgres::{Client, Row};
 
 use crate::dsn::Dsn;
 use crate::identifier::Spelling;
+use crate::replication::ReplicationSession;
 use block_queue::BlockReader;
 use connection::Connection;
 
@@ -164,6 +165,15 @@ impl Session {
             escapes_literals: self.escapes_literals,
             is_enclosed: self.is_enclosed,
         }
+    }
+
+    /// Opens a replication connection to this session's database.
+    ///
+    /// # Errors
+    /// As [`ReplicationSession::connect`].
+    pub async fn connect_sender(&self) -> Result<ReplicationSession, Fault> {
+        let Canceller { env, dsn, .. } = &self.connection.canceller;
+        Box::pin(ReplicationSession::connect(env, dsn)).await
     }
 
     /// Undoes the changes to this session's role, settings, temporary tables and advisory locks,

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{MutexGuard, Semaphore, SemaphorePermit};
 
-use crate::session::{CLIENTS, Session};
+pub use crate::connections::{
+    BACKUP_CONNECTIONS, ConnectionLimit, Connections, OpenSession, OpenSessions, SPARE_CONNECTIONS,
+    check_connection_limits, check_spare_connections,
+};
+use crate::session::Session;
 
 /// The number of a member's databases that are settled at once. Each uses up to
 /// [`SETTLING_SESSIONS`] sessions.
@@ -25,12 +29,15 @@ const SETTLING_ROOM: i64 = 20;
 /// first session.
 const LEAST_SETTLING_ROOM: i64 = 6;
 
+/// The lowest `CONNECTION LIMIT` under which a backup can end. One more session sees who waits for our
+/// locks.
+pub const LEAST_BACKUP_CONNECTIONS: i64 = LEAST_SETTLING_ROOM + 2;
+
+/// The time in which the idle sessions of earlier spans close.
+const POOL_DRAIN: Duration = Duration::from_millis(1500);
+
 /// The burst allowance after a pause.
 const BURST: Duration = Duration::from_millis(250);
-
-/// The number of connections left free for the application, in addition to the server's reserved
-/// ones.
-pub const SPARE_CONNECTIONS: i64 = 3;
 
 /// The number of readers beyond the number of streams. They open the next part or finish the
 /// previous one, so that the server never waits for either.
@@ -48,6 +55,8 @@ pub struct MemberThrottle {
     /// Held while a database is settled with few free connections.
     scarce: tokio::sync::Mutex<()>,
     connecting: tokio::sync::Mutex<()>,
+    /// The sessions of the readers.
+    pub reader_sessions: OpenSessions,
     bytes_per_second: Option<u64>,
     /// The time until which the bytes sent so far use up the rate.
     used_until: Mutex<Duration>,
@@ -62,6 +71,7 @@ impl MemberThrottle {
             settling: Semaphore::new(SETTLING),
             scarce: tokio::sync::Mutex::default(),
             connecting: tokio::sync::Mutex::default(),
+            reader_sessions: OpenSessions::default(),
             bytes_per_second,
             used_until: Mutex::default(),
         }
@@ -88,23 +98,35 @@ impl MemberThrottle {
         self.settling.acquire().await.map_err(|_| closed())
     }
 
-    /// Waits until no other database is settled, if the server lacks the connections for two.
+    /// Opens the first session for settling a database. If the server lacks the connections for two
+    /// databases, waits without a session until no other one is settled.
     ///
     /// # Errors
     /// `Unavailable` if it lacks them for one.
-    pub async fn make_room_to_settle(
+    pub async fn make_room_to_settle<F: Future<Output = Result<Session, Fault>>>(
         &self,
-        session: &Session,
-    ) -> Result<Option<MutexGuard<'_, ()>>, Fault> {
-        let is_scarce = Connections::read(session).await?.available < SETTLING_ROOM;
-        let mut turn = None;
-        if is_scarce {
-            turn = Some(self.scarce.lock().await);
+        connect: impl Fn() -> F,
+    ) -> Result<(Session, Option<MutexGuard<'_, ()>>), Fault> {
+        let mut session = connect().await?;
+        if Connections::read(&session).await?.available >= SETTLING_ROOM {
+            return Ok((session, None));
         }
-        Connections::read(session)
-            .await?
-            .check_available(LEAST_SETTLING_ROOM)?;
-        Ok(turn)
+        let turn = match self.scarce.try_lock() {
+            Ok(turn) => turn,
+            Err(_) => {
+                drop(session);
+                let turn = self.scarce.lock().await;
+                session = connect().await?;
+                turn
+            }
+        };
+        let mut connections = Connections::read(&session).await?;
+        if connections.available < LEAST_SETTLING_ROOM {
+            tokio::time::sleep(POOL_DRAIN).await;
+            connections = Connections::read(&session).await?;
+        }
+        connections.check_available(&session, LEAST_SETTLING_ROOM)?;
+        Ok((session, Some(turn)))
     }
 
     /// Waits until no other reader is between opening its session and counting the free ones.
@@ -146,58 +168,6 @@ fn readers(streams: usize) -> usize {
 
 fn closed() -> Fault {
     Fault::internal("the member's client was closed")
-}
-
-/// The connections that the server gives to roles without special rights.
-#[derive(Debug, Clone, Copy)]
-pub struct Connections {
-    pub usable: i64,
-    /// The number of connections that Holdfast may still open. Negative if Holdfast should close
-    /// some.
-    pub available: i64,
-}
-
-impl Connections {
-    /// An expression for the number of connections that are not reserved.
-    pub const USABLE: &str = "pg_catalog.current_setting('max_connections')::pg_catalog.int8
-        - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int8
-        - coalesce(pg_catalog.current_setting('reserved_connections', true)::pg_catalog.int8, 0)";
-
-    pub fn of(usable: i64, clients: i64) -> Self {
-        Self {
-            usable,
-            available: usable - clients - SPARE_CONNECTIONS,
-        }
-    }
-
-    pub async fn read(session: &Session) -> Result<Self, Fault> {
-        let sql = format!("SELECT {}, {CLIENTS}", Self::USABLE);
-        let row = session.query_one(&sql, &[]).await?;
-        Ok(Self::of(row.get(0), row.get(1)))
-    }
-
-    /// Checks that `more` connections can be opened, and the application keeps its spare ones.
-    ///
-    /// # Errors
-    /// `Unavailable` if not. The caller can retry later.
-    pub fn check_available(self, more: i64) -> Result<(), Fault> {
-        if self.available >= more {
-            return Ok(());
-        }
-        Err(Fault::unavailable(format!(
-            "the server has only {} free connections, which are left for the application",
-            (self.available + SPARE_CONNECTIONS).max(0)
-        ))
-        .hint("Holdfast will retry; raise max_connections, or give backups fewer streams"))
-    }
-}
-
-/// Checks that the server has spare connections for its application.
-///
-/// # Errors
-/// `Unavailable` if it does not. The caller can retry later.
-pub async fn check_spare_connections(session: &Session) -> Result<(), Fault> {
-    Connections::read(session).await?.check_available(0)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A follower with a *seat* keeps its connections. The others *visit*: a few at a time connect for one
 //! round. A busy database takes a free seat, and one that has long been quiet gives its seat to a busy one.
 
-use holdfast_postgres_server::throttle::Connections;
+use holdfast_postgres_server::throttle::{BACKUP_CONNECTIONS, Connections};
 use holdfast_types::{Fault, count_of};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -34,6 +34,14 @@ const QUIET_TIME: Duration = Duration::from_secs(60);
 
 fn count_seats(usable: i64) -> i64 {
     (usable / CONNECTIONS_PER_SEAT).max(MIN_SEATS)
+}
+
+/// Returns the seats that leave room for a backup under each `CONNECTION LIMIT`.
+fn count_limited_seats(connections: Connections) -> i64 {
+    let rooms = connections
+        .list_limits()
+        .map(|limit| limit.count_share() - BACKUP_CONNECTIONS - SHARED_CONNECTIONS);
+    rooms.min().map_or(i64::MAX, |room| room / SEAT_CONNECTIONS)
 }
 
 /// Describes the connections that the followers of `databases` keep, of `usable` ones.
@@ -100,7 +108,8 @@ impl Seats {
     pub(super) fn take(self: &Arc<Self>, connections: Connections) -> Option<Seat> {
         let mut state = self.state.lock();
         let has_room = connections.available >= 2 * SEAT_CONNECTIONS;
-        if !has_room || state.taken >= count_seats(connections.usable) {
+        let seats = count_seats(connections.usable).min(count_limited_seats(connections));
+        if !has_room || state.taken >= seats {
             return None;
         }
         state.taken += 1;
@@ -119,8 +128,8 @@ impl Seats {
         busy_at: Duration,
         now: Duration,
     ) -> bool {
-        // The application has too few spare connections, so even a busy follower leaves its seat.
-        if connections.available < 0 {
+        // The application or a backup has too few connections, so even a busy follower leaves its seat.
+        if connections.available < 0 || count_limited_seats(connections) < 1 {
             return true;
         }
         if now < busy_at + QUIET_TIME {
@@ -155,6 +164,7 @@ mod tests {
     const FREE: Connections = Connections {
         usable: 45,
         available: 40,
+        limits: [None; 2],
     };
 
     #[test]

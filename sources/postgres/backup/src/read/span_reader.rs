@@ -4,8 +4,10 @@ use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_log::hold::{self, HoldNames};
 use holdfast_postgres_log::pages::{LayoutChange, OpenOutcome, PageRange, PartRead, begin_part};
 use holdfast_postgres_schema::system_catalog;
-use holdfast_postgres_server::session::{Purpose, Session, is_permanent_read_error};
-use holdfast_postgres_server::throttle;
+use holdfast_postgres_server::session::{
+    Purpose, Session, is_out_of_connections, is_permanent_read_error,
+};
+use holdfast_postgres_server::throttle::Connections;
 use holdfast_postgres_server::value_shape::read_recorded_shapes;
 use holdfast_source::{LayerWriter, LoggedBackup};
 use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation};
@@ -23,6 +25,10 @@ use crate::{PostgresMember, unreadable_objects, wal_budget};
 
 /// The maximum number of retries for a relation that keeps being renamed.
 const MAX_RENAME_RETRIES: usize = 5;
+
+/// The connections that further readers leave free under a `CONNECTION LIMIT`: one for the lookout, and two
+/// for draining the log.
+const HELPER_CONNECTIONS: i64 = 3;
 
 /// Reads one span.
 pub(crate) struct SpanReader<'a> {
@@ -77,9 +83,12 @@ impl<'a> SpanReader<'a> {
         layer_writer: Option<&mut dyn LayerWriter>,
     ) -> Result<ByteCount, Fault> {
         let _reader = self.member.throttle.reader().await?;
+        let connecting = self.member.throttle.connecting().await;
         let Some(session) = Box::pin(self.connect()).await? else {
             return Ok(ByteCount(0));
         };
+        let _connected = self.member.throttle.reader_sessions.add();
+        drop(connecting);
         let first_page = self.rest.start;
         let fault = match Box::pin(self.read_parts(&session, layer_writer)).await {
             Ok(bytes) => {
@@ -110,11 +119,39 @@ impl<'a> SpanReader<'a> {
         Ok(ByteCount(0))
     }
 
+    /// Returns a data session that leaves the application its spare connections. If connections are
+    /// few, the readers take turns.
+    async fn wait_for_session(&self) -> Result<Session, Fault> {
+        loop {
+            let is_further = !self.member.throttle.reader_sessions.is_empty();
+            let fault = match self.member.data(self.database()).await {
+                Ok(session) => {
+                    let connections = Connections::read(&session).await?;
+                    let is_limited = connections.list_limits().next().is_some();
+                    let more = if is_further && is_limited {
+                        HELPER_CONNECTIONS
+                    } else {
+                        0
+                    };
+                    match connections.check_available(&session, more) {
+                        Ok(()) => return Ok(session),
+                        Err(fault) => fault,
+                    }
+                }
+                Err(fault) if is_out_of_connections(&fault) => fault,
+                Err(fault) => return Err(fault),
+            };
+            if !is_further {
+                return Err(fault);
+            }
+            self.member.throttle.reader_sessions.wait_for_end().await;
+        }
+    }
+
     /// Returns a data session on the primary, or `None` if the span is of no use any more.
     async fn connect(&mut self) -> Result<Option<Session>, Fault> {
         let member = self.member;
-        let connecting = member.throttle.connecting().await;
-        let session = match member.data(self.database()).await {
+        let session = match self.wait_for_session().await {
             Ok(session) => session,
             Err(fault) if self.plan.purpose == ReadPurpose::Base => {
                 unreadable_objects::give_up_database(member, self.backup, &self.hold, fault)
@@ -126,7 +163,6 @@ impl<'a> SpanReader<'a> {
             }
             Err(fault) => return Err(fault),
         };
-        throttle::check_spare_connections(&session).await?;
         if let ReadPurpose::Comparison { plugin, .. } = self.plan.purpose {
             let control = member.pooled(self.database(), Purpose::Control).await?;
             let layout = &self.plan.layout;
@@ -134,7 +170,6 @@ impl<'a> SpanReader<'a> {
             self.digester = Some(Arc::new(RowDigester::new(layout, plugin, &shapes)));
             member.idle.give_back(control);
         }
-        drop(connecting);
         // A relation is unpublished if another of its ranges was unreadable.
         if let Some(membership) = self.plan.standing.membership
             && !hold::is_member(&session, membership).await?

@@ -9,7 +9,7 @@ use holdfast_postgres_server::identifier::{identifier_list, literal};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::pgoutput::decode;
 use holdfast_postgres_server::plugin::{Plugin, TEST_DECODING_OPTIONS};
-use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::session::{Session, is_temp_file_limit};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::sender_read::SenderRead;
 use super::stored_messages::{CollectedMessages, MessageFilter};
 use super::{
     BoundTable, CarriedColumns, Event, RowTally, TextDecoder, TimeCut, Translator,
@@ -45,7 +46,7 @@ const FLUSH_POLL: Duration = Duration::from_millis(20);
 
 /// The time that the server may spend decoding before it sends the first change. It decodes a whole
 /// chunk, starting at the slot's restart position, which may double the work.
-const DECODE_DEADLINE: Duration = Duration::from_secs(3600);
+pub(super) const DECODE_DEADLINE: Duration = Duration::from_secs(3600);
 
 /// The number of columns in the result: position, transaction id and message.
 const COLUMNS: usize = 3;
@@ -172,11 +173,59 @@ async fn flushed(session: &Session) -> Result<WalPosition, Fault> {
     parse_lsn(row.get(0))
 }
 
+/// The connection over which a slot's output arrives.
+#[derive(Debug)]
+enum SlotOutput {
+    /// The first row is read ahead.
+    Sql {
+        rows: Box<CopyRows>,
+        first: Option<Tuple>,
+    },
+    Sender(SenderRead),
+}
+
+impl SlotOutput {
+    /// Returns once the server has decoded the window, or a WAL sender holds the slot.
+    async fn open(session: &Session, request: &WindowRequest) -> Result<Self, Fault> {
+        match Self::peek(session, request).await {
+            Err(fault) if is_temp_file_limit(&fault) => {
+                let sender = Box::pin(SenderRead::start(session, request)).await;
+                let context = "the changes exceed temp_file_limit, and so need a WAL sender";
+                sender
+                    .map(Self::Sender)
+                    .map_err(|fault| fault.context(context))
+            }
+            other => other,
+        }
+    }
+
+    async fn peek(session: &Session, request: &WindowRequest) -> Result<Self, Fault> {
+        let stream = session
+            .copy_out_within(DECODE_DEADLINE, &peek_statement(request))
+            .await?;
+        let mut rows = Box::new(CopyRows::new(stream, COLUMNS));
+        let first = rows.next().await?;
+        Ok(Self::Sql { rows, first })
+    }
+
+    async fn next(&mut self) -> Result<Option<(WalPosition, Bytes)>, Fault> {
+        match self {
+            Self::Sql { rows, first } => {
+                let row = match first.take() {
+                    Some(row) => Some(row),
+                    None => rows.next().await?,
+                };
+                row.as_ref().map(split_row).transpose()
+            }
+            Self::Sender(sender) => sender.next().await,
+        }
+    }
+}
+
 /// The messages of a window, read from the slot without advancing it.
 #[derive(Debug)]
 pub struct SlotMessages<'a> {
-    rows: CopyRows,
-    ahead: Option<Tuple>,
+    output: SlotOutput,
     /// For a slot of `test_decoding`, the decoder and its control session.
     decoding: Option<(&'a mut TextDecoder, &'a Session)>,
 }
@@ -188,13 +237,11 @@ impl<'a> SlotMessages<'a> {
     /// The server returns an error.
     pub async fn open(session: &Session, request: &WindowRequest) -> Result<Self, Fault> {
         wait_until_free(session, &request.slot).await?;
-        let stream = session
-            .copy_out_within(DECODE_DEADLINE, &peek_statement(request))
+        let output = SlotOutput::open(session, request)
             .await
             .map_err(|fault| fault.context("reading the change stream"))?;
         Ok(Self {
-            rows: CopyRows::new(stream, COLUMNS),
-            ahead: None,
+            output,
             decoding: None,
         })
     }
@@ -210,10 +257,9 @@ impl<'a> SlotMessages<'a> {
         control: &Session,
         request: &WindowRequest,
     ) -> Result<Option<Self>, Fault> {
-        let mut messages = Self::open(session, request).await?;
-        // The server decodes the whole window before it sends the first row, and a slot never
-        // moves back. Its position now is therefore an upper bound for the read.
-        messages.ahead = messages.rows.next().await?;
+        let messages = Self::open(session, request).await?;
+        // The read has begun, and a slot never moves back. Its position now is therefore an upper
+        // bound for the read.
         let slot = hold::state(control, &request.slot).await?;
         let is_complete = slot.is_some_and(|slot| slot.confirmed <= request.window.start);
         Ok(is_complete.then_some(messages))
@@ -240,11 +286,7 @@ impl<'a> SlotMessages<'a> {
             {
                 return Ok(Some(message));
             }
-            let row = match self.ahead.take() {
-                Some(row) => Some(row),
-                None => self.rows.next().await?,
-            };
-            match (row.as_ref().map(split_row).transpose()?, &mut self.decoding) {
+            match (self.output.next().await?, &mut self.decoding) {
                 (output, None) => return Ok(output.map(|(_, message)| message)),
                 (Some((position, line)), Some((decoder, control))) => {
                     if decoder.push(position, line) {

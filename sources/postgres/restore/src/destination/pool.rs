@@ -1,33 +1,32 @@
 //! Spreads a list of work items over several concurrent sessions.
 
+use futures::FutureExt;
 use futures::future::{BoxFuture, try_join_all};
-use futures::{FutureExt, TryFutureExt};
+use holdfast_postgres_server::session::is_out_of_connections;
 use holdfast_types::Fault;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::vec::IntoIter;
 
 /// The items of one session: a first one of its own, then those that no other session has taken.
 pub(crate) struct SessionItems<T> {
-    first: Option<T>,
-    shared: Arc<Mutex<IntoIter<T>>>,
+    first: Arc<Mutex<Option<T>>>,
+    shared: Arc<Mutex<VecDeque<T>>>,
 }
 
 impl<T> Iterator for SessionItems<T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
-        self.first.take().or_else(|| {
-            let mut shared = self.shared.lock();
-            shared.next()
-        })
+        let first = self.first.lock().take();
+        first.or_else(|| self.shared.lock().pop_front())
     }
 }
 
 /// Runs up to `sessions` calls of `run_session` concurrently, which take the items in order. Each
-/// call gets at least one item, so no session is opened in vain. The first failure drops the other
-/// calls.
-pub(crate) fn run_on_sessions<'a, T, F>(
+/// call gets at least one item, so no session is opened in vain. A call that finds no free connection
+/// before its first item leaves that item to the others. Any other failure drops the other calls.
+pub(crate) fn run_on_sessions<'a, T: Send + 'a, F>(
     sessions: usize,
     items: impl IntoIterator<Item = T>,
     run_session: impl Fn(SessionItems<T>) -> F,
@@ -35,17 +34,50 @@ pub(crate) fn run_on_sessions<'a, T, F>(
 where
     F: Future<Output = Result<(), Fault>> + Send + 'a,
 {
-    let items: Vec<_> = items.into_iter().collect();
-    let mut items = items.into_iter();
-    let firsts: Vec<T> = items.by_ref().take(sessions.max(1)).collect();
+    let mut items: VecDeque<T> = items.into_iter().collect();
+    let firsts: Vec<T> = items.drain(..sessions.max(1).min(items.len())).collect();
     let shared = Arc::new(Mutex::new(items));
-    let calls = firsts.into_iter().map(|first| {
-        run_session(SessionItems {
-            first: Some(first),
+    let mut calls = Vec::new();
+    for first in firsts {
+        let own = SessionItems {
+            first: Arc::new(Mutex::new(Some(first))),
             shared: Arc::clone(&shared),
-        })
-    });
-    try_join_all(calls).map_ok(drop).boxed()
+        };
+        let call = run_session(SessionItems {
+            first: Arc::clone(&own.first),
+            shared: Arc::clone(&shared),
+        });
+        calls.push(call.map(move |outcome| own.hand_over(outcome)).boxed());
+    }
+    // It runs only if items are handed over after all other calls have ended.
+    let last_call = run_session(SessionItems {
+        first: Arc::default(),
+        shared: Arc::clone(&shared),
+    })
+    .boxed();
+    let running = async move {
+        try_join_all(calls).await?;
+        let has_items = !shared.lock().is_empty();
+        if has_items {
+            last_call.await?;
+        }
+        Ok(())
+    };
+    running.boxed()
+}
+
+impl<T> SessionItems<T> {
+    /// Leaves the first item to other sessions, if this one has got no connection.
+    fn hand_over(&self, outcome: Result<(), Fault>) -> Result<(), Fault> {
+        let first = self.first.lock().take();
+        match (outcome, first) {
+            (Err(fault), Some(first)) if is_out_of_connections(&fault) => {
+                self.shared.lock().push_front(first);
+                Ok(())
+            }
+            (outcome, _) => outcome,
+        }
+    }
 }
 
 #[cfg(test)]

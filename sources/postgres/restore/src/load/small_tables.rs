@@ -247,7 +247,7 @@ async fn load_all_of(
     progress: &mut dyn LoadProgress,
 ) -> Result<(), Fault> {
     let destination = find_destination(&resources.server, restore, database, layer_reader).await?;
-    let session = destination.session().await?;
+    let (session, _open) = resources.limits.open_load_session(&destination).await?;
     prefer_fast_compression(&session).await?;
     let marks = destination.marks();
     let (parts, mut skipped, absent) = try_join!(

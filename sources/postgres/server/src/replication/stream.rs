@@ -4,6 +4,7 @@ use crate::plugin::TEST_DECODING_OPTIONS;
 use bytes::{Buf, BufMut, Bytes};
 use holdfast_types::{ErrorCode, Fault};
 use postgres_protocol::message::backend::Message;
+use postgres_protocol::message::frontend;
 
 use super::{COMMAND_DEADLINE, ReplicationSession};
 
@@ -135,6 +136,22 @@ impl LogStream {
     pub async fn confirm(&mut self, upto: WalPosition) -> Result<(), Fault> {
         self.confirmed = self.confirmed.max(upto);
         self.send_status(false).await
+    }
+
+    /// Ends the stream, and waits a while for the server to close the connection. The slot is then free.
+    pub async fn close(mut self) {
+        let wire = &mut self.session.wire;
+        let closing = async {
+            let terminating = wire.send(|buffer| {
+                frontend::terminate(buffer);
+                Ok(())
+            });
+            let mut is_open = terminating.await.is_ok();
+            while is_open {
+                is_open = wire.receive().await.is_ok();
+            }
+        };
+        let _ = tokio::time::timeout(COMMAND_DEADLINE, closing).await;
     }
 
     async fn send_status(&mut self, wants_reply: bool) -> Result<(), Fault> {

@@ -16,8 +16,8 @@ const CANCEL_DEADLINE: Duration = Duration::from_secs(10);
 /// Cancels the statement that its session is running.
 #[derive(Clone)]
 pub struct Canceller {
-    env: Env,
-    dsn: Dsn,
+    pub(super) env: Env,
+    pub(super) dsn: Dsn,
     token: CancelToken,
 }
 

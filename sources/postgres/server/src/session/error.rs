@@ -93,7 +93,8 @@ pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
     } else {
         Cow::Borrowed(message)
     };
-    let (code, hint) = find_lasting(&error, &message).unwrap_or((code(state), hint(state)));
+    let usual_hint = find_limit_hint(&error).or(hint(state));
+    let (code, hint) = find_lasting(&error, &message).unwrap_or((code(state), usual_hint));
     let fault = Fault::new(code, format!("{message} ({})", state.code()));
     let fault = fault.caused_by(Cause::new(error));
     match hint {
@@ -132,6 +133,29 @@ fn find_lasting(error: &ServerError, message: &str) -> Option<(ErrorCode, Option
         _ => return None,
     };
     Some((code, Some(hint)))
+}
+
+/// Returns the way out if a login has met the connection limit of its role or its database.
+fn find_limit_hint(error: &ServerError) -> Option<&'static str> {
+    match (error.state.code(), error.routine.as_deref()?) {
+        ("53300", "InitializeSessionUserId") => Some(
+            "raise the role's limit with ALTER ROLE … CONNECTION LIMIT, or close some of its sessions",
+        ),
+        ("53300", "CheckMyDatabase") => Some(
+            "raise the database's limit with ALTER DATABASE … CONNECTION LIMIT, or close some of its sessions",
+        ),
+        _ => None,
+    }
+}
+
+/// Returns whether a login has found no free connection.
+pub fn is_out_of_connections(fault: &Fault) -> bool {
+    sql_state(fault) == Some("53300")
+}
+
+/// Returns whether a statement has exceeded `temp_file_limit`.
+pub fn is_temp_file_limit(fault: &Fault) -> bool {
+    sql_state(fault) == Some("53400") && fault.code == ErrorCode::FailedPrecondition
 }
 
 /// Returns the SQLSTATE of a server error, or `None` for our own errors and connection errors.

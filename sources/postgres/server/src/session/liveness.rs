@@ -31,6 +31,14 @@ pub const TCP_SETTINGS: [(&str, &str); 4] = [
 ];
 
 impl Session {
+    /// Restarts the idle timeouts, also those that a single transaction has set.
+    ///
+    /// # Errors
+    /// The connection is lost.
+    pub async fn send_heartbeat(&self) -> Result<(), Fault> {
+        self.execute(HEARTBEAT).await
+    }
+
     /// Lets this session outlast a reader that stops the process's output, such as a pager. The session
     /// must hold nothing that an application needs.
     ///
