@@ -1,7 +1,7 @@
 //! The state that all parts of a coordinator share.
 
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context};
-use holdfast_collection::StoreProvider;
+use holdfast_collection::{StoreProvider, unless_stalled};
 use holdfast_env::Env;
 use holdfast_keys::KeyService;
 use holdfast_types::{Fault, Opaque, Party, SourceName, Timestamp};
@@ -93,23 +93,37 @@ impl Core {
     ) -> Result<T, Fault> {
         bounded_by(self.config.io_timeout, what, call).await
     }
+
+    /// Like [`Self::bounded`], for the write of a manifest. Its deadline holds even while bytes move,
+    /// because a sweep relies on it.
+    pub(crate) async fn bounded_strictly<T>(
+        &self,
+        what: impl fmt::Display,
+        call: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let limit = self.config.io_timeout;
+        let outcome = tokio::time::timeout(limit, call).await;
+        outcome.unwrap_or_else(|_| Err(explain_silence(limit, what)))
+    }
 }
 
-/// Runs a call to a collection within `limit`.
+/// Runs a call to a collection within `limit`, which starts again whenever bytes move.
 pub(crate) async fn bounded_by<T>(
     limit: Duration,
     what: impl fmt::Display,
     call: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(result) => result,
-        Err(_) => Err(Fault::unavailable(format!(
-            "{what}: the store did not answer within {} s",
-            limit.as_secs_f64()
-        ))
-        .hint("check that the store can be reached from the coordinators")
-        .blame(Party::Store(0))),
-    }
+    let outcome = unless_stalled(limit, call).await;
+    outcome.unwrap_or_else(|_| Err(explain_silence(limit, what)))
+}
+
+fn explain_silence(limit: Duration, what: impl fmt::Display) -> Fault {
+    Fault::unavailable(format!(
+        "{what}: the store did not answer within {} s",
+        limit.as_secs_f64()
+    ))
+    .hint("check that the store can be reached from the coordinators")
+    .blame(Party::Store(0))
 }
 
 /// Stops an actor when its leader term ends. Call it in `started`, so that a later restart also

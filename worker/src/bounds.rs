@@ -5,7 +5,7 @@ use std::time::Duration;
 /// The deadline of an operation that a task waits for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Deadline {
-    /// The time limit.
+    /// The time limit. It starts again whenever bytes move to or from a store.
     pub(crate) limit: Duration,
     /// Whether a timeout is attributed to the collection's store.
     pub(crate) is_of_store: bool,
@@ -105,7 +105,7 @@ pub(crate) const SOURCE_BATCH_DEADLINE: Duration = Duration::from_secs(60);
 /// The deadline for a source call that reads a whole relation, such as planning or fingerprints.
 pub(crate) const SOURCE_SCAN_DEADLINE: Duration = Duration::from_secs(900);
 
-/// The overall deadline for writing or reading one object. Within it, the collection applies its
+/// The deadline for writing or reading one object. Within it, the collection applies its
 /// own per-call deadlines and retries.
 pub(crate) const STORE_DEADLINE: Deadline = Deadline::of_store(Duration::from_secs(600));
 

@@ -10,8 +10,13 @@
 
 #![warn(missing_debug_implementations)]
 
+mod progress;
+mod transfer;
+
+pub use progress::{SLOWEST_RATE, Stall, TransferProgress, unless_stalled};
+
 use async_trait::async_trait;
-use holdfast_env::{AddressPolicy, Entropy, Env, is_loopback_host};
+use holdfast_env::{AddressPolicy, Clock, Entropy, Env, is_loopback_host};
 use holdfast_types::Fault;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -27,18 +32,19 @@ use url::{Host, Url};
 
 /// The longest time to open a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time that a connection may stall. A whole request has no limit here, because a large
-/// object on a slow link has its own deadline.
+/// The longest wait for the answer to a small request. It also runs while a request is sent, so the
+/// clients of stores do without it.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an unused connection stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const USER_AGENT: &str = concat!("holdfast/", env!("CARGO_PKG_VERSION"));
 
 /// Makes clients that obey the address policy. Of the [`ClientOptions`], they use only
-/// `allow_http`.
+/// `allow_http`. Their requests have no time limit, so callers use [`unless_stalled`].
 #[derive(Debug, Clone)]
 pub struct GuardedConnector {
     policy: AddressPolicy,
+    clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     certificates: Option<Arc<[u8]>>,
 }
@@ -49,6 +55,7 @@ impl GuardedConnector {
     pub fn new(env: &Env, certificates: Option<Arc<[u8]>>) -> Self {
         Self {
             policy: env.addresses.clone(),
+            clock: Arc::clone(&env.clock),
             entropy: Arc::clone(&env.entropy),
             certificates,
         }
@@ -74,6 +81,7 @@ impl GuardedConnector {
             } else {
                 builder
             }
+            .read_timeout(READ_TIMEOUT)
             .build()
         });
         let client = client.map_err(|error| {
@@ -104,7 +112,6 @@ impl GuardedConnector {
             .tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem)?)
             .https_only(!allow_http)
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             // Stores are faster over several connections than over the streams of one.
             .http1_only()
@@ -124,6 +131,7 @@ impl HttpConnector for GuardedConnector {
         let client = self.client(allow_http.as_deref() == Some("true"));
         Ok(HttpClient::new(GuardedClient {
             policy: self.policy.clone(),
+            clock: Arc::clone(&self.clock),
             client: client.map_err(|error| object_store::Error::Generic {
                 store: "HTTP client",
                 source: error.into(),
@@ -150,6 +158,7 @@ impl Resolve for GuardedConnector {
 #[derive(Debug)]
 struct GuardedClient {
     policy: AddressPolicy,
+    clock: Arc<dyn Clock>,
     client: reqwest::Client,
 }
 
@@ -161,7 +170,7 @@ impl HttpService for GuardedClient {
         let url = Url::parse(&request.uri().to_string());
         let url = url.map_err(|error| HttpError::new(kind, error))?;
         check_url(&self.policy, &url).map_err(|fault| HttpError::new(kind, fault))?;
-        let response = self.client.call(request).await;
+        let response = transfer::send(&self.client, &self.clock, url, request).await;
         response.map_err(|error| match policy_error(&error) {
             Some(fault) => HttpError::new(kind, fault),
             None => error,

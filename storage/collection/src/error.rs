@@ -72,6 +72,16 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "the store is busy and asks for a retry",
             "",
         ),
+        ResponseClass::Outdated => (
+            ErrorCode::Unavailable,
+            "the store takes the credentials or the request for expired",
+            "renew the session token, or correct this machine's clock",
+        ),
+        ResponseClass::Rejected => (
+            ErrorCode::FailedPrecondition,
+            "the store rejects the request",
+            "check that the store, and any proxy before it, supports the URI's parameters, such as HOLDFAST_CHECKSUM, the storage class, encryption and object lock; docs/reference/STORAGE.md lists them",
+        ),
         ResponseClass::Denied => (
             ErrorCode::FailedPrecondition,
             "permission denied",
@@ -217,7 +227,22 @@ mod tests {
                 "PreconditionFailed",
                 ErrorCode::AlreadyExists,
             ),
-            (Status::IM_A_TEAPOT, "SomethingNew", ErrorCode::Unavailable),
+            (
+                Status::BAD_REQUEST,
+                "InvalidRequest",
+                ErrorCode::FailedPrecondition,
+            ),
+            (Status::PAYLOAD_TOO_LARGE, "", ErrorCode::FailedPrecondition),
+            (
+                Status::BAD_REQUEST,
+                "RequestTimeout",
+                ErrorCode::Unavailable,
+            ),
+            (
+                Status::TOO_MANY_REQUESTS,
+                "SomethingNew",
+                ErrorCode::Unavailable,
+            ),
         ];
         for (status, said, code) in cases {
             let fault = fault("writing", "x", &response(status, said));

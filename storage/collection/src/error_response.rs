@@ -19,6 +19,8 @@ pub(crate) enum ResponseClass {
     Exists,
     /// The request had no effect, and a retry may succeed.
     Busy,
+    /// The session has expired or a clock is wrong. Both may be corrected while a job waits.
+    Outdated,
     /// The credentials are valid, but do not permit the operation.
     Denied,
     /// The credentials are not accepted.
@@ -32,10 +34,12 @@ pub(crate) enum ResponseClass {
     Full,
     /// The service does not support this operation.
     NotOffered,
+    /// The service refuses the request as it is, for any other reason.
+    Rejected,
 }
 
 /// The error codes of all services. No code has different meanings in two services.
-const CODES: [(ResponseClass, &[&str]); 10] = [
+const CODES: [(ResponseClass, &[&str]); 11] = [
     (
         ResponseClass::Exists,
         &[
@@ -55,27 +59,40 @@ const CODES: [(ResponseClass, &[&str]); 10] = [
             // retry.
             "ConditionalRequestConflict",
             "OperationAborted",
+            "BandwidthLimitExceeded",
+            "IDPCommunicationError",
             "InternalError",
+            "KMS.KMSInternalException",
+            "KMS.ThrottlingException",
             "OperationTimedOut",
             "RequestLimitExceeded",
+            "RequestThrottled",
             "RequestTimeout",
             "ServerBusy",
             "ServiceUnavailable",
             "SlowDown",
             "Throttling",
             "ThrottlingException",
+            "TooManyRequests",
             // Corrupted in transit.
             "BadDigest",
+            "Crc64Mismatch",
             "IncompleteBody",
             "Md5Mismatch",
             "XAmzContentSHA256Mismatch",
-            // These clear when a session is renewed or a clock is corrected.
-            "ExpiredToken",
-            "ExpiredTokenException",
-            "RequestTimeTooSkewed",
-            "TokenRefreshRequired",
+            "XAmzContentChecksumMismatch",
             // A container of this name is being removed, and may be created again.
             "ContainerBeingDeleted",
+        ],
+    ),
+    (
+        ResponseClass::Outdated,
+        &[
+            "ExpiredToken",
+            "ExpiredTokenException",
+            "RequestExpired",
+            "RequestTimeTooSkewed",
+            "TokenRefreshRequired",
         ],
     ),
     (
@@ -188,16 +205,23 @@ impl ErrorResponse {
             405 | 501 => Some(ResponseClass::NotOffered),
             409 | 412 => Some(ResponseClass::Exists),
             507 => Some(ResponseClass::Full),
+            // A missing object and a range beyond its end are the caller's to judge. The others
+            // are timeouts, locks and throttling. So is 499, the status of a lost connection.
+            404 | 408 | 416 | 421 | 423..=425 | 429 => None,
+            400..=498 => Some(ResponseClass::Rejected),
             _ => None,
         })
     }
 
-    /// Returns the server's code and message in parentheses, or an empty string if it gave neither.
+    /// Returns the server's code and message in parentheses, or else its status.
     pub(crate) fn describe(&self) -> String {
         match (&self.code, &self.message) {
             (Some(code), Some(message)) => format!(" ({code}: {message})"),
             (Some(word), None) | (None, Some(word)) => format!(" ({word})"),
-            (None, None) => String::new(),
+            (None, None) => match self.status {
+                Some(status) => format!(" ({status})"),
+                None => String::new(),
+            },
         }
     }
 }
@@ -253,8 +277,8 @@ mod tests {
             (409, "BlobImmutableDueToPolicy", ResponseClass::Exists),
             (403, "AccessDenied", ResponseClass::Denied),
             (403, "InvalidObjectState", ResponseClass::Archived),
-            (403, "RequestTimeTooSkewed", ResponseClass::Busy),
-            (400, "ExpiredToken", ResponseClass::Busy),
+            (403, "RequestTimeTooSkewed", ResponseClass::Outdated),
+            (400, "ExpiredToken", ResponseClass::Outdated),
             (
                 400,
                 "AuthorizationHeaderMalformed",
@@ -266,7 +290,8 @@ mod tests {
             assert_eq!(coded(status, code), Some(meaning), "{status} {code}");
         }
         assert_eq!(coded(403, "SomethingNew"), Some(ResponseClass::Denied));
-        assert_eq!(coded(400, "SomethingNew"), None);
+        assert_eq!(coded(400, "SomethingNew"), Some(ResponseClass::Rejected));
+        assert_eq!(coded(429, "SomethingNew"), None);
         assert_eq!(
             response(501, "no XML").meaning(),
             Some(ResponseClass::NotOffered)
@@ -287,7 +312,7 @@ mod tests {
             words,
             " (AuthenticationFailed: Make sure that 'x' is right.)"
         );
-        assert_eq!(response(403, "").describe(), "");
+        assert_eq!(response(403, "").describe(), " (403 Forbidden)");
         assert!(ErrorResponse::of(&std::io::Error::other("a broken line")).is_none());
     }
 }

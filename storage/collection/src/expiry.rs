@@ -442,7 +442,8 @@ impl CollectionStore {
         let removals = self
             .objects()
             .delete_stream(futures::stream::iter(keys).boxed());
-        let removed = tokio::time::timeout(LIST_DEADLINE, removals.try_collect::<Vec<_>>());
+        let removed =
+            holdfast_http::unless_stalled(LIST_DEADLINE, removals.try_collect::<Vec<_>>());
         matches!(removed.await, Ok(Ok(keys)) if keys.len() == batch.len())
     }
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_env::Clock;
+use holdfast_http::TransferProgress;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
@@ -90,6 +91,7 @@ impl TokenBucket {
     async fn take(&self, amount: u64) {
         let wait = self.claim(amount, self.clock.monotonic());
         if !wait.is_zero() {
+            TransferProgress::current().expect_silence(wait);
             tokio::time::sleep(wait).await;
         }
     }

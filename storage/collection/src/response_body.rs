@@ -6,7 +6,7 @@ use holdfast_types::Fault;
 use object_store::path::Path;
 use object_store::{GetResult, GetResultPayload};
 
-use crate::deadline::{CALL_DEADLINE, within};
+use crate::deadline::{CALL_DEADLINE, allow_unseen_transfer, within};
 
 /// Collects the bytes of a response. Stops at most one chunk past `max_bytes`, in case a store sends
 /// more than it should.
@@ -16,7 +16,11 @@ use crate::deadline::{CALL_DEADLINE, within};
 pub(crate) async fn received(result: GetResult, at: &Path, max_bytes: u64) -> Result<Bytes, Fault> {
     let claimed = result.range.end.saturating_sub(result.range.start);
     if claimed <= max_bytes && matches!(result.payload, GetResultPayload::File(..)) {
-        return within(CALL_DEADLINE, "reading", at, result.bytes()).await;
+        let reading = async {
+            allow_unseen_transfer(CALL_DEADLINE, claimed);
+            result.bytes().await
+        };
+        return within(CALL_DEADLINE, "reading", at, reading).await;
     }
     let mut stream = result.into_stream();
     // Allocate the full size up front, to avoid reallocation and copying.

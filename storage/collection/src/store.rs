@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::{REMOVING, is_transient_store_error, of_store};
+use crate::open_calls::{OpenCall, OpenCalls};
 use crate::placement::Placements;
 use crate::provider::StoreProvider;
 use crate::response_body::received;
@@ -49,6 +50,7 @@ pub struct CollectionStore {
     envelope: Envelope,
     /// The number under which errors name its default store.
     first_number: usize,
+    calls: OpenCalls,
 }
 
 impl fmt::Debug for CollectionStore {
@@ -137,6 +139,7 @@ impl CollectionStore {
             at: 0,
             envelope: Envelope::Clear,
             first_number: 0,
+            calls: OpenCalls::new(Arc::clone(&env.clock)),
         })
     }
 
@@ -173,6 +176,19 @@ impl CollectionStore {
             envelope,
             ..self.clone()
         }
+    }
+
+    /// Returns a handle to the same collection that records its calls in `calls`.
+    #[must_use]
+    pub fn with_open_calls(self, calls: OpenCalls) -> Self {
+        Self { calls, ..self }
+    }
+
+    /// Records a call to this handle's store, until the result is dropped.
+    #[must_use]
+    pub fn begin_call(&self) -> OpenCall {
+        let number = u16::try_from(self.first_number + self.at);
+        self.calls.begin(number.unwrap_or(u16::MAX))
     }
 
     /// Returns a handle whose errors number its stores after those of another collection.
@@ -457,8 +473,9 @@ impl CollectionStore {
         let mut pause = FIRST_PAUSE;
         let mut failures = 1;
         let mut damages = 1;
+        let call = self.begin_call();
         loop {
-            let fault = match operation().await {
+            let fault = match call.attempt(Box::pin(operation())).await {
                 Err(fault) if is_transient_store_error(&fault) => self.attribute_error(fault),
                 other => return other.map_err(|fault| self.attribute_error(fault)),
             };
@@ -470,6 +487,7 @@ impl CollectionStore {
                 return Err(fault);
             }
             *count += 1;
+            call.record_error(fault.message.clone());
             tracing::debug!(collection = %self.uri(), %fault, "retrying a store operation");
             tokio::time::sleep(pause).await;
             pause = pause.saturating_mul(2);

@@ -26,8 +26,8 @@ use super::plan_batches::PlanBatches;
 use super::stage::{Stage, StageHandle};
 use crate::agent::Gate;
 use crate::bounds::{
-    LISTED_GROUP, LISTED_SPAN, MANIFEST_DEADLINE, STORE_DEADLINE, VERIFY_GROUP, VERIFY_GROUP_BYTES,
-    VERIFY_SPAN,
+    LISTED_GROUP, LISTED_SPAN, LOGGED_DEADLINE, MANIFEST_DEADLINE, VERIFY_GROUP,
+    VERIFY_GROUP_BYTES, VERIFY_SPAN,
 };
 
 /// Runs a task of a verification at the given depth. Checking only lengths uses listings and reads
@@ -235,7 +235,8 @@ async fn check(
         let (read, rows, found) = match &mode {
             CheckMode::Whole(checker) => {
                 let asking = checker.process(group);
-                context.read(&doing, STORE_DEADLINE, asking).await?
+                // The stage runs in another task, so only its own deadlines see whether bytes move.
+                context.read(&doing, LOGGED_DEADLINE, asking).await?
             }
             CheckMode::Listed(presence) => {
                 let mut report = VerifyReport::default();

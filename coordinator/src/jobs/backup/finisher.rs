@@ -332,7 +332,7 @@ async fn store_manifest(
     }
     let commit = store.commit_layer(manifest);
     let what = format!("writing the manifest of {}", manifest.path);
-    let layer = core.bounded(what, commit).await?;
+    let layer = core.bounded_strictly(what, commit).await?;
     let recording = async {
         store.put_scope(&manifest.path, &to_commit.scope).await?;
         if !census.members.is_empty() {

@@ -49,6 +49,8 @@ pub(super) struct S3Settings<'a> {
     path_style: bool,
     encryption: Option<(&'static str, Option<&'a str>)>,
     checksum: Option<Checksum>,
+    /// The checksums to try if the service rejects the first.
+    other_checksums: Vec<Option<Checksum>>,
     lock: Option<ObjectLock>,
     roles: Vec<AwsRole>,
 }
@@ -72,12 +74,14 @@ impl<'a> S3Settings<'a> {
             region: choose_region(given, implicit, |variable| std::env::var(variable).ok()),
             endpoint,
             sts: given.endpoint(name::STS_ENDPOINT)?,
-            // Self-hosted services rarely have a host name for each bucket.
+            // Self-hosted services rarely have a host name for each bucket. Amazon's certificate
+            // does not cover a host prefix with dots.
             path_style: given
                 .switch(name::PATH_STYLE)?
-                .unwrap_or(endpoint.is_some()),
+                .unwrap_or(endpoint.is_some() || uri.bucket().contains('.')),
             encryption: encryption(given)?,
             checksum: checksum(given, lock.is_some())?,
+            other_checksums: list_other_checksums(given, lock.is_some()),
             lock,
             roles: match given.get(name::ASSUME_ROLE) {
                 None => Vec::new(),
@@ -173,6 +177,18 @@ fn checksum(given: &Parameters, is_locked: bool) -> Result<Option<Checksum>, Fau
     }
 }
 
+/// Returns the alternatives to the default checksum. Without any checksum, TLS or the signature of
+/// the body still protects a write on its way. A checksum that the URI names has no alternative.
+fn list_other_checksums(given: &Parameters, is_locked: bool) -> Vec<Option<Checksum>> {
+    if given.get(name::CHECKSUM).is_some() || given.get(name::SKIP_CHECKSUM).is_some() {
+        Vec::new()
+    } else if is_locked {
+        vec![Some(Checksum::SHA256)]
+    } else {
+        vec![Some(Checksum::SHA256), None]
+    }
+}
+
 fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
     given.require(name::LOCK_MODE, name::LOCK_DAYS)?;
     given.require(name::LOCK_DAYS, name::LOCK_MODE)?;
@@ -217,9 +233,6 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
     if let Some(endpoint) = endpoint {
         builder = builder.with_endpoint(endpoint);
     }
-    if let Some(checksum) = settings.checksum {
-        builder = builder.with_checksum_algorithm(checksum);
-    }
     if let Some((mode, key)) = settings.encryption {
         builder = match key {
             Some(key) => builder.with_sse_kms_encryption(key),
@@ -241,7 +254,8 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
         );
         builder = builder.with_http_connector(connector);
     }
-    S3Store::build(builder).map_err(|error| refused(uri, &error))
+    S3Store::build(builder, settings.checksum, settings.other_checksums)
+        .map_err(|error| refused(uri, &error))
 }
 
 /// Returns the signing credentials: the given keys or those of the environment, or the last role of
@@ -353,6 +367,11 @@ mod tests {
         let plain = uri("s3://b");
         let settings = S3Settings::read(&plain).expect("legal");
         assert_eq!(settings.bucket_endpoint("b").expect("none"), None);
+        assert!(
+            S3Settings::read(&uri("s3://b.c"))
+                .expect("legal")
+                .path_style
+        );
         let china = uri("s3://b?AWS_REGION=cn-north-1");
         let settings_of_china = S3Settings::read(&china).expect("legal");
         let endpoint = settings_of_china.bucket_endpoint("b").expect("an address");

@@ -1,15 +1,19 @@
 //! An S3 client that deletes one object by a plain request, and several in bulk. Some services and
-//! proxies lack bulk deletes, whose errors also say less.
+//! proxies lack bulk deletes, whose errors also say less. It also finds a checksum that the service
+//! supports.
 
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, StreamExt};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{
-    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    CopyOptions, Error, GetOptions, GetRange, GetResult, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 use std::fmt::{self, Display};
+use std::sync::{Arc, OnceLock};
+
+use crate::error_response::{ErrorResponse, ResponseClass};
 
 /// The number of objects that one request may delete.
 const MAX_BULK: usize = 1000;
@@ -17,17 +21,75 @@ const MAX_BULK: usize = 1000;
 #[derive(Debug, Clone)]
 pub(super) struct S3Store {
     inner: AmazonS3,
-    /// Makes a client for bulk deletes, which few jobs need.
-    bulk: AmazonS3Builder,
+    /// Makes the clients that few jobs need. It has no checksum.
+    builder: AmazonS3Builder,
+    /// The checksum that is tried first.
+    checksum: Option<Checksum>,
+    /// The checksums that are tried in turn while the service rejects a write.
+    other_checksums: Vec<Option<Checksum>>,
+    /// The client whose checksum the service has accepted.
+    writer: Arc<OnceLock<AmazonS3>>,
 }
 
 impl S3Store {
-    pub(super) fn build(builder: AmazonS3Builder) -> Result<Self> {
+    pub(super) fn build(
+        builder: AmazonS3Builder,
+        checksum: Option<Checksum>,
+        other_checksums: Vec<Option<Checksum>>,
+    ) -> Result<Self> {
         Ok(Self {
-            inner: builder.clone().with_disable_bulk_delete(true).build()?,
-            bulk: builder,
+            inner: add_checksum(&builder, checksum)
+                .with_disable_bulk_delete(true)
+                .build()?,
+            builder,
+            checksum,
+            other_checksums,
+            writer: Arc::default(),
         })
     }
+
+    /// Writes with each checksum in turn. Services word their refusals differently, so only a write
+    /// that succeeds shows that the checksum was the cause. A rejected write has stored nothing.
+    async fn put_with_any_checksum(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        opts: PutOptions,
+    ) -> Result<PutResult> {
+        let mut writer = self.inner.clone();
+        let mut other_checksums = self.other_checksums.iter();
+        loop {
+            let outcome = writer
+                .put_opts(location, payload.clone(), opts.clone())
+                .await;
+            if outcome.is_ok() {
+                self.writer.get_or_init(|| writer);
+                return outcome;
+            }
+            match other_checksums.next() {
+                Some(checksum) if outcome.as_ref().is_err_and(is_rejection) => {
+                    writer = add_checksum(&self.builder, *checksum).build()?;
+                }
+                _ => return outcome,
+            }
+        }
+    }
+}
+
+fn add_checksum(builder: &AmazonS3Builder, checksum: Option<Checksum>) -> AmazonS3Builder {
+    match checksum {
+        Some(checksum) => builder.clone().with_checksum_algorithm(checksum),
+        None => builder.clone(),
+    }
+}
+
+/// Returns whether the service refuses the form of a request.
+fn is_rejection(error: &Error) -> bool {
+    let class = ErrorResponse::of(error).and_then(|response| response.meaning());
+    matches!(
+        class,
+        Some(ResponseClass::Rejected | ResponseClass::NotOffered)
+    )
 }
 
 impl Display for S3Store {
@@ -44,7 +106,10 @@ impl ObjectStore for S3Store {
         payload: PutPayload,
         opts: PutOptions,
     ) -> Result<PutResult> {
-        self.inner.put_opts(location, payload, opts).await
+        match self.writer.get() {
+            Some(writer) => writer.put_opts(location, payload, opts).await,
+            None => self.put_with_any_checksum(location, payload, opts).await,
+        }
     }
 
     async fn put_multipart_opts(
@@ -56,7 +121,17 @@ impl ObjectStore for S3Store {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.inner.get_opts(location, options).await
+        let is_head = options.head;
+        let outcome = self.inner.get_opts(location, options).await;
+        if !is_head || !outcome.as_ref().is_err_and(is_rejection) {
+            return outcome;
+        }
+        // The answer to HEAD has no error code, and its status may only mean an expired session.
+        let first_byte = GetOptions {
+            range: Some(GetRange::Bounded(0..1)),
+            ..GetOptions::default()
+        };
+        self.inner.get_opts(location, first_byte).await
     }
 
     fn delete_stream(
@@ -67,7 +142,7 @@ impl ObjectStore for S3Store {
         let delete = move |batch: Vec<Result<Path>>| {
             let client = match batch.len() {
                 1 => Ok(store.inner.clone()),
-                _ => store.bulk.clone().build(),
+                _ => add_checksum(&store.builder, store.checksum).build(),
             };
             match client {
                 Ok(client) => client.delete_stream(stream::iter(batch).boxed()),

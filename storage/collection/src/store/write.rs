@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{CollectionStore, ObjectPurpose, StoredObject};
-use crate::deadline::within;
+use crate::deadline::{CALL_DEADLINE, allow_unseen_transfer, within};
 
-/// The deadline for writing one object, enough for a 64 MiB part at 2 Mbit/s.
-const PUT_DEADLINE: Duration = Duration::from_secs(300);
+/// The least deadline for writing one object into a directory, which includes its sync.
+const FILE_DEADLINE: Duration = Duration::from_secs(300);
 
 impl CollectionStore {
     pub(crate) async fn digested(&self, chunks: &[Bytes]) -> StoredObject {
@@ -72,6 +72,12 @@ impl CollectionStore {
             attributes.insert(Attribute::StorageClass, class.to_owned().into());
         }
         let payload: PutPayload = chunks.into_iter().collect();
+        let is_cloud = self.store_uri().scheme().is_cloud();
+        let deadline = if is_cloud {
+            CALL_DEADLINE
+        } else {
+            FILE_DEADLINE
+        };
         let put = self
             .retrying(|| {
                 let options = PutOptions {
@@ -84,7 +90,12 @@ impl CollectionStore {
                     ..PutOptions::default()
                 };
                 let put = self.objects().put_opts(at, payload.clone(), options);
-                within(PUT_DEADLINE, "writing", at, put)
+                within(deadline, "writing", at, async move {
+                    if !is_cloud {
+                        allow_unseen_transfer(deadline, stored.length.0);
+                    }
+                    put.await
+                })
             })
             .await;
         match put {

@@ -38,6 +38,22 @@ impl Behaviour for LosesConditions {
     }
 }
 
+/// A service that knows only these checksums.
+#[derive(Debug)]
+struct KnownChecksums(&'static [&'static str]);
+
+impl Behaviour for KnownChecksums {
+    fn request(&self, request: &mut http::request::Parts) -> Act {
+        let names = request.headers.keys();
+        let mut checksums = names.filter_map(|name| name.as_str().strip_prefix("x-amz-checksum-"));
+        if checksums.all(|checksum| self.0.contains(&checksum)) {
+            Act::Pass
+        } else {
+            Act::Refuse(StatusCode::BAD_REQUEST, "InvalidRequest")
+        }
+    }
+}
+
 pub(crate) async fn open(uri: &str) -> CollectionStore {
     let env = Env::system();
     let provider: Arc<dyn StoreProvider> =
@@ -154,6 +170,38 @@ async fn a_store_that_ignores_the_condition_of_a_write_is_refused() {
     let fault = store.claim(&path(), CLAIM).await.expect_err("refused");
     assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
     assert_eq!(store.read_claim(&path()).await.expect("read"), None);
+}
+
+#[tokio::test]
+async fn a_rejected_checksum_is_replaced_unless_the_uri_names_it() {
+    let weed = Seaweed::shared();
+    for known in [&["sha256"][..], &[]] {
+        let proxy = Proxy::start(weed.port(), Arc::new(KnownChecksums(known))).await;
+        let uri = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
+        let named = open(&format!("{uri}&HOLDFAST_CHECKSUM=crc64nvme")).await;
+        let fault = named.claim(&path(), CLAIM).await.expect_err("rejected");
+        assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
+        assert!(
+            fault
+                .hint
+                .is_some_and(|hint| hint.contains("HOLDFAST_CHECKSUM"))
+        );
+        let store = open(&uri).await;
+        leave_something(&store).await;
+        assert_eq!(store.read_claim(&path()).await.expect("read"), Some(CLAIM));
+    }
+}
+
+#[tokio::test]
+async fn a_session_that_expires_during_a_head_request_is_no_rejection() {
+    let weed = Seaweed::shared();
+    let faults = Arc::new(Faults::default());
+    let proxy = Proxy::start(weed.port(), Arc::<Faults>::clone(&faults) as _).await;
+    let store = open(&weed.uri_at(&proxy.endpoint(), &weed.bucket(), "")).await;
+    faults.expect(Method::HEAD, [Act::Expired]);
+    faults.expect(Method::GET, [Act::Expired]);
+    assert!(!store.sees_probe("w1").await.expect("asked again"));
+    assert_eq!(faults.left(), 0);
 }
 
 #[tokio::test]

@@ -114,6 +114,19 @@ async fn what_never_answers_is_given_up_and_tried_again() {
 
 #[tokio::test]
 #[ignore = "long"]
+async fn a_large_upload_outlasts_the_deadline_of_a_small_request() {
+    let way = way(Seaweed::shared()).await;
+    way.store.write_probe("w1", 1).await.expect("written");
+    let usual_requests = way.faults.requests();
+    // To the sender, this is a line whose buffers need that long to drain.
+    way.faults
+        .expect(Method::PUT, [Act::Delay(Duration::from_secs(35))]);
+    way.store.write_probe("w2", 1 << 20).await.expect("written");
+    assert_eq!(way.faults.requests(), usual_requests, "nothing is repeated");
+}
+
+#[tokio::test]
+#[ignore = "long"]
 async fn a_server_that_is_gone_is_named_and_comes_back() {
     let weed = Seaweed::start(holdfast_store_testing::SeaweedOptions::default());
     let bucket = weed.bucket();

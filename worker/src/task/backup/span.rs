@@ -6,7 +6,7 @@ use holdfast_source::ReadRequest;
 use holdfast_types::{BackupSpec, ByteCount, ErrorCode, Fault, RowCount};
 
 use super::plan::find_relation;
-use crate::bounds::{SOURCE_CALL_DEADLINE, SOURCE_SCAN_DEADLINE, STORE_DEADLINE};
+use crate::bounds::{LOGGED_DEADLINE, SOURCE_CALL_DEADLINE, SOURCE_SCAN_DEADLINE, STORE_DEADLINE};
 use crate::task::context::{TaskContext, part_limit};
 use crate::task::frontier::{Frontier, SpanProgress};
 use crate::task::halt::Halt;
@@ -76,8 +76,9 @@ where
             let packing = packer.process(part.rows);
             let packed = context.read("packing", STORE_DEADLINE, packing).await?;
             let doing = format!("uploading {name}");
+            // The stage runs in another task, so only its own deadlines see whether bytes move.
             let uploading = uploader.process((name, packed));
-            objects.push(context.write(&doing, STORE_DEADLINE, uploading).await?);
+            objects.push(context.write(&doing, LOGGED_DEADLINE, uploading).await?);
         }
         let written = objects.iter().map(|object| object.length).sum();
         note(context, read, written);
