@@ -35,6 +35,7 @@ mod schedules;
 mod slot_holders;
 mod sources;
 mod standbys;
+mod task_waits;
 mod trends;
 pub(crate) mod users;
 mod view_context;

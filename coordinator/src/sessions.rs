@@ -39,6 +39,10 @@ pub(crate) struct Activity {
     /// The progress through a phase of many steps.
     pub(crate) step: Option<v1::TaskStep>,
     pub(crate) standby: Option<v1::StandbyStatus>,
+    /// The open call that has waited longest for a store.
+    pub(crate) store_wait: Option<v1::StoreWait>,
+    /// Whether the task works on its member.
+    pub(crate) uses_member: bool,
 }
 
 /// One worker's open stream.
@@ -255,6 +259,8 @@ impl Sessions {
                     idle_ms: reported.idle_ms,
                     step: reported.step,
                     standby: reported.standby,
+                    store_wait: reported.store_wait,
+                    uses_member: reported.uses_member,
                 };
                 ((task, Epoch(reported.epoch)), activity)
             })

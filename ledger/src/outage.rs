@@ -65,10 +65,7 @@ impl Outage {
                 let name = member.map(|member| member.name.to_string());
                 ("member", name.unwrap_or_default())
             }
-            Party::Store(number) => {
-                let address = list_stores(spec).nth(usize::from(number));
-                ("store", address.unwrap_or(spec.collection()).to_owned())
-            }
+            Party::Store(number) => ("store", job.store_address(number).to_owned()),
             Party::Worker => {
                 let name = self.worker.as_ref().map(ToString::to_string);
                 ("worker", name.unwrap_or_default())
@@ -110,6 +107,13 @@ impl Outage {
 }
 
 impl Job {
+    /// Returns the address of the store with this number, or else that of the default store.
+    #[must_use]
+    pub fn store_address(&self, number: u16) -> &str {
+        let address = list_stores(&self.spec).nth(usize::from(number));
+        address.unwrap_or(self.spec.collection())
+    }
+
     /// Returns the job's current outages.
     #[must_use]
     pub fn outages(&self) -> &[Outage] {

@@ -10,7 +10,7 @@ use holdfast_types::{
 };
 
 use super::follow_view::{followed, following_status};
-use super::job_waits::{WAITING_FOR, job_waits, stuck_tasks, waiting_lines};
+use super::job_waits::{WAITING_FOR, job_waits, task_wait_lines, waiting_lines};
 use super::standbys::{describe_standby, standby_view};
 use super::view_context::ViewContext;
 use crate::notes::Rate;
@@ -325,7 +325,7 @@ pub(crate) fn standstill(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -
     let progress = ledger.progress(job.id())?;
     let lines = waiting_lines(ledger, job, context).into_iter();
     let line = lines
-        .chain(stuck_lines(ledger, job, &progress, context))
+        .chain(task_wait_lines(ledger, job, &progress, context))
         .next()?;
     Some(line.strip_prefix(WAITING_FOR).unwrap_or(&line).to_owned())
 }
@@ -374,27 +374,11 @@ fn waiting_reasons(
     if job.state() == JobState::PauseRequested && job.lone_followers().next().is_some() {
         reasons.push("a silent worker may still follow the log: waiting until it has been told to stop, through the store".to_owned());
     }
-    reasons.extend(stuck_lines(ledger, job, progress, context));
+    reasons.extend(task_wait_lines(ledger, job, progress, context));
     reasons
         .iter()
         .map(|reason| reword_members(job, reason))
         .collect()
-}
-
-fn stuck_lines(
-    ledger: &Ledger,
-    job: &Job,
-    progress: &JobProgress,
-    context: ViewContext<'_>,
-) -> Vec<String> {
-    let stuck = stuck_tasks(ledger, job, progress, context);
-    let line = |task: &&RunningTask| {
-        format!(
-            "{} has made no progress since {} on worker {}",
-            task.name, task.moved_at, task.worker
-        )
-    };
-    stuck.iter().map(line).collect()
 }
 
 #[cfg(test)]

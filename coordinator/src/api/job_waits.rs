@@ -1,17 +1,15 @@
 //! The parties that a job waits for, and since when.
 
-use holdfast_ledger::{Job, JobProgress, Ledger, Outage, RunningTask, StarvedMember};
+use holdfast_ledger::{Job, JobProgress, Ledger, Outage, StarvedMember};
 use holdfast_proto::v1;
-use holdfast_types::{JobState, Locality, Millis, Party, Phase};
+use holdfast_types::{Locality, Millis, Party};
 
+use super::task_waits::{STUCK, TaskWait, WaitCause, list_task_waits};
 use super::view_context::ViewContext;
 
 const CRAMPED: &str = "its disk is nearly full, and no other coordinator can lead";
-/// The time without progress after which a task is reported. An error without a party counts as a
-/// wait only after this time, because most are transient.
-const STUCK: Millis = Millis(60_000);
 
-/// Returns a job's waits: each party once, then errors without a party, then stalled tasks.
+/// Returns a job's waits: each party once, then errors without a party, then those of running tasks.
 pub(super) fn job_waits(
     ledger: &Ledger,
     job: &Job,
@@ -50,44 +48,35 @@ pub(super) fn job_waits(
         error: fault.to_string(),
         ..v1::JobWait::default()
     });
-    let stuck = stuck_tasks(ledger, job, progress, context).into_iter();
-    let stuck = stuck.map(|task| v1::JobWait {
-        party: "worker".to_owned(),
-        name: task.worker.to_string(),
-        since: task.moved_at.to_string(),
-        error: format!("{} is making no progress", task.name),
-        gives_up: String::new(),
-    });
+    let of_tasks = list_task_waits(ledger, job, progress, context);
+    let of_tasks = of_tasks.iter().map(TaskWait::to_wire);
     let named = cramped.into_iter().chain(outages);
-    named.chain(nameless).chain(stuck).collect()
+    named.chain(nameless).chain(of_tasks).collect()
 }
 
-/// Returns the leased tasks that make no progress.
-pub(super) fn stuck_tasks<'a>(
+/// Describes the waits of a job's running tasks, one per line.
+pub(super) fn task_wait_lines(
     ledger: &Ledger,
     job: &Job,
-    progress: &'a JobProgress,
+    progress: &JobProgress,
     context: ViewContext<'_>,
-) -> Vec<&'a RunningTask> {
-    if job.state() != JobState::Running || job.phase() == Phase::Finishing {
-        return Vec::new();
-    }
-    let running = progress.members.iter().flat_map(|member| &member.running);
-    running
-        .filter(|task| context.now.since(task.moved_at) > STUCK)
-        .filter(|task| !is_step_moving(ledger, task, context))
-        .collect()
-}
-
-/// Whether a worker reports progress inside a long step that has no checkpoints, such as a backup's last one.
-fn is_step_moving(ledger: &Ledger, task: &RunningTask, context: ViewContext<'_>) -> bool {
-    let (Some(term), Some(leased)) = (context.term, ledger.task(task.task)) else {
-        return false;
+) -> Vec<String> {
+    let describe = |wait: &TaskWait<'_>| match &wait.cause {
+        WaitCause::Store { address, error } => {
+            format!("{WAITING_FOR}store {address} since {}: {error}", wait.since)
+        }
+        WaitCause::Member { name, .. } => format!(
+            "{WAITING_FOR}member {name} since {}: {}",
+            wait.since,
+            wait.to_wire().error
+        ),
+        WaitCause::Worker => format!(
+            "{} has made no progress since {} on worker {}",
+            wait.task.name, wait.since, wait.task.worker
+        ),
     };
-    let activity = term
-        .sessions
-        .activity(&task.worker, task.task, leased.epoch);
-    activity.is_some_and(|activity| activity.step.is_some() && Millis(activity.idle_ms) <= STUCK)
+    let waits = list_task_waits(ledger, job, progress, context);
+    waits.iter().map(describe).collect()
 }
 
 /// The prefix of the lines that name the party that a job waits for.

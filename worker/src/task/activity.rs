@@ -1,5 +1,6 @@
 //! A task's current activity, for display.
 
+use holdfast_collection::OpenCalls;
 use holdfast_env::Clock;
 use holdfast_proto::{Lease, v1};
 use holdfast_source::Steps;
@@ -18,6 +19,7 @@ struct ActivityState {
     changes: u64,
     standby: Option<v1::StandbyStatus>,
     member_clock: Option<ClockReading>,
+    uses_member: bool,
 }
 
 /// A time that the member's clock showed between two times of the monotonic clock.
@@ -34,12 +36,14 @@ pub(crate) struct Activity {
     clock: Arc<dyn Clock>,
     state: Arc<Mutex<ActivityState>>,
     steps: Steps,
+    store_calls: OpenCalls,
 }
 
 impl Activity {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         let moved = clock.monotonic();
         Self {
+            store_calls: OpenCalls::new(Arc::clone(&clock)),
             clock,
             state: Arc::new(Mutex::new(ActivityState {
                 doing: "waiting for a slot".to_owned(),
@@ -48,6 +52,7 @@ impl Activity {
                 changes: 0,
                 standby: None,
                 member_clock: None,
+                uses_member: false,
             })),
             steps: Steps::default(),
         }
@@ -63,6 +68,16 @@ impl Activity {
     /// Returns the handle through which a source reports its progress.
     pub(crate) fn steps(&self) -> Steps {
         self.steps.clone()
+    }
+
+    /// Returns the list in which the task's collections record their calls.
+    pub(crate) fn store_calls(&self) -> OpenCalls {
+        self.store_calls.clone()
+    }
+
+    /// Records that the task works on its member.
+    pub(crate) fn use_member(&self) {
+        self.state.lock().uses_member = true;
     }
 
     /// Records the task's new activity.
@@ -118,6 +133,16 @@ impl Activity {
                 min_age_ms: millis_since(reading.before),
                 max_age_ms: millis_since(reading.after),
             }),
+            uses_member: state.uses_member,
+            store_wait: self
+                .store_calls
+                .find_longest_wait()
+                .map(|wait| v1::StoreWait {
+                    store: wait.store.into(),
+                    silent_ms: u64::try_from(wait.silence.as_millis()).unwrap_or(u64::MAX),
+                    age_ms: u64::try_from(wait.age.as_millis()).unwrap_or(u64::MAX),
+                    error: wait.error.unwrap_or_default(),
+                }),
             step: step.map(|step| v1::TaskStep {
                 phase: step.phase,
                 done: step.done,
@@ -146,6 +171,34 @@ mod tests {
         fn monotonic(&self) -> Duration {
             *self.0.lock()
         }
+    }
+
+    #[test]
+    fn a_store_is_named_for_as_long_as_a_call_waits() {
+        let clock = Arc::new(At::default());
+        let activity = Activity::new(Arc::clone(&clock) as Arc<dyn Clock>);
+        let task = TaskId {
+            job: JobId(1),
+            index: 2,
+        };
+        let lease = Lease {
+            task,
+            epoch: Epoch(3),
+        };
+        let upload = activity.store_calls().begin(1);
+        *clock.0.lock() = Duration::from_secs(70);
+        let attempt = activity.store_calls().begin(1);
+        attempt.record_error("no response".to_owned());
+        let expected = v1::StoreWait {
+            store: 1,
+            silent_ms: 70_000,
+            age_ms: 70_000,
+            error: "no response".to_owned(),
+        };
+        assert_eq!(activity.to_wire(lease).store_wait, Some(expected));
+        drop(attempt);
+        drop(upload);
+        assert_eq!(activity.to_wire(lease).store_wait, None);
     }
 
     #[test]

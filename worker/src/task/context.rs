@@ -1,7 +1,7 @@
 //! The state that all stages of one task share.
 
 use actix::Addr;
-use holdfast_collection::CollectionStore;
+use holdfast_collection::{CollectionStore, Stall, unless_stalled};
 use holdfast_format::{DataKey, Envelope};
 use holdfast_node::ClusterKey;
 use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
@@ -95,7 +95,7 @@ impl TaskContext {
         tokio::select! {
             biased;
             () = self.stop.cancelled() => Err(Halt::Stopped),
-            outcome = tokio::time::timeout(deadline.limit, reading) => self.in_time(doing, deadline, outcome),
+            outcome = unless_stalled(deadline.limit, reading) => self.in_time(doing, deadline, outcome),
         }
     }
 
@@ -117,7 +117,7 @@ impl TaskContext {
         };
         tokio::select! {
             biased;
-            outcome = tokio::time::timeout(deadline.limit, writing) => self.in_time(doing, deadline, outcome),
+            outcome = unless_stalled(deadline.limit, writing) => self.in_time(doing, deadline, outcome),
             () = drained => Err(Halt::Stopped),
         }
     }
@@ -139,7 +139,7 @@ impl TaskContext {
         };
         tokio::select! {
             biased;
-            outcome = tokio::time::timeout(LOGGED_DEADLINE, work) => self.in_time(doing, LOGGED_DEADLINE.into(), outcome),
+            outcome = unless_stalled(LOGGED_DEADLINE, work) => self.in_time(doing, LOGGED_DEADLINE.into(), outcome),
             () = stopped => Err(Halt::Stopped),
         }
     }
@@ -149,12 +149,12 @@ impl TaskContext {
         &self,
         doing: &str,
         deadline: Deadline,
-        outcome: Result<Result<T, Fault>, tokio::time::error::Elapsed>,
+        outcome: Result<Result<T, Fault>, Stall>,
     ) -> Result<T, Halt> {
         match outcome {
             Ok(Ok(value)) => Ok(value),
             Ok(Err(fault)) => Err(Halt::from(fault.context(doing))),
-            Err(_) => {
+            Err(Stall) => {
                 let late = Fault::new(
                     ErrorCode::DeadlineExceeded,
                     format!("{doing} took longer than {} s", deadline.limit.as_secs()),
@@ -235,6 +235,7 @@ impl TaskContext {
 
     /// Returns a client for the member at `index`.
     pub(crate) fn source(&self, kind: SourceKind, index: u32) -> Result<Arc<dyn Source>, Fault> {
+        self.activity.use_member();
         let member = self.member(index)?;
         self.shared
             .sources
@@ -248,6 +249,7 @@ impl TaskContext {
         kind: SourceKind,
         index: u32,
     ) -> Result<Arc<dyn LoggedSource>, Fault> {
+        self.activity.use_member();
         let member = self.member(index)?;
         self.shared
             .sources
@@ -281,6 +283,7 @@ impl TaskContext {
     /// Adds the chain's key to the store, if the chain is encrypted.
     fn framed(&self, store: CollectionStore) -> Result<CollectionStore, Fault> {
         let key = self.grant.spec.encryption();
+        let store = store.with_open_calls(self.activity.store_calls());
         Ok(store.with_envelope(envelope(&self.shared, key)?))
     }
 

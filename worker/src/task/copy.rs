@@ -74,9 +74,11 @@ pub(crate) async fn catch_up_logs(shared: &Core, spec: &CopySpec) -> Result<(), 
 
 pub(super) async fn run(context: &TaskContext, spec: &CopySpec, work: &Work) -> Result<(), Halt> {
     let opening = Collections::open(&context.shared, spec);
-    let both = context
+    let mut both = context
         .read("opening the collections", STORE_DEADLINE, opening)
         .await?;
+    both.from = both.from.with_open_calls(context.activity.store_calls());
+    both.to = both.to.with_open_calls(context.activity.store_calls());
     match work {
         Work::Plan { span_size, .. } => Box::pin(plan(context, &both, *span_size)).await,
         Work::Span(span) => match usize::try_from(span.relation.0)

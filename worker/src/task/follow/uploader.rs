@@ -123,12 +123,16 @@ impl LogUploader<'_> {
     /// Uploads an object, and tries again until the store takes it.
     async fn upload(&mut self, upload: &LogUpload, bytes: Bytes) -> Result<(), Halt> {
         let mut backoff = FIRST_BACKOFF;
+        let call = self.member.store.begin_call();
         loop {
-            let fault = match self.attempt(upload, bytes.clone()).await {
+            let attempt = Box::pin(self.attempt(upload, bytes.clone()));
+            let fault = match call.attempt(attempt).await {
                 Err(Halt::Failed(fault)) if !self.member.must_end(&fault) => fault,
                 other => return other,
             };
-            self.stall(&cause(&fault, &upload.to_string())).await?;
+            let reason = cause(&fault, &upload.to_string());
+            call.record_error(reason.clone());
+            self.stall(&reason).await?;
             self.member.pause(backoff).await?;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
