@@ -43,3 +43,4 @@ mod stores;
 mod undo;
 mod upgrade;
 mod week;
+mod year;

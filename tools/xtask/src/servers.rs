@@ -11,7 +11,7 @@ use std::path::Path;
 pub(crate) type Software = (&'static str, &'static str, &'static str);
 
 /// The required software.
-const NEEDED: [Software; 15] = [
+const NEEDED: [Software; 17] = [
     // The server of most PostgreSQL tests, with `psql` and `pgbench`.
     (
         "PostgreSQL 15",
@@ -71,6 +71,9 @@ const NEEDED: [Software; 15] = [
         "/usr/lib/python3/dist-packages/aiosmtpd",
         "python3-aiosmtpd",
     ),
+    // The network and the wrong clocks of `tests/end_to_end/year.rs`.
+    ("iproute2", "/sbin/ip", "iproute2"),
+    ("libfaketime", "/usr/bin/faketime", "faketime"),
 ];
 
 /// Packages with a service of the same name, which would listen on all interfaces.

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use wait_monitor::WaitMonitor;
 use writer::Writer;
+pub use writer::{Order, OrderLog};
 
 /// The role that owns the schema, and deploys.
 pub const OWNER: &str = "shop_owner";
@@ -49,6 +50,13 @@ pub fn require_passwords(options: Options) -> Options {
          host all,replication postgres 127.0.0.1/32 trust
          host all all 127.0.0.1/32 scram-sha-256",
     )
+}
+
+fn start_pooler(server: &Server) -> Pooler {
+    let settings = format!(
+        "pool_mode = transaction\ndefault_pool_size = {POOL_SIZE}\nadmin_users = {POOLER_ADMIN}"
+    );
+    Pooler::start(server, &[WRITER, POOLER_ADMIN], &settings)
 }
 
 /// The commits that the application had been told of at one moment.
@@ -86,12 +94,9 @@ impl<'a> Application<'a> {
         run_psql(&server.dsn(&database), &roles).expect("the admin creates the roles");
         let owner = server.dsn_with_password(OWNER, &database);
         run_psql(&owner, include_str!("schema.sql")).expect("the owner creates the schema");
-        let settings = format!(
-            "pool_mode = transaction\ndefault_pool_size = {POOL_SIZE}\nadmin_users = {POOLER_ADMIN}"
-        );
-        let pooler = Pooler::start(server, &[WRITER, POOLER_ADMIN], &settings);
+        let pooler = start_pooler(server);
         let application = Self {
-            writer: Writer::start(pooler.port(), &database),
+            writer: Writer::start(pooler.port(), &database, OrderLog::default()),
             monitor: WaitMonitor::start(server),
             server,
             database,
@@ -100,6 +105,26 @@ impl<'a> Application<'a> {
         };
         application.writer.wait_for_commit();
         application
+    }
+
+    /// Goes on writing to a server that has taken over the database, and forgets the earlier errors and waits.
+    ///
+    /// # Panics
+    /// If the server or PgBouncer refuses anything.
+    pub fn reconnect(&mut self, server: &'a Server) {
+        // The end of the old pooler also ends a request that waits for the old server.
+        self.pooler = start_pooler(server);
+        self.writer.stop();
+        self.writer = Writer::start(self.pooler.port(), &self.database, self.order_log());
+        self.monitor = WaitMonitor::start(server);
+        self.server = server;
+        self.assert_undisturbed();
+    }
+
+    /// Returns the acknowledged orders, for another thread to read.
+    #[must_use]
+    pub fn order_log(&self) -> OrderLog {
+        self.writer.order_log()
     }
 
     /// Returns the name of the application's database.

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::background::{BackgroundLoop, connect_to_pooler, query_column, wait_until};
 
@@ -37,52 +37,82 @@ impl WriteError {
     }
 }
 
-#[derive(Debug, Default)]
-struct WriteRecord {
-    orders: Vec<i64>,
-    error: Option<WriteError>,
+/// An order whose commit the server has acknowledged.
+#[derive(Debug, Clone, Copy)]
+pub struct Order {
+    /// The key in `shop.orders`.
+    pub id: i64,
+    /// When the application got the acknowledgement.
+    pub acknowledged: Instant,
+}
+
+/// The acknowledged orders. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct OrderLog(Arc<Mutex<Vec<Order>>>);
+
+impl OrderLog {
+    /// Returns all orders so far, the oldest first.
+    #[must_use]
+    pub fn list(&self) -> Vec<Order> {
+        self.0.lock().clone()
+    }
+
+    fn add(&self, id: i64) {
+        let acknowledged = Instant::now();
+        self.0.lock().push(Order { id, acknowledged });
+    }
 }
 
 /// A client that writes until it is stopped, or sees an error.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    record: Arc<Mutex<WriteRecord>>,
+    orders: OrderLog,
+    error: Arc<Mutex<Option<WriteError>>>,
     thread: BackgroundLoop,
 }
 
 impl Writer {
-    pub(crate) fn start(pooler_port: u16, database: &str) -> Self {
-        let record = Arc::new(Mutex::new(WriteRecord::default()));
-        let shared = Arc::clone(&record);
+    pub(crate) fn start(pooler_port: u16, database: &str, orders: OrderLog) -> Self {
+        let error = Arc::new(Mutex::new(None));
+        let shared_error = Arc::clone(&error);
+        let shared_orders = orders.clone();
         let database = database.to_owned();
         let thread = BackgroundLoop::start(async move |is_stopped| {
             let client = connect_to_pooler(pooler_port, &database).await;
             let request = format!("BEGIN; {PLACE_ORDER} COMMIT");
             while !is_stopped.load(Ordering::Relaxed) {
                 match query_column(&client, &request).await {
-                    Ok(ids) => shared.lock().orders.push(ids[0].parse().expect("an id")),
+                    Ok(ids) => shared_orders.add(ids[0].parse().expect("an id")),
                     Err(error) => {
-                        shared.lock().error = Some(WriteError::of(&error));
+                        *shared_error.lock() = Some(WriteError::of(&error));
                         return;
                     }
                 }
                 tokio::time::sleep(PAUSE).await;
             }
         });
-        Self { record, thread }
+        Self {
+            orders,
+            error,
+            thread,
+        }
+    }
+
+    pub(crate) fn order_log(&self) -> OrderLog {
+        self.orders.clone()
     }
 
     pub(crate) fn list_orders(&self) -> Vec<i64> {
-        self.record.lock().orders.clone()
+        self.orders.list().iter().map(|order| order.id).collect()
     }
 
     pub(crate) fn error(&self) -> Option<WriteError> {
-        self.record.lock().error.clone()
+        self.error.lock().clone()
     }
 
     /// Waits for the next commit, unless the writer has ended.
     pub(crate) fn wait_for_commit(&self) {
-        let count = || self.record.lock().orders.len();
+        let count = || self.orders.0.lock().len();
         let before = count();
         let has_moved = wait_until(|| count() > before || !self.thread.is_running());
         assert!(has_moved, "the application's write hangs");

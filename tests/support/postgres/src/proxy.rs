@@ -1,6 +1,7 @@
 //! A TCP proxy whose connections can be cut or redirected.
 
 use parking_lot::Mutex;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,12 +21,20 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts accepting connections.
+    /// Starts accepting connections on 127.0.0.1.
     ///
     /// # Panics
     /// If there is no free port.
     pub async fn start(to: u16) -> Self {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
+        Self::start_on(Ipv4Addr::LOCALHOST, to).await
+    }
+
+    /// Starts accepting connections on one of this machine's addresses.
+    ///
+    /// # Panics
+    /// If there is no free port.
+    pub async fn start_on(address: Ipv4Addr, to: u16) -> Self {
+        let listener = TcpListener::bind((address, 0)).await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         let connections: Arc<Mutex<Vec<AbortHandle>>> = Arc::default();
         let to = Arc::new(AtomicU16::new(to));
@@ -56,7 +65,7 @@ impl Proxy {
         }
     }
 
-    /// Returns the listening port on 127.0.0.1.
+    /// Returns the listening port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port

@@ -18,6 +18,7 @@ use crate::psql::run_psql;
 mod managed;
 mod of_test;
 mod recovery;
+mod upgraded;
 
 pub use recovery::ColdCopy;
 

@@ -162,6 +162,12 @@ impl Proxy {
         }
     }
 
+    /// Returns the listening port on 127.0.0.1.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Returns the proxy's URL.
     #[must_use]
     pub fn endpoint(&self) -> String {

@@ -21,6 +21,9 @@ pub struct SeaweedOptions {
 /// The role that a server defines.
 const ROLE: &str = "arn:aws:iam::role/backup";
 
+/// The user's second access key. It has the same secret as the first.
+const SECOND_ACCESS_KEY: &str = "ak2";
+
 /// A running server.
 #[derive(Debug)]
 pub struct Seaweed {
@@ -149,6 +152,12 @@ impl Seaweed {
         SECRET_KEY
     }
 
+    /// Returns the user's two access keys. The URIs of collections have the first.
+    #[must_use]
+    pub fn access_keys(&self) -> [&'static str; 2] {
+        [ACCESS_KEY, SECOND_ACCESS_KEY]
+    }
+
     /// Returns the role that the user may assume.
     #[must_use]
     pub fn role(&self) -> &'static str {
@@ -273,7 +282,8 @@ impl Seaweed {
 
 fn identities() -> String {
     format!(
-        r#"{{"identities":[{{"name":"admin","credentials":[{{"accessKey":"{ACCESS_KEY}","secretKey":"{SECRET_KEY}"}}],
+        r#"{{"identities":[{{"name":"admin","credentials":[{{"accessKey":"{ACCESS_KEY}","secretKey":"{SECRET_KEY}"}},
+        {{"accessKey":"{SECOND_ACCESS_KEY}","secretKey":"{SECRET_KEY}"}}],
         "actions":["Admin","Read","Write","List","Tagging"]}}]}}"#
     )
 }

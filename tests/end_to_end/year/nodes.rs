@@ -1,0 +1,175 @@
+//! A secure cluster of three machines. Each runs a coordinator and a worker, and has its own clock.
+
+use holdfast_client::{ClientOptions, GrpcClient};
+use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_node::{ClusterKey, Tls};
+use holdfast_tests::{Output, Process, holdfast_binary, run};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+use super::network::Namespace;
+
+pub(super) const NODE_COUNT: u8 = 3;
+
+/// How long an operator repeats a command that fails.
+const COMMAND_LIMIT: Duration = Duration::from_secs(120);
+
+/// The settings of libfaketime, which reads the clock's offset from a file once a second.
+const FAKETIME: [&str; 4] = [
+    "FAKETIME_DONT_FAKE_MONOTONIC=1",
+    "FAKETIME_CACHE_DURATION=1",
+    "FAKETIME_DISABLE_SHM=1",
+    "NO_FAKE_STAT=1",
+];
+
+/// One machine of the cluster.
+#[derive(Debug)]
+pub(super) struct Node {
+    pub(super) process: Process,
+    pub(super) namespace: Namespace,
+    /// The machine's disk.
+    data: PathBuf,
+    clock_file: PathBuf,
+}
+
+impl Node {
+    pub(super) fn address(&self) -> String {
+        format_address(&self.namespace)
+    }
+
+    /// Kills the process, and empties its disk.
+    pub(super) fn lose_disk(&mut self) {
+        self.process.kill();
+        std::fs::remove_dir_all(&self.data).expect("the node's files are removed");
+    }
+
+    pub(super) fn set_clock_ahead(&self, offset: Duration) {
+        write_offset(&self.clock_file, offset);
+    }
+}
+
+/// The running cluster.
+#[derive(Debug)]
+pub(super) struct Nodes {
+    /// Index i has the node id i + 1.
+    pub(super) all: Vec<Node>,
+    pub(super) key_file: String,
+    pub(super) directory: TempDir,
+    addresses: Vec<String>,
+}
+
+impl Nodes {
+    /// Starts and initialises the cluster. `tools` is the directory of `pg_dump`.
+    pub(super) fn start(tools: &Path) -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let key_file = directory.path().join("key").display().to_string();
+        run(&["init", "--key-file", &key_file]).assert_ok();
+        let namespaces: Vec<_> = (1..=NODE_COUNT).map(Namespace::create).collect();
+        let mut nodes = Self {
+            all: Vec::new(),
+            key_file,
+            directory,
+            addresses: namespaces.iter().map(format_address).collect(),
+        };
+        let mut members = Vec::new();
+        for (namespace, id) in namespaces.into_iter().zip(1..) {
+            let node = nodes.start_node(id, namespace, tools);
+            members.push(format!("{id}={}", node.address()));
+            nodes.all.push(node);
+        }
+        let init = format!("init --secure --members {}", members.join(","));
+        nodes.command(&init).expect("a new cluster");
+        nodes
+    }
+
+    fn start_node(&self, id: u8, namespace: Namespace, tools: &Path) -> Node {
+        let data = self.directory.path().join(format!("data{id}"));
+        let clock_file = self.directory.path().join(format!("clock{id}"));
+        write_offset(&clock_file, Duration::ZERO);
+        let mut arguments = vec![
+            namespace.nsenter_option(),
+            "env".to_owned(),
+            format!("LD_PRELOAD={}", find_libfaketime()),
+            format!("FAKETIME_TIMESTAMP_FILE={}", clock_file.display()),
+        ];
+        arguments.extend(FAKETIME.map(str::to_owned));
+        arguments.extend([
+            holdfast_binary().display().to_string(),
+            "start".to_owned(),
+            "--secure".to_owned(),
+            format!("--node-id={id}"),
+            format!("--worker-id=w{id}"),
+            format!("--listen={}", format_address(&namespace)),
+            format!("--join={}", self.addresses.join(",")),
+            format!("--data-dir={}", data.display()),
+            format!("--key-file={}", self.key_file),
+            format!("--pg-tools={}", tools.display()),
+        ]);
+        let name = format!("node{id}");
+        let nsenter = Path::new("nsenter");
+        Node {
+            process: Process::start_binary(nsenter, &name, self.directory.path(), arguments),
+            namespace,
+            data,
+            clock_file,
+        }
+    }
+
+    /// Returns a client of all coordinators, which gives up on each after seconds.
+    pub(super) fn connect(&self) -> GrpcClient {
+        let env = Env::system();
+        let key = ClusterKey::read(env.disk.as_ref(), &self.key_file).expect("the key");
+        let net = Tls::of_key(&env, &key).net(PlaintextPolicy::refused());
+        let options = ClientOptions {
+            call_timeout: Duration::from_secs(4),
+            patience: Duration::from_secs(10),
+            ..ClientOptions::default()
+        };
+        GrpcClient::new(Env { net, ..env }, &self.addresses, options).expect("addresses")
+    }
+
+    /// Repeats `holdfast` with the words of `line` until it succeeds.
+    pub(super) fn command(&self, line: &str) -> Result<Output, String> {
+        self.command_with(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Repeats `holdfast` with these arguments until it succeeds.
+    pub(super) fn command_with(&self, arguments: &[&str]) -> Result<Output, String> {
+        let addresses = self.addresses.join(",");
+        let login = ["--coordinator", &addresses, "--key-file", &self.key_file];
+        let deadline = Instant::now() + COMMAND_LIMIT;
+        loop {
+            let output = run(&[arguments, &login].concat());
+            if output.code == 0 {
+                return Ok(output);
+            }
+            // Exit code 2 stands for wrong arguments.
+            if output.code == 2 || Instant::now() > deadline {
+                return Err(format!("{arguments:?} fails: {output:?}"));
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+}
+
+fn format_address(namespace: &Namespace) -> String {
+    format!("{}:7420", namespace.address)
+}
+
+/// Replaces the file at once, so that libfaketime never reads half of it.
+fn write_offset(clock_file: &Path, offset: Duration) {
+    let draft = clock_file.with_extension("new");
+    std::fs::write(&draft, format!("+{}\n", offset.as_secs())).expect("a file");
+    std::fs::rename(draft, clock_file).expect("a new name");
+}
+
+fn find_libfaketime() -> String {
+    let architecture = std::env::consts::ARCH;
+    let path = format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketimeMT.so.1");
+    assert!(
+        Path::new(&path).exists(),
+        "{path} is not installed: run `cargo xtask servers`"
+    );
+    path
+}
