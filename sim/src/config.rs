@@ -31,7 +31,7 @@ pub(crate) struct Config {
     pub(crate) members: Vec<&'static str>,
     /// Workers in each locality, 1 or 2.
     pub(crate) zones: Vec<&'static str>,
-    /// The number of concurrent operators, 1 to 3.
+    /// The number of concurrent operators, 1 to 3. A scenario may have none.
     pub(crate) operators: usize,
     /// Whether the run also has a log-based source.
     pub(crate) log_source: bool,

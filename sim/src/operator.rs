@@ -25,6 +25,14 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(700);
 /// The recovery point of the backups that start a follower.
 pub(crate) const RECOVERY_POINT: Millis = Millis(3_000);
 
+/// Returns the option that asks for [`RECOVERY_POINT`].
+pub(crate) fn describe_recovery_point() -> v1::JobOption {
+    v1::JobOption {
+        name: "recovery_point".to_owned(),
+        values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
+    }
+}
+
 /// An operator and its client.
 #[derive(Debug, Clone)]
 pub(crate) struct Operator {
@@ -151,13 +159,9 @@ impl Operator {
         let is_log = only_log || (self.config.log_source && !merges && rng.random_bool(0.5));
         let follows = self.config.scenario == Some(Scenario::LoneFollowers)
             || self.config.follows && rng.random_bool(if is_log { 0.7 } else { 0.3 });
-        let recovery_point = v1::JobOption {
-            name: "recovery_point".to_owned(),
-            values: vec![format!("{}s", RECOVERY_POINT.0 / 1_000)],
-        };
         let mut given = Vec::new();
         if follows {
-            given.push(recovery_point);
+            given.push(describe_recovery_point());
         }
         if is_log && layer == Layer::Full(true) && number.is_multiple_of(3) {
             given.push(v1::JobOption {

@@ -88,6 +88,9 @@ pub(crate) enum Scenario {
     /// All coordinators are down for four leases, and the followers go on. Then the workers are cut off from
     /// coordinators that work, and the followers are paused.
     LoneFollowers,
+    /// A schedule promises a recovery point. The store is away for longer than health tolerates, and
+    /// then the slots are lost twice. No coordinator is green meanwhile, and an alert is opened.
+    Unprotected,
 }
 
 /// When the operators of `lone-followers` pause the followers.
@@ -117,6 +120,25 @@ fn isolate_followers(config: &Config, coordinators: &[String]) -> Vec<(Duration,
     acts
 }
 
+/// Returns the actions of `unprotected`.
+fn end_protection(config: &Config) -> Vec<(Duration, FaultAction)> {
+    let reject = |reject| {
+        FaultAction::Store(StoreFaults {
+            reject,
+            delay: config.store_latency,
+            ..StoreFaults::default()
+        })
+    };
+    vec![
+        (at(25), FaultAction::CrashLeader(at(3))),
+        (at(26), reject(1.0)),
+        (at(95), FaultAction::CutLeader(at(8))),
+        (at(105), reject(0.0)),
+        (at(125), FaultAction::DropSlots(0)),
+        (at(140), FaultAction::DropSlots(0)),
+    ]
+}
+
 impl Scenario {
     /// Returns the name used on the command line.
     pub(crate) fn name(self) -> String {
@@ -129,7 +151,12 @@ impl Scenario {
     pub(crate) fn has_followers(self) -> bool {
         matches!(
             self,
-            Self::Follow | Self::Spool | Self::Points | Self::Standby | Self::LoneFollowers
+            Self::Follow
+                | Self::Spool
+                | Self::Points
+                | Self::Standby
+                | Self::LoneFollowers
+                | Self::Unprotected
         )
     }
 
@@ -185,7 +212,7 @@ impl Scenario {
             config.log_source = true;
             config.commit_interval = config.commit_interval.min(Duration::from_millis(40));
         }
-        if self == Self::Standby {
+        if matches!(self, Self::Standby | Self::Unprotected) {
             config.members.truncate(1);
         }
         if matches!(self, Self::Points | Self::Standby | Self::LoneFollowers) {
@@ -199,6 +226,14 @@ impl Scenario {
         }
         if self == Self::LoneFollowers {
             config.chaos = config.chaos.max(at(60));
+        }
+        if self == Self::Unprotected {
+            config.log_source = true;
+            config.schedules = true;
+            // Other backups would protect the source, and idle time is expensive too.
+            config.operators = 0;
+            config.commit_interval = Duration::from_millis(400);
+            config.chaos = config.chaos.max(at(180));
         }
         if self == Self::PauseStorm {
             config.pauses_only = true;
@@ -266,6 +301,7 @@ impl Scenario {
                 }
             }
             Self::LoneFollowers => acts = isolate_followers(config, &coordinators),
+            Self::Unprotected => acts = end_protection(config),
             Self::LostSlots => {
                 let members = 0..config.members.len();
                 acts.extend(members.map(|member| (at(15), FaultAction::DropSlots(member))));
@@ -424,6 +460,11 @@ impl Scenario {
                 met("segments without coordinators")?;
                 met("pauses")?;
                 met("reported commits restored")
+            }
+            Self::Unprotected => {
+                met("green answers")?;
+                met("answers while unprotected")?;
+                met("alerts due")
             }
             Self::Points => met("complete points compared"),
             Self::Standby => met("standby steps compared"),

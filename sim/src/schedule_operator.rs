@@ -11,9 +11,11 @@ use rand::{RngExt, SeedableRng};
 use std::time::Duration;
 
 use crate::config::Config;
+use crate::operator::describe_recovery_point;
 use crate::oracle::judge;
 use crate::outcome::Failure;
 use crate::places::{LOG_SOURCE, LOG_TIMETABLE, SOURCE, TIMETABLE};
+use crate::scenario::Scenario;
 use crate::script::{Script, surely};
 use crate::stage::{RunProgress, Stage};
 use crate::trace;
@@ -67,6 +69,9 @@ impl ScheduleOperator {
         if self.config.log_source {
             to_create.push((LOG_SOURCE, LOG_TIMETABLE));
         }
+        if self.promises_recovery_point() {
+            to_create.retain(|(source, _)| *source == LOG_SOURCE);
+        }
         while self.progress.stage() == Stage::Chaos {
             let done = match to_create.last() {
                 Some((source, into)) => {
@@ -76,6 +81,7 @@ impl ScheduleOperator {
                     }
                     made
                 }
+                None if self.promises_recovery_point() => return Ok(()),
                 None => self.change().await,
             };
             if let Err(fault) = done {
@@ -88,10 +94,15 @@ impl ScheduleOperator {
         Ok(())
     }
 
+    /// Returns whether the operator makes one schedule with a recovery point, and leaves it alone.
+    fn promises_recovery_point(&self) -> bool {
+        self.config.scenario == Some(Scenario::Unprotected)
+    }
+
     async fn create(&mut self, source: &str, into: &str) -> Result<(), Fault> {
         let first = Millis(self.rng.random_range(FIRST));
         let (into, more_into) = self.config.stores_to_write(into);
-        let request = v1::CreateScheduleRequest {
+        let mut request = v1::CreateScheduleRequest {
             label: source.to_owned(),
             // Makes a retry after a lost response idempotent.
             if_not_exists: true,
@@ -106,6 +117,12 @@ impl ScheduleOperator {
             on_previous_running: self.word(&["", "start", "skip", "wait"]),
             ..v1::CreateScheduleRequest::default()
         };
+        if self.promises_recovery_point() {
+            let given = vec![describe_recovery_point()];
+            request.options = Some(v1::JobOptions { given });
+            // A schedule that a failure has paused would promise nothing.
+            request.on_execution_failure.clear();
+        }
         trace::event("user", format_args!("timekeeper: schedule of {source}"));
         self.client.create_schedule(request).await?;
         self.progress.mark("schedules made");

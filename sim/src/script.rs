@@ -127,6 +127,7 @@ impl Script {
             work,
             watcher.watch(),
             self.keep_standby(),
+            self.check_health(),
             membership_operator,
             schedule_operator
         )?;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::latencies::Latencies;
 use crate::outcome::Failure;
 use crate::promises::LogPromises;
+use crate::protection::ProtectionRecord;
 use crate::store::SimStore;
 use crate::trace;
 
@@ -27,6 +28,7 @@ struct StepCheckerState {
     runs: u64,
     latencies: Latencies,
     promises: LogPromises,
+    protection: ProtectionRecord,
     sim_store: SimStore,
 }
 
@@ -44,6 +46,7 @@ impl StepChecker {
             runs: 0,
             latencies: Latencies::default(),
             promises: LogPromises::default(),
+            protection: ProtectionRecord::default(),
             sim_store,
         })))
     }
@@ -64,6 +67,7 @@ impl StepChecker {
         let first = found.into_iter().next();
         shared.violation = shared.violation.take().or(first);
         shared.promises.note_followers(after);
+        shared.protection.note(after, position.term, trace::now());
         if let (Action::Reports { reports }, Outcome::Reports(outcomes)) =
             (&command.action, outcome)
         {
@@ -110,6 +114,11 @@ impl StepChecker {
     pub(crate) fn promises<T>(&self, read: impl FnOnce(&LogPromises) -> T) -> T {
         let shared = self.0.lock();
         read(&shared.promises)
+    }
+
+    /// Reads the recovery points and the alerts of the newest ledger.
+    pub(crate) fn protection<T>(&self, read: impl FnOnce(&ProtectionRecord) -> T) -> T {
+        read(&self.0.lock().protection)
     }
 
     /// Returns the number of checked commands.

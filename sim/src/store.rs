@@ -87,6 +87,8 @@ struct StoreState {
     manifests: BTreeSet<String>,
     /// The end of every segment that was ever written, each with `<full>/<member>`.
     segments: BTreeSet<(String, u64)>,
+    /// When each bucket last got a manifest, or an object of a follower.
+    last_progress: BTreeMap<String, Duration>,
     /// The puts in flight.
     sent: Vec<PendingPut>,
     sent_ever: u64,
@@ -124,6 +126,7 @@ impl SimStore {
             begun: BTreeMap::new(),
             manifests: BTreeSet::new(),
             segments: BTreeSet::new(),
+            last_progress: BTreeMap::new(),
             sent: Vec::new(),
             sent_ever: 0,
             puts: 0,
@@ -254,6 +257,19 @@ impl SimStore {
         let shared = self.lock();
         let last = shared.segments.range(own).next_back();
         last.map_or(0, |(_, end)| *end)
+    }
+
+    /// Returns when a store of these collections last got an object that can make a later time
+    /// restorable. The stores of their localities count too.
+    pub(crate) fn find_last_progress(&self, collections: &[&str]) -> Option<Duration> {
+        let is_own = |place: &str| {
+            let (name, _locality) = place.split_once('-').unwrap_or((place, ""));
+            collections.contains(&format!("memory://{name}").as_str())
+        };
+        let shared = self.lock();
+        let buckets = shared.last_progress.iter();
+        let times = buckets.filter_map(|(place, time)| is_own(place).then_some(*time));
+        times.max()
     }
 
     /// Returns the numbers of applied puts and deletions.

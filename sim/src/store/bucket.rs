@@ -148,6 +148,12 @@ impl Bucket {
         if key.ends_with(MANIFEST) {
             shared.manifests.insert(key.clone());
         }
+        let is_of_follower = key.contains("/log/") && self.host.starts_with("work-");
+        if is_of_follower || key.ends_with(MANIFEST) {
+            shared
+                .last_progress
+                .insert(self.place.clone(), trace::now());
+        }
         let begun = shared.begun.get(location.as_ref());
         let is_abandoned = begun.is_some_and(|begun| trace::now() - *begun >= STOP_DRAIN);
         let is_of_worker = is_segment || key.contains("/data/");
