@@ -44,6 +44,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let builder = tonic_prost_build::configure()
         .bytes(".")
+        .boxed(".holdfast.v1.Fault.kind")
+        .btree_map(".holdfast.v1.TaskNotes.kinds")
         .btree_map("options");
     let builder = json::configure(builder, &pool)?;
     let (builder, debug) = redact::configure(builder, &pool)?;

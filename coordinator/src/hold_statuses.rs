@@ -103,6 +103,7 @@ impl HoldStatuses {
             Some(v1::FailedCheck {
                 member: member.name.to_string(),
                 error: failures.last_fault.message.clone(),
+                error_kind: failures.last_fault.kind.as_deref().map(Into::into),
             })
         };
         members.iter().filter_map(find_failure).collect()

@@ -2,7 +2,9 @@
 
 use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
-use holdfast_types::{JobSpec, JobState, MovedDatabase, SourceName, Timestamp};
+use holdfast_types::{
+    FaultKind, JobSpec, JobState, MovedDatabase, NoteKind, SourceName, Timestamp,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A database of a source: its member and its name.
@@ -11,11 +13,16 @@ type DatabaseKey<'a> = (&'a SourceName, String, String);
 /// Returns the moves that a backup has met, each with its member's name.
 pub(crate) fn list_met(job: &Job) -> Vec<(String, MovedDatabase)> {
     let notes = job.problems().named.iter().chain(job.notes());
-    let notes = notes.map(|note| (note.member, note.text.as_str()));
+    let noted = notes.filter_map(|note| match note.find_kind()? {
+        NoteKind::MovedDatabase(moved) => Some((note.member, moved)),
+        _ => None,
+    });
     // A job's error names no member, so the error counts only if the job has a single member.
-    let error = job.fault().map(|fault| (None, fault.message.as_str()));
-    let moves = notes.chain(error).filter_map(|(index, text)| {
-        let moved = MovedDatabase::find_in(text)?;
+    let error = match job.fault().and_then(|fault| fault.find_kind()) {
+        Some(FaultKind::MovedDatabase(moved)) => Some((None, moved)),
+        _ => None,
+    };
+    let moves = noted.chain(error).filter_map(|(index, moved)| {
         let members = job.spec().members();
         let member = match (index, members.as_slice()) {
             (Some(index), _) => members.get(index as usize)?,
@@ -46,7 +53,7 @@ pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDataba
                 continue;
             };
             let key = (&spec.source, member, name.clone());
-            if let Some(moved) = database.error.as_deref().and_then(MovedDatabase::find_in) {
+            if let Some(FaultKind::MovedDatabase(moved)) = database.find_error_kind() {
                 places.insert(key.clone(), moved.place);
             }
             followed_until.insert(key, database.until);

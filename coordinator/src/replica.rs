@@ -76,8 +76,12 @@ impl Replica {
         &self.node
     }
 
-    /// A change, stamped with the present time and with the call that asks for it.
-    pub(crate) fn stamp(&self, action: Action) -> Command {
+    /// A change, stamped with the present time and with the call that asks for it. Notes and errors lose their
+    /// kinds while a coordinator may be unable to decode them.
+    pub(crate) fn stamp(&self, mut action: Action) -> Command {
+        if !self.decodes(Action::KINDS_LEVEL) {
+            action.remove_kinds();
+        }
         Command {
             at: self.env.clock.now(),
             action,

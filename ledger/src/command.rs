@@ -5,11 +5,12 @@ use holdfast_types::{
     ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
     ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
     KeepChange, LayerPath, Locality, LogReport, LostCommits, MemberName, Millis, NewSchedule,
-    ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult, ScheduleChange,
-    ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName, SourceRecord, TaskId,
-    Timestamp, UserName, UserRecord, WorkerId, added,
+    NoteKind, ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult,
+    ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
+    SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 use crate::access::AccessChange;
 use crate::audit::AuditEntry;
@@ -531,6 +532,9 @@ pub enum ReportBody {
         /// What will be missing at the end of the job, and why.
         #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
         problems: Vec<String>,
+        /// The kinds, by index. The problems count after the notes.
+        #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+        kinds: BTreeMap<u32, NoteKind>,
     },
     /// Progress of a verification that has found damage.
     Findings {

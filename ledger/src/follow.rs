@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, Epoch, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec, LargeChange,
-    LayerPath, LogGap, LogReport, Millis, OpenTransaction, ParentLayer, TaskId, Timestamp, added,
-    incremental_subdir,
+    BackupSpec, DatabaseName, Epoch, FaultKind, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec,
+    LargeChange, LayerPath, LogGap, LogReport, Millis, OpenTransaction, ParentLayer, TaskId,
+    Timestamp, added, incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,9 @@ pub struct FollowedDatabase {
     pub gaps_total: u64,
     /// Why the log is not being collected, if it is not.
     pub error: Option<String>,
+    /// The kind of that error. Read it with [`Self::find_error_kind`].
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub error_kind: Option<Box<FaultKind>>,
     /// The time of the newest complete point, if it restores all that the chain covers.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub complete_until: Option<Timestamp>,
@@ -67,6 +70,7 @@ impl FollowedDatabase {
         self.until = self.until.max(report.until);
         self.complete_until = self.complete_until.max(report.complete_until);
         self.error.clone_from(&report.error);
+        self.error_kind.clone_from(&report.error_kind);
         self.hindrance.clone_from(&report.hindrance);
         self.open_transaction.clone_from(&report.open_transaction);
         LargeChange::merge(&mut self.large_changes, &report.large_changes);
@@ -93,6 +97,12 @@ impl FollowedDatabase {
         self.gaps_total = known.gaps_total;
         self.hindrance.clone_from(&known.hindrance);
         self.until = known.until;
+    }
+
+    /// Returns the kind of its error, also if an older worker has reported it.
+    #[must_use]
+    pub fn find_error_kind(&self) -> Option<FaultKind> {
+        FaultKind::find(self.error_kind.as_deref().cloned(), self.error.as_ref()?)
     }
 }
 

@@ -413,20 +413,28 @@ impl Job {
 
     /// Records a note for display. Ignores duplicates, because a retried task repeats its notes.
     pub(crate) fn note(&mut self, member: Option<u32>, text: &str) {
-        let notes = &mut self.notes;
-        let more = &mut self.notes_left_out;
-        remember(notes, more, MAX_JOB_NOTES, JobNote::new(member, text));
+        self.add_note(JobNote::new(member, text));
+    }
+
+    /// Like [`Self::note`], for a note that may have a kind.
+    pub(crate) fn add_note(&mut self, note: JobNote) {
+        remember(
+            &mut self.notes,
+            &mut self.notes_left_out,
+            MAX_JOB_NOTES,
+            note,
+        );
     }
 
     /// Records a skipped item, ignoring duplicates.
     pub(crate) fn problem(&mut self, member: Option<u32>, text: &str) {
+        self.add_problem(JobNote::new(member, text));
+    }
+
+    /// Like [`Self::problem`], for a problem that may have a kind.
+    pub(crate) fn add_problem(&mut self, problem: JobNote) {
         let Problems { named, are_more } = &mut self.problems;
-        remember(
-            named,
-            are_more,
-            MAX_JOB_PROBLEMS,
-            JobNote::new(member, text),
-        );
+        remember(named, are_more, MAX_JOB_PROBLEMS, problem);
     }
 
     /// Moves to a state, records the transition and clears the outages.

@@ -1,6 +1,6 @@
 //! A job's notes about unusual events, and its problems: items that it had to skip.
 
-use holdfast_types::MAX_NOTE_BYTES;
+use holdfast_types::{MAX_NOTE_BYTES, NoteKind, added};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of notes per job. The oldest are kept.
@@ -15,6 +15,9 @@ pub struct JobNote {
     pub member: Option<u32>,
     /// The text, for display.
     pub text: String,
+    /// What it means. Read it with [`Self::find_kind`].
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub kind: Option<Box<NoteKind>>,
 }
 
 /// The items that a job had to skip.
@@ -33,7 +36,27 @@ impl JobNote {
         Self {
             member,
             text: text.get(..kept).unwrap_or_default().to_owned(),
+            kind: None,
         }
+    }
+
+    pub(crate) fn with_kind(mut self, kind: Option<&NoteKind>) -> Self {
+        self.kind = kind.map(|kind| Box::new(kind.clone().bounded()));
+        self
+    }
+
+    /// Returns the kind, also of a note from an older release.
+    #[must_use]
+    pub fn find_kind(&self) -> Option<NoteKind> {
+        NoteKind::find(self.kind.as_deref().cloned(), &self.text)
+    }
+
+    /// Whether both say the same. During an upgrade, a retried task may repeat a note with or without its kind.
+    fn repeats(&self, other: &Self) -> bool {
+        let lacks_kind = self.kind.is_none() || other.kind.is_none();
+        self.member == other.member
+            && self.text == other.text
+            && (lacks_kind || self.kind == other.kind)
     }
 }
 
@@ -44,7 +67,7 @@ pub(crate) fn remember(
     max_notes: usize,
     note: JobNote,
 ) {
-    if notes.contains(&note) {
+    if notes.iter().any(|known| note.repeats(known)) {
         return;
     }
     if notes.len() < max_notes {

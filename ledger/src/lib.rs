@@ -37,6 +37,7 @@ mod job;
 mod job_body;
 mod job_note;
 mod keep;
+mod kinds;
 mod ledger;
 mod lost_commits;
 mod member_state;

@@ -6,6 +6,7 @@ mod calendar;
 mod check;
 mod grant;
 mod hold;
+mod kinds;
 mod lease;
 mod options;
 mod report;
@@ -282,6 +283,7 @@ mod tests {
             LeaseReportBody::Notes {
                 notes: vec!["a note".to_owned()],
                 problems: vec!["a problem".to_owned()],
+                kinds: [(1, holdfast_types::NoteKind::Access)].into(),
             },
             LeaseReportBody::Held {
                 relations: vec![relation(), relation()],

@@ -70,6 +70,7 @@ pub fn fault_to_wire(fault: &Fault) -> v1::Fault {
         code: fault.code.as_str().to_owned(),
         message: cut(&fault.message),
         hint: fault.hint.as_deref().map(cut).unwrap_or_default(),
+        kind: fault.kind.as_deref().map(|kind| Box::new(kind.into())),
     }
 }
 
@@ -77,7 +78,8 @@ pub fn fault_to_wire(fault: &Fault) -> v1::Fault {
 /// [`ErrorCode::Internal`].
 #[must_use]
 pub fn wire_to_fault(wire: v1::Fault) -> Fault {
-    let fault = Fault::new(ErrorCode::from_wire(&wire.code), wire.message);
+    let mut fault = Fault::new(ErrorCode::from_wire(&wire.code), wire.message);
+    fault.kind = wire.kind.and_then(|kind| kind.read()).map(Box::new);
     if wire.hint.is_empty() {
         fault
     } else {

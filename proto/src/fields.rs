@@ -2,7 +2,8 @@
 //! that each spelling is known in one place.
 
 use holdfast_types::{
-    AsOf, Hlc, JobKind, JobState, NEXT_STEP, OPEN_EARLY, ScheduledLayer, Timestamp, read_time_note,
+    AsOf, FaultKind, Hlc, JobKind, JobPurpose, JobState, NEXT_STEP, NoteKind, ScheduledLayer,
+    Timestamp, UndoExtent,
 };
 
 use crate::v1;
@@ -40,18 +41,40 @@ impl v1::Job {
         self.state().is_some_and(JobState::is_terminal)
     }
 
-    /// Returns what the job suggests doing next.
+    /// Returns what the job is for.
+    #[must_use]
+    pub fn purpose(&self) -> JobPurpose {
+        JobPurpose::find(&self.purpose, &self.description)
+    }
+
+    /// Returns the kind of one of its notes or problems.
+    #[must_use]
+    pub fn find_note_kind(&self, note: &str) -> Option<NoteKind> {
+        find_note_kind(&self.typed_notes, note)
+    }
+
+    /// Returns what the job suggests doing next, without the label.
     pub fn next_steps(&self) -> impl Iterator<Item = &str> {
         self.notes
             .iter()
-            .filter_map(|note| note.strip_prefix(NEXT_STEP))
+            .filter(|note| self.find_note_kind(note) == Some(NoteKind::NextStep))
+            .map(|note| note.strip_prefix(NEXT_STEP).unwrap_or(note))
     }
 
     /// Returns the time or position that the job's data has. A restore may give an earlier state
     /// than was requested. Of several databases, the earliest counts.
     #[must_use]
     pub fn data_as_of(&self) -> String {
-        let times = self.notes.iter().filter_map(|note| read_time_note(note));
+        // Notes with the same text may differ in their times.
+        let typed = self.typed_notes.iter().filter_map(v1::TypedNote::read_kind);
+        let others = self
+            .notes
+            .iter()
+            .filter_map(|note| self.find_note_kind(note));
+        let times = typed.chain(others).filter_map(|kind| match kind {
+            NoteKind::DataAsOf(time) => Some(time),
+            _ => None,
+        });
         times
             .min()
             .map_or_else(|| self.as_of.clone(), |time| Hlc::at(time).to_string())
@@ -59,20 +82,62 @@ impl v1::Job {
 
     /// Returns the notes that are neither problems, next steps nor times, and that still hold.
     pub fn plain_notes(&self) -> impl Iterator<Item = &str> {
-        let is_outdated =
-            |note: &str| note.starts_with(OPEN_EARLY) && self.is_in(JobState::Succeeded);
         let notes = self.notes.iter();
         notes
-            .filter(|note| !note.starts_with(NEXT_STEP) && !self.problems.contains(note))
+            .filter(|note| !self.problems.contains(note))
             .map(String::as_str)
-            .filter(|note| read_time_note(note).is_none())
-            .filter(move |note| !is_outdated(note))
+            .filter(|note| match self.find_note_kind(note) {
+                Some(NoteKind::NextStep | NoteKind::DataAsOf(_)) => false,
+                Some(NoteKind::OpenEarly) => !self.is_in(JobState::Succeeded),
+                _ => true,
+            })
     }
 
     /// Returns what the job waits for, to be shown after the word "waiting".
     pub fn wait_causes(&self) -> impl Iterator<Item = &str> {
         let causes = self.waiting.iter();
         causes.map(|cause| cause.strip_prefix("waiting for ").unwrap_or(cause))
+    }
+}
+
+fn find_note_kind(typed_notes: &[v1::TypedNote], note: &str) -> Option<NoteKind> {
+    let typed = typed_notes.iter().find(|typed| typed.text == note);
+    NoteKind::find(typed.and_then(v1::TypedNote::read_kind), note)
+}
+
+fn find_error_kind(given: Option<&v1::FaultKind>, error: &str) -> Option<FaultKind> {
+    FaultKind::find(given.and_then(v1::FaultKind::read), error)
+}
+
+impl v1::ExportChunk {
+    /// Returns the kind of one of its notes or problems.
+    #[must_use]
+    pub fn find_note_kind(&self, note: &str) -> Option<NoteKind> {
+        find_note_kind(&self.typed_notes, note)
+    }
+}
+
+impl v1::JobWait {
+    /// Returns the underlying cause of its error.
+    #[must_use]
+    pub fn find_error_kind(&self) -> Option<FaultKind> {
+        find_error_kind(self.error_kind.as_ref(), &self.error)
+    }
+}
+
+impl v1::FailedCheck {
+    /// Returns the underlying cause of its error.
+    #[must_use]
+    pub fn find_error_kind(&self) -> Option<FaultKind> {
+        find_error_kind(self.error_kind.as_ref(), &self.error)
+    }
+}
+
+impl v1::UndoPlan {
+    /// Returns what the undo takes back.
+    #[must_use]
+    pub fn extent(&self) -> UndoExtent {
+        UndoExtent::find(&self.extent, &self.description)
     }
 }
 

@@ -121,7 +121,14 @@ fn one_command_without_a_cluster() {
     assert_eq!(server.psql("shop", both), "orders|orders_replaced");
 
     // A taken name is never reused, and scripts can ask for an error instead.
-    ok(&types(&restore));
+    let output = types(&format!("{restore} --json"));
+    ok(&output);
+    let job: serde_json::Value = serde_json::from_str(&output.stdout).expect("a job");
+    let mut typed = job["typed_notes"].as_array().into_iter().flatten();
+    assert!(
+        typed.any(|note| note["kind"]["name"] == "next_step"),
+        "{job}"
+    );
     let output = types(&restore);
     ok(&output);
     assert!(new_name(&output).ends_with("_2"), "{}", output.stdout);

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::released_text;
+
 /// The result of checking a member before any work starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MemberCheck {
@@ -29,6 +31,10 @@ pub struct MemberCheck {
     /// For the check of a schedule, what it takes of the server at its peak, in sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub costs: Vec<String>,
+    /// For a restore, the roles that it would create without a password. Read them with
+    /// [`Self::list_roles_without_password`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roles_without_password: Option<Vec<String>>,
 }
 
 /// A schedule for whose whole life a member is checked.
@@ -89,6 +95,19 @@ impl MemberCheck {
         let blocks = |finding: &&CheckFinding| finding.level == CheckLevel::Blocks;
         self.findings.iter().filter(blocks)
     }
+
+    /// Returns the roles that a restore would create without a password, also from the check of an older worker.
+    /// The names are escaped by [`str::escape_debug`].
+    #[must_use]
+    pub fn list_roles_without_password(&self) -> Vec<String> {
+        if let Some(roles) = &self.roles_without_password {
+            let escaped = roles.iter().map(|role| role.escape_debug().to_string());
+            return escaped.collect();
+        }
+        let findings = self.findings.iter();
+        let roles = findings.filter_map(released_text::read_role_without_password);
+        roles.map(str::to_owned).collect()
+    }
 }
 
 /// The severity of a finding.
@@ -115,6 +134,20 @@ pub struct CheckFinding {
     pub what: String,
     /// The statement or step that fixes it.
     pub remedy: Option<String>,
+}
+
+impl CheckFinding {
+    /// The object of a finding about the state that a restore gives. A database's name precedes it.
+    pub const RESTORE_POINT: &str = "restore point";
+
+    /// Precedes a slot's name in the object of a finding. Coordinators find their own slots by it.
+    pub const SLOT: &str = "replication slot ";
+
+    /// Whether the finding is about the state that a restore gives.
+    #[must_use]
+    pub fn is_of_restore_point(&self) -> bool {
+        self.object.ends_with(&format!(": {}", Self::RESTORE_POINT))
+    }
 }
 
 /// The status of a hold, as the member's server reports it.

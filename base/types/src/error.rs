@@ -4,7 +4,9 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use crate::added;
 use crate::cause::Cause;
+use crate::fault_kind::FaultKind;
 use crate::party::Party;
 
 /// A stable error code. `docs/reference/ERRORS.md` describes each one.
@@ -164,9 +166,12 @@ pub struct Fault {
     /// The responsible party, if known. It is not stored with the error.
     #[serde(skip)]
     pub party: Option<Party>,
-    /// What caused it. Code decides by this, and never by the message.
+    /// What caused it, for code in the same process. Code never decides by the message.
     #[serde(skip)]
     pub cause: Cause,
+    /// What caused it, for other processes. Read it with [`Self::find_kind`].
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub kind: Option<Box<FaultKind>>,
 }
 
 impl Fault {
@@ -178,6 +183,7 @@ impl Fault {
             hint: None,
             party: None,
             cause: Cause::default(),
+            kind: None,
         }
     }
 
@@ -235,6 +241,19 @@ impl Fault {
     pub fn caused_by(mut self, cause: Cause) -> Self {
         self.cause = cause;
         self
+    }
+
+    /// Sets the kind.
+    #[must_use]
+    pub fn with_kind(mut self, kind: FaultKind) -> Self {
+        self.kind = Some(Box::new(kind));
+        self
+    }
+
+    /// Returns the kind, also of an error from an older release.
+    #[must_use]
+    pub fn find_kind(&self) -> Option<FaultKind> {
+        FaultKind::find(self.kind.as_deref().cloned(), &self.message)
     }
 
     /// Sets the responsible party, unless one is already set.

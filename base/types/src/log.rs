@@ -7,6 +7,7 @@ use std::str::FromStr;
 use crate::added;
 use crate::alert_rule::LargeChange;
 use crate::error::Fault;
+use crate::fault_kind::FaultKind;
 use crate::ids::{Epoch, JobId, MemberName, RelationId};
 use crate::position::Hlc;
 use crate::printable::printable;
@@ -148,68 +149,10 @@ pub struct LogGap {
 }
 
 impl LogGap {
-    /// How the reason of an unreadable table begins. Segments and ledgers store it, so it must not change.
-    const UNREADABLE: &str = "it cannot be read: ";
-
-    /// What precedes a statement at the end of a reason.
-    const REMEDY: &str = "; to fix it: ";
-
-    /// The reason of an object that no layer has yet.
-    pub const NEW: &str = "created since the last backup";
-
-    /// How the object of a gap begins that is a whole database.
-    const DATABASE: &str = "database ";
-
-    /// Returns the reason of a table that the role cannot read.
-    #[must_use]
-    pub fn explain_unreadable(why: &str, remedy: Option<&str>) -> String {
-        let remedy = remedy.map(|remedy| format!("{}{remedy}", Self::REMEDY));
-        format!("{}{why}{}", Self::UNREADABLE, remedy.unwrap_or_default())
-    }
-
-    /// Returns whether a reason is that of such a table. No layer and no complete point has it either.
-    #[must_use]
-    pub fn is_unreadable(reason: &str) -> bool {
-        reason.starts_with(Self::UNREADABLE)
-    }
-
-    /// Adds the statement after which the log would have the changes of a readable table.
-    pub fn add_remedy(&mut self, statement: &str) {
-        if !Self::is_unreadable(&self.reason) {
-            self.reason = format!("{}{}{statement}", self.reason, Self::REMEDY);
-        }
-    }
-
-    /// Returns the statement that [`Self::add_remedy`] has added to a reason.
-    #[must_use]
-    pub fn find_remedy(reason: &str) -> Option<&str> {
-        let (why, statement) = reason.split_once(Self::REMEDY)?;
-        (!Self::is_unreadable(why)).then_some(statement)
-    }
-
-    /// Returns the object of a gap that is a whole database. Another database's follower reports it.
-    #[must_use]
-    pub fn name_database(name: &str) -> String {
-        format!("{}{name}", Self::DATABASE)
-    }
-
-    /// Returns whether this gap is a database that no layer has yet.
-    #[must_use]
-    pub fn is_new_database(&self) -> bool {
-        self.find_new_database().is_some()
-    }
-
-    /// Returns the name of the database, if this gap is a database that no layer has yet.
-    #[must_use]
-    pub fn find_new_database(&self) -> Option<&str> {
-        let name = self.object.strip_prefix(Self::DATABASE);
-        name.filter(|_| self.reason == Self::NEW)
-    }
-
     /// Names an object that the follower of `database` has reported.
     #[must_use]
     pub fn locate(object: &str, database: &str) -> String {
-        if object.starts_with(Self::DATABASE) {
+        if Self::is_database(object) {
             object.to_owned()
         } else {
             format!("{object} in database {database}")
@@ -260,6 +203,9 @@ pub struct LogReport {
     pub needs_layer: bool,
     /// Why the log is not being collected, if it is not.
     pub error: Option<String>,
+    /// The kind of that error.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub error_kind: Option<Box<FaultKind>>,
     /// The time of the newest durable complete point, if it restores all that the chain covers.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub complete_until: Option<Timestamp>,
@@ -286,6 +232,7 @@ impl LogReport {
     /// Cuts the gaps and texts to their limits.
     #[must_use]
     pub fn bounded(mut self) -> Self {
+        self.error_kind = self.error_kind.map(|kind| Box::new(kind.bounded()));
         self.gaps.truncate(Self::MAX_GAPS);
         let gaps = self.gaps.iter_mut();
         let texts = gaps.flat_map(|gap| [&mut gap.object, &mut gap.reason]);

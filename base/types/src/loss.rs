@@ -1,12 +1,6 @@
-//! What counts as a sudden loss of a source's data, and how a collection records the alarm.
+//! What counts as a sudden loss of a source's data, and the alarm that a collection records.
 
 use crate::Timestamp;
-
-/// The start of the reason of a pin that keeps the last state before a loss.
-const PIN_PREFIX: &str = "unconfirmed loss [";
-
-/// Separates the alarm from the reason for which the chain was pinned before.
-const EARLIER_PIN: &str = " | also pinned: ";
 
 /// Returns whether a database has lost so many rows that somebody should confirm it. That is more than half,
 /// or nine tenths in a small database, whose size varies more.
@@ -28,41 +22,6 @@ pub struct LossAlarm {
     pub text: String,
     /// The reason for which the chain was pinned before.
     pub earlier_pin: Option<String>,
-}
-
-impl LossAlarm {
-    /// Reads the alarm in a pin's reason, if there is one.
-    #[must_use]
-    pub fn of_pin(reason: &str) -> Option<Self> {
-        let (tags, rest) = reason.strip_prefix(PIN_PREFIX)?.split_once("] at ")?;
-        let (noticed_at, rest) = rest.split_once(": ")?;
-        let (text, earlier_pin) = match rest.split_once(EARLIER_PIN) {
-            Some((text, earlier)) => (text, Some(earlier.to_owned())),
-            None => (rest, None),
-        };
-        Some(Self {
-            databases: tags.split_whitespace().map(str::to_owned).collect(),
-            noticed_at: noticed_at.parse().ok()?,
-            text: text.to_owned(),
-            earlier_pin,
-        })
-    }
-
-    /// Writes the reason of its pin.
-    #[must_use]
-    pub fn to_pin(&self) -> String {
-        let mut reason = format!(
-            "{PIN_PREFIX}{}] at {}: {}",
-            self.databases.join(" "),
-            self.noticed_at,
-            self.text
-        );
-        if let Some(earlier) = &self.earlier_pin {
-            reason += EARLIER_PIN;
-            reason += earlier;
-        }
-        reason
-    }
 }
 
 #[cfg(test)]

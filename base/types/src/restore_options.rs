@@ -2,35 +2,34 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::{NoteKind, Timestamp};
 
-/// The prefix of a note that suggests a next step after a restore.
+/// The label of a note of the kind [`NoteKind::NextStep`].
 pub const NEXT_STEP: &str = "next: ";
 
-/// The prefix of a note that a database can be used although its restore has not ended.
+/// The label of a note of the kind [`NoteKind::OpenEarly`]. Scripts wait for it.
 pub const OPEN_EARLY: &str = "open: ";
 
-/// The prefix of a problem that keeps a role from what it could do at the source. Lists show these first.
+/// The label of a problem of the kind [`NoteKind::Access`].
 pub const ACCESS: &str = "access: ";
 
 /// The maximum length of a job's note, in bytes. Longer notes are truncated.
 pub const MAX_NOTE_BYTES: usize = 600;
 
-/// The prefix of a note with the time that a restored database really has.
-const DATA_AS_OF: &str = "data as of: ";
-
-/// Writes the note that a database has the state of `time`, whatever was requested.
+/// Writes the text of a note of the kind [`NoteKind::DataAsOf`].
 #[must_use]
 pub fn write_time_note(time: Timestamp) -> String {
-    format!("{DATA_AS_OF}{time}")
+    format!("data as of: {time}")
 }
 
 /// Returns the time of such a note. A member's name may precede it.
+#[deprecated = "match on `NoteKind::DataAsOf`"]
 #[must_use]
 pub fn read_time_note(note: &str) -> Option<Timestamp> {
-    let (member, time) = note.split_once(DATA_AS_OF)?;
-    let is_own = member.is_empty() || member.starts_with("member ");
-    time.parse().ok().filter(|_| is_own)
+    match NoteKind::find(None, note)? {
+        NoteKind::DataAsOf(time) => Some(time),
+        _ => None,
+    }
 }
 
 /// The options of a restore. Sources that contain only rows support none of them.

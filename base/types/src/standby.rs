@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::seal::SealedBytes;
 use crate::units::Millis;
 
-/// The last note of a job whose standby somebody has dropped. The ledger stores it, so it must not change.
+/// The text of the last note of a job whose standby somebody has dropped.
 pub const DROPPED_NOTE: &str = "the standby was dropped";
 
 /// How a job keeps a standby.

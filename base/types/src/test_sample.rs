@@ -23,7 +23,7 @@ pub struct TestSample {
 }
 
 impl TestSample {
-    /// The beginning of the note that describes a sample. The ledger finds the note by it, so it must not change.
+    /// The label of the note that describes a sample.
     pub const NOTE: &str = "only a sample was tested: ";
 
     /// Applies a schedule's option `prove_limit_mib`. Returns `None` if a test loads all rows, whatever their size.

@@ -5,8 +5,8 @@ use holdfast_client::changes::{
 };
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
-use holdfast_types::Fault;
 use holdfast_types::undo::OnConflict;
+use holdfast_types::{Fault, UndoExtent};
 use std::io::{Write, stdout};
 
 use crate::args::UndoArgs;
@@ -124,7 +124,7 @@ fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), F
     let is_narrowed = lists.iter().any(|list| !list.is_empty())
         || request.min_rows > 0
         || !request.condition.is_empty();
-    if is_narrowed && plan.description.starts_with("UNDO CHANGES") {
+    if is_narrowed && plan.extent() == UndoExtent::Period {
         let message = "the cluster's release cannot undo a part of a period; nothing was changed";
         return Err(Fault::unsupported(message).hint("upgrade it, or undo without it by --to"));
     }

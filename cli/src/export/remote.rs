@@ -5,7 +5,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_client::{ControlApi, v1};
 use holdfast_source::{ExportPiece, Exporter, Notes};
-use holdfast_types::{ExportPart, Fault, Timestamp, read_time_note};
+use holdfast_types::{ExportPart, Fault, NoteKind, Timestamp};
 use parking_lot::Mutex;
 
 use crate::output::StepDisplay;
@@ -53,9 +53,9 @@ impl RemoteExport<'_> {
         };
         let answer = self.api.read_export(request).await?;
         for note in &answer.notes {
-            match read_time_note(note) {
-                Some(time) => *self.data_time.lock() = Some(time),
-                None => self.notes.add(note),
+            match answer.find_note_kind(note) {
+                Some(NoteKind::DataAsOf(time)) => *self.data_time.lock() = Some(time),
+                _ => self.notes.add(note),
             }
         }
         for problem in &answer.problems {

@@ -4,7 +4,7 @@ use holdfast_client::changes::is_undo;
 use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
 use holdfast_postgres_local::ScratchProgress;
-use holdfast_types::{ByteCount, JobState, OPEN_EARLY};
+use holdfast_types::{ByteCount, JobState, NoteKind};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -70,7 +70,7 @@ impl ProgressDisplay {
     /// Prints what cannot wait for the job's end.
     fn report_news(&mut self, job: &Job) {
         let is_kept = job.standby.is_some() && !job.has_ended();
-        // A script may wait for the `OPEN_EARLY` note, so the note is printed even if the promotion
+        // A script may wait for the `OpenEarly` note, so the note is printed even if the promotion
         // has already ended.
         let notes = if is_promotion(job) {
             job.notes.iter().map(String::as_str).collect::<Vec<_>>()
@@ -79,7 +79,7 @@ impl ProgressDisplay {
         };
         let opened = notes
             .into_iter()
-            .filter(|note| note.starts_with(OPEN_EARLY) || is_kept);
+            .filter(|note| job.find_note_kind(note) == Some(NoteKind::OpenEarly) || is_kept);
         let mut lines: Vec<_> = opened.map(str::to_owned).collect();
         if is_kept {
             lines.extend_from_slice(&job.problems);

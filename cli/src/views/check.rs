@@ -88,14 +88,18 @@ impl DryRunView {
             .flat_map(|member| &member.check)
             .flat_map(|check| &check.findings);
         let lines = findings
-            .filter(|finding| {
-                finding.level != CheckLevel::Fine && !finding.object.ends_with(": restore point")
-            })
+            .filter(|finding| finding.level != CheckLevel::Fine && !finding.is_of_restore_point())
             .map(|finding| match &finding.remedy {
                 Some(remedy) => format!("{}: {} ({remedy})", finding.object, finding.what),
                 None => format!("{}: {}", finding.object, finding.what),
             });
         lines.collect()
+    }
+
+    /// Returns the escaped names of the roles that would be created without a password.
+    pub(crate) fn list_roles_without_password(&self) -> impl Iterator<Item = String> {
+        let checks = self.members.iter().flat_map(|member| &member.check);
+        checks.flat_map(MemberCheck::list_roles_without_password)
     }
 
     /// Returns the number of findings that block the restore.

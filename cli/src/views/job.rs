@@ -136,7 +136,7 @@ impl JobView {
             (count, false) => format!("{count} problems"),
             (count, true) => format!("more than {count} problems"),
         };
-        let problems = super::problems::summarize(&self.job.problems).join("\n  ");
+        let problems = super::problems::summarize(&self.job).join("\n  ");
         let title = title(&self.job);
         let state = &self.job.state;
         Some(format!("{title} {state} with {count}:\n  {problems}"))

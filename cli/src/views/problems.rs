@@ -1,14 +1,15 @@
 //! Fits a job's problems onto a screen: the most serious first, and one line for many with the same cause.
 
-use holdfast_types::ACCESS;
+use holdfast_client::v1;
+use holdfast_types::NoteKind;
 
 /// Up to this many problems are shown one by one.
 const SHOWN_SINGLY: usize = 12;
 
 /// Returns the lines for a job's problems.
-pub(super) fn summarize(problems: &[String]) -> Vec<String> {
-    let mut sorted: Vec<&String> = problems.iter().collect();
-    sorted.sort_by_key(|problem| !problem.contains(ACCESS));
+pub(super) fn summarize(job: &v1::Job) -> Vec<String> {
+    let mut sorted: Vec<&String> = job.problems.iter().collect();
+    sorted.sort_by_cached_key(|problem| job.find_note_kind(problem) != Some(NoteKind::Access));
     if sorted.len() <= SHOWN_SINGLY {
         return sorted.into_iter().cloned().collect();
     }
@@ -70,8 +71,13 @@ mod tests {
             )
         };
         let mut problems: Vec<String> = (0..84).map(missing).collect();
-        problems.push(format!("{ACCESS}role app cannot log in"));
-        let lines = summarize(&problems);
+        let serious = "role app cannot log in".to_owned();
+        problems.push(serious.clone());
+        let lines = summarize(&v1::Job {
+            problems,
+            typed_notes: vec![v1::TypedNote::new(serious, &NoteKind::Access)],
+            ..v1::Job::default()
+        });
         assert_eq!(lines.len(), 3, "{lines:?}");
         assert!(lines[0].ends_with("cannot log in"));
         assert!(lines[1].ends_with("(and 83 more with this cause)"));

@@ -5,8 +5,8 @@ use holdfast_ledger::{
 };
 use holdfast_proto::{fault_to_wire, v1};
 use holdfast_types::{
-    Fault, JobKind, JobSpec, JobState, Millis, OPEN_EARLY, RestorePurpose, RestoreSpec, Target,
-    Timestamp, reword_member,
+    Fault, JobKind, JobPurpose, JobSpec, JobState, Millis, NEXT_STEP, NoteKind, OPEN_EARLY,
+    RestorePurpose, RestoreSpec, Target, Timestamp, reword_member,
 };
 
 use super::follow_view::{followed, following_status};
@@ -28,6 +28,8 @@ pub(crate) fn listed_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) 
     let left_out = view.problems.split_off(kept).len();
     // The notes begin with the problems.
     view.notes.drain(kept..kept + left_out);
+    view.typed_notes
+        .retain(|typed| view.notes.contains(&typed.text));
     view.problems_left_out |= left_out > 0;
     view.restored.clear();
     view
@@ -57,6 +59,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         id: job.id().0,
         owner: job.owner().to_string(),
         kind: job.kind().to_string(),
+        purpose: JobPurpose::of(spec).as_str().to_owned(),
         description: spec.describe(),
         state: job.state().to_string(),
         running_status: standby
@@ -105,6 +108,7 @@ pub(crate) fn job_view(ledger: &Ledger, job: &Job, context: ViewContext<'_>) -> 
         tasks_leased: leased,
         applied_index: ledger.applied().index,
         notes: texts(job, job.problems().named.iter().chain(job.notes())),
+        typed_notes: list_typed_notes(job),
         notes_left_out: job.notes_left_out(),
         hold_standings: hold
             .zip(context.term)
@@ -245,20 +249,34 @@ fn reword_members(job: &Job, message: &str) -> String {
     message
 }
 
-/// Formats notes for display. If the job has several members, each note names its member.
 fn texts<'a>(job: &Job, notes: impl Iterator<Item = &'a JobNote>) -> Vec<String> {
-    let members = job.spec().members();
-    let notes = notes.map(|note| {
-        let member = note.member.and_then(|index| members.get(index as usize));
-        match member {
-            Some(member) if members.len() > 1 => match note.text.strip_prefix(OPEN_EARLY) {
-                Some(text) => format!("{OPEN_EARLY}member {}: {text}", member.name),
-                None => format!("member {}: {}", member.name, note.text),
-            },
-            _ => note.text.clone(),
-        }
+    notes.map(|note| show_note(job, note)).collect()
+}
+
+fn list_typed_notes(job: &Job) -> Vec<v1::TypedNote> {
+    let notes = job.problems().named.iter().chain(job.notes());
+    let typed = notes.filter_map(|note| {
+        let kind = note.kind.as_deref()?;
+        Some(v1::TypedNote::new(show_note(job, note), kind))
     });
-    notes.collect()
+    typed.collect()
+}
+
+/// Formats a note for display. If the job has several members, the note names its member.
+fn show_note(job: &Job, note: &JobNote) -> String {
+    let members = job.spec().members();
+    let member = note.member.and_then(|index| members.get(index as usize));
+    let Some(member) = member.filter(|_| members.len() > 1) else {
+        return note.text.clone();
+    };
+    // These labels stay at the start of the line.
+    let label = match note.find_kind() {
+        Some(NoteKind::OpenEarly) => OPEN_EARLY,
+        Some(NoteKind::NextStep) => NEXT_STEP,
+        _ => "",
+    };
+    let text = note.text.strip_prefix(label).unwrap_or(&note.text);
+    format!("{label}member {}: {text}", member.name)
 }
 
 fn member_view(

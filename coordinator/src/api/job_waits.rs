@@ -25,6 +25,7 @@ pub(super) fn job_waits(
         name: node.to_string(),
         since: since.to_string(),
         error: CRAMPED.to_owned(),
+        error_kind: None,
         gives_up: String::new(),
     });
     let outages = parties(job).into_iter().map(|outage| {
@@ -35,6 +36,7 @@ pub(super) fn job_waits(
             name,
             since: outage.since.to_string(),
             error: outage.fault.to_string(),
+            error_kind: outage.fault.kind.as_deref().map(Into::into),
             gives_up: outage.failed_at.plus(left).to_string(),
         }
     });
@@ -46,6 +48,7 @@ pub(super) fn job_waits(
     let nameless = nameless.map(|(since, fault)| v1::JobWait {
         since: since.to_string(),
         error: fault.to_string(),
+        error_kind: fault.kind.as_deref().map(Into::into),
         ..v1::JobWait::default()
     });
     let of_tasks = list_task_waits(ledger, job, progress, context);

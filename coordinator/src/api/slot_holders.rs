@@ -2,12 +2,13 @@
 //! currently idle, and only the ledger records that.
 
 use holdfast_ledger::{HoldRecord, Ledger};
+use holdfast_types::check::CheckFinding;
 use holdfast_types::{ByteCount, HoldId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// The prefix with which a finding in a member's report names a slot.
-const SLOT: &str = "replication slot ";
+const SLOT: &str = CheckFinding::SLOT;
 /// The name prefix of Holdfast's slots.
 const OWN: &str = "holdfast_";
 

@@ -3,8 +3,7 @@
 use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::changes::TransactionSide;
-use holdfast_types::standby::DROPPED_NOTE;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, NoteKind, Timestamp};
 use std::time::Duration;
 
 use super::coordinator::Coordinator;
@@ -88,7 +87,10 @@ pub(super) fn standby_view(
         no_grants: !own.spec.options.grants,
         skip_missing_roles: own.spec.options.skip_missing_roles,
         dropped: job.state().is_terminal()
-            && job.notes().iter().any(|note| note.text == DROPPED_NOTE),
+            && job
+                .notes()
+                .iter()
+                .any(|note| note.find_kind() == Some(NoteKind::StandbyDropped)),
     })
 }
 

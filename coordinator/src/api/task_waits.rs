@@ -36,6 +36,7 @@ pub(super) enum WaitCause<'a> {
     Member {
         name: &'a MemberName,
         error: Option<String>,
+        error_kind: Option<v1::FaultKind>,
     },
     Worker,
 }
@@ -45,18 +46,23 @@ impl TaskWait<'_> {
         let no_progress = format!("{} is making no progress", self.task.name);
         let (party, name, error) = match &self.cause {
             WaitCause::Store { address, error } => ("store", (*address).to_owned(), error.clone()),
-            WaitCause::Member { name, error } => (
+            WaitCause::Member { name, error, .. } => (
                 "member",
                 name.to_string(),
                 error.clone().unwrap_or(no_progress),
             ),
             WaitCause::Worker => ("worker", self.task.worker.to_string(), no_progress),
         };
+        let error_kind = match &self.cause {
+            WaitCause::Member { error_kind, .. } => error_kind.clone(),
+            WaitCause::Store { .. } | WaitCause::Worker => None,
+        };
         v1::JobWait {
             party: party.to_owned(),
             name,
             since: self.since.to_string(),
             error,
+            error_kind,
             gives_up: String::new(),
         }
     }
@@ -196,6 +202,9 @@ fn blame_stuck_task<'a>(
         .find(|database| database.member == name.as_str() && !database.error.is_empty());
     WaitCause::Member {
         name,
+        error_kind: failing
+            .as_ref()
+            .and_then(|database| database.error_kind.clone()),
         error: failing.map(|database| database.error),
     }
 }

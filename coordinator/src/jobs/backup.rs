@@ -15,8 +15,8 @@ use holdfast_keys::KeyRing;
 use holdfast_ledger::{Job, LayerRecord, Ledger};
 use holdfast_proto::v1;
 use holdfast_types::{
-    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, Hlc,
-    HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, NextFull, ParentLayer,
+    AsOf, BackupMember, BackupMode, BackupSpec, ChainKey, ClusterId, ErrorCode, Fault, FaultKind,
+    Hlc, HoldUse, JobKind, JobOptions, JobSpec, LayerPath, Locality, Millis, NextFull, ParentLayer,
     RequestKey, SourceKind, SourceName, SourceRecord, Target, Timestamp, full_subdir,
     incremental_subdir,
 };
@@ -499,6 +499,7 @@ async fn append(
     let collection = &parsed.collection;
     let no_latest = || {
         Fault::not_found(format!("there is no finished full backup in {collection}"))
+            .with_kind(FaultKind::NoFullBackup)
             .hint("take a full backup first")
     };
     let store = match core.open_existing(collection).await {

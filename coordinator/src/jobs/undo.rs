@@ -3,7 +3,9 @@
 use holdfast_proto::{ChangeQuery, v1};
 use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
 use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPlan};
-use holdfast_types::{ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp};
+use holdfast_types::{
+    ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp, UndoExtent,
+};
 
 use crate::access::call;
 use crate::changes::chains::{ChainMember, ChainSearch};
@@ -233,6 +235,7 @@ pub(crate) async fn plan_undo(
     let plan: UndoPlan = search.ask(&resolved.member, &query).await?;
     Ok(v1::UndoPlan {
         description: resolved.job().describe(),
+        extent: UndoExtent::of(&resolved.undo).as_str().to_owned(),
         transaction: resolved
             .transaction
             .as_ref()

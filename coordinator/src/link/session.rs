@@ -382,7 +382,15 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
         LeaseReportBody::Held { .. } if !core.replica.all_decode() => {
             for_earlier_release(core.replica.older(), "the database has very many tables")
         }
-        LeaseReportBody::Notes { notes, problems } => ReportBody::Notes { notes, problems },
+        LeaseReportBody::Notes {
+            notes,
+            problems,
+            kinds,
+        } => ReportBody::Notes {
+            notes,
+            problems,
+            kinds,
+        },
         LeaseReportBody::Held { relations } => ReportBody::Held { relations },
         LeaseReportBody::Collected(mut report) => {
             if !core.replica.decodes(LogReport::POINTS_LEVEL) {
@@ -407,6 +415,7 @@ fn into_ledger(core: &Core, report: LeaseReport) -> Report {
                 "the server lacks the commits from {first} to {last}, which the collection has"
             )],
             problems: Vec::new(),
+            kinds: Default::default(),
         },
         LeaseReportBody::Released => ReportBody::Released,
         LeaseReportBody::Failed { fault } if core.replica.is_upgraded() => ReportBody::FailedBy {

@@ -6,6 +6,7 @@ mod clocks;
 mod compaction;
 mod expiry;
 mod jobs;
+mod kinds;
 mod logged;
 mod members;
 mod nodes;

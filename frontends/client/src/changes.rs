@@ -1,7 +1,7 @@
 //! Asks about the changes in a collection, for as long as the answer takes.
 
 use holdfast_proto::v1;
-use holdfast_types::{Fault, count_of};
+use holdfast_types::{Fault, JobPurpose, UndoExtent, count_of};
 
 use crate::ControlApi;
 
@@ -153,7 +153,7 @@ pub fn describe_chosen(plan: &v1::UndoPlan) -> String {
 /// Whether a plan brings back the values of dropped columns.
 #[must_use]
 pub fn is_of_columns(plan: &v1::UndoPlan) -> bool {
-    plan.description.starts_with("UNDO DROP COLUMN")
+    plan.extent() == UndoExtent::DroppedColumns
 }
 
 /// Says how long the application waits for an undo, if that writes anything.
@@ -200,5 +200,5 @@ pub fn describe_column(kind: &str, column: &v1::ColumnChange) -> String {
 /// Returns whether a job is an undo. In the protocol, an undo has the kind of a restore.
 #[must_use]
 pub fn is_undo(job: &v1::Job) -> bool {
-    job.description.starts_with("UNDO ")
+    job.purpose() == JobPurpose::Undo
 }

@@ -1,6 +1,7 @@
 //! Finds standbys among jobs.
 
 use holdfast_proto::v1;
+use holdfast_types::JobPurpose;
 use std::collections::BTreeMap;
 
 /// Returns each standby that is built or kept, with its job. During a rebuild, returns the earlier
@@ -43,5 +44,5 @@ pub fn name_member(job: &v1::Job) -> &str {
 /// Whether a job promotes a standby. Its kind is that of a restore.
 #[must_use]
 pub fn is_promotion(job: &v1::Job) -> bool {
-    job.description.starts_with("PROMOTION ")
+    job.purpose() == JobPurpose::Promotion
 }

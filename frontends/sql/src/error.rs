@@ -1,6 +1,6 @@
 //! Errors as a PostgreSQL client sees them.
 
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, FaultKind};
 
 /// A SQLSTATE: five characters.
 pub(crate) type SqlState = &'static str;
@@ -139,7 +139,7 @@ impl From<Fault> for SqlError {
 /// closest.
 fn state_of(fault: &Fault) -> SqlState {
     match fault.code {
-        ErrorCode::NotFound if fault.message.contains("no finished full backup") => {
+        ErrorCode::NotFound if fault.find_kind() == Some(FaultKind::NoFullBackup) => {
             state::UNDEFINED_FILE
         }
         ErrorCode::InvalidArgument | ErrorCode::NotCovered => state::INVALID_PARAMETER_VALUE,
@@ -183,6 +183,8 @@ mod tests {
         }
         let latest = Fault::not_found("there is no finished full backup");
         assert_eq!(SqlError::from(latest).state, "58P01");
+        let typed = Fault::not_found("any words").with_kind(FaultKind::NoFullBackup);
+        assert_eq!(SqlError::from(typed).state, "58P01");
     }
 
     #[test]

@@ -35,6 +35,7 @@ use crate::command::{Checkpoint, Report, ReportBody};
 use crate::file_list::ManifestEntry;
 use crate::job::Job;
 use crate::job_body::{BackupBody, FinishResult, JobBody};
+use crate::job_note::JobNote;
 use crate::outcome::{Outcome, ReportOutcome};
 use crate::settings::Setting;
 use crate::tasks::{TaskEntry, TaskIndex};
@@ -125,11 +126,24 @@ impl Apply<'_> {
                 self.advance_job(task.job);
                 Ok(())
             }
-            (ReportBody::Notes { notes, problems }, _) => {
+            (
+                ReportBody::Notes {
+                    notes,
+                    problems,
+                    kinds,
+                },
+                _,
+            ) => {
                 let job = self.job_mut(task.job)?;
                 let member = job.tasks.member(task.index);
-                notes.iter().for_each(|text| job.note(member, text));
-                problems.iter().for_each(|text| job.problem(member, text));
+                for (index, text) in (0_u32..).zip(notes.iter().chain(problems)) {
+                    let note = JobNote::new(member, text).with_kind(kinds.get(&index));
+                    if (index as usize) < notes.len() {
+                        job.add_note(note);
+                    } else {
+                        job.add_problem(note);
+                    }
+                }
                 Ok(())
             }
             (ReportBody::CommitsLost(commits), _) => {

@@ -1,8 +1,8 @@
 //! Changing and running restore tests, and recording their results.
 
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, Position, RequestKey, ScheduleId,
-    SourceName, TestSample, Timestamp,
+    Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, NoteKind, Position, RequestKey,
+    ScheduleId, SourceName, Timestamp,
 };
 
 use super::Apply;
@@ -229,10 +229,13 @@ fn compare_rows(job: &Job) -> Result<(), Fault> {
 /// Returns the sample that the members have reported, unless they all loaded everything.
 fn find_sample(job: &Job) -> Option<TestedSample> {
     let turn = job.spec.job_options()?.sample?.turn;
-    let descriptions: Vec<&str> = job
+    let descriptions: Vec<String> = job
         .notes
         .iter()
-        .filter_map(|note| note.text.strip_prefix(TestSample::NOTE))
+        .filter_map(|note| match note.find_kind()? {
+            NoteKind::Sample { description } => Some(description),
+            _ => None,
+        })
         .collect();
     if descriptions.is_empty() {
         return None;

@@ -190,6 +190,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
         ("histories", history_commands(), 2),
+        ("kinds", crate::kinds::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);

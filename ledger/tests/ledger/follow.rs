@@ -31,6 +31,7 @@ pub(crate) fn report(base: Hlc, end: u64, needs_layer: bool) -> ReportBody {
         gaps_total: u64::from(needs_layer) * 20,
         needs_layer,
         error: None,
+        error_kind: None,
         complete_until: None,
         hindrance: None,
         large_changes: Vec::new(),

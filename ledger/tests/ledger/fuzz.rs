@@ -296,6 +296,7 @@ impl Fuzz {
             2 => ReportBody::Notes {
                 notes: vec![format!("note {}", b / 16), "x".repeat(usize::from(b / 8))],
                 problems: Vec::new(),
+                kinds: Default::default(),
             },
             3 => with_findings(work(&self.world, &view, u64::from(b)), u64::from(b / 16)),
             4 => ReportBody::Notes {
@@ -304,6 +305,7 @@ impl Fuzz {
                     format!("problem {}", b / 16),
                     "x".repeat(usize::from(b / 8)),
                 ],
+                kinds: [(u32::from(b / 16 % 3), holdfast_types::NoteKind::Access)].into(),
             },
             _ => work(&self.world, &view, u64::from(b)),
         };

@@ -19,6 +19,7 @@ mod fuzz_reach;
 mod holds;
 mod jobs;
 mod keep;
+mod kinds;
 mod leader;
 mod logged;
 mod marathon;

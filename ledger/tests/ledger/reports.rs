@@ -263,6 +263,7 @@ fn problems_are_kept_once_and_bounded() {
     let say = |problems: Vec<String>| ReportBody::Notes {
         notes: vec!["a note".to_owned()],
         problems,
+        kinds: Default::default(),
     };
     for _ in 0..2 {
         world.accepted(&view, say(vec!["one is missing".to_owned()]));

@@ -5,8 +5,8 @@ use holdfast_ledger::{
     TaskView,
 };
 use holdfast_types::{
-    Cadence, ControlVerb, ErrorCode, Fault, JobId, JobSpec, JobState, Millis, RequestKey, RowCount,
-    ScheduleId, ScheduleVerb, ScratchMark, Timestamp,
+    Cadence, ControlVerb, ErrorCode, Fault, JobId, JobSpec, JobState, Millis, NoteKind, RequestKey,
+    RowCount, ScheduleId, ScheduleVerb, ScratchMark, TestSample, Timestamp,
 };
 
 use crate::leader::work;
@@ -96,6 +96,10 @@ fn submission(world: &mut World) -> Action {
 /// Submits the due test and loads 30 rows. Returns its leased finish task.
 fn loaded(world: &mut World) -> (JobId, TaskView) {
     let action = submission(world);
+    load(world, action)
+}
+
+fn load(world: &mut World, action: Action) -> (JobId, TaskView) {
     let Outcome::Job { job, .. } = world.apply(action) else {
         panic!("the test is refused");
     };
@@ -168,6 +172,37 @@ fn a_test_passes_only_after_its_scratch_databases_are_dropped() {
 }
 
 #[test]
+fn a_sample_is_recorded_by_its_kind_or_by_the_sentence_of_an_older_worker() {
+    let description = "a half".to_owned();
+    for (text, kind) in [
+        ("any words", Some(NoteKind::Sample { description })),
+        ("only a sample was tested: a half", None),
+    ] {
+        let mut world = scheduled();
+        let mut action = submission(&mut world);
+        if let Action::SubmitJob { spec, .. } = &mut action
+            && let JobSpec::Restore(spec) = spec.as_mut()
+        {
+            spec.job_options.sample = Some(TestSample {
+                limit: None,
+                turn: 3,
+            });
+        }
+        let (job, finish) = load(&mut world, action);
+        let notes = ReportBody::Notes {
+            notes: vec![text.to_owned()],
+            problems: Vec::new(),
+            kinds: (0..).zip(kind).collect(),
+        };
+        world.accepted(&finish, notes);
+        complete(&mut world, &finish);
+        drop_scratch(&mut world, job);
+        let sample = record(&world).last.and_then(|last| last.restore?.sample);
+        assert_eq!(sample.expect("a sample").description, "a half");
+    }
+}
+
+#[test]
 fn a_problem_a_missing_row_and_a_cancellation_are_no_pass() {
     let mut world = scheduled();
     let passed = pass(&mut world);
@@ -175,7 +210,14 @@ fn a_problem_a_missing_row_and_a_cancellation_are_no_pass() {
     let (job, finish) = loaded(&mut world);
     let problems = vec!["view v is missing".to_owned()];
     let notes = Vec::new();
-    world.accepted(&finish, ReportBody::Notes { notes, problems });
+    world.accepted(
+        &finish,
+        ReportBody::Notes {
+            notes,
+            problems,
+            kinds: Default::default(),
+        },
+    );
     complete(&mut world, &finish);
     drop_scratch(&mut world, job);
     let error = last_error(&world).expect("a problem");

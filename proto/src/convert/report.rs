@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use holdfast_types::{
-    ByteCount, Digest, Fault, Findings, LogReport, LostCommits, ObjectRef, Party, PlannedSpan,
-    Relation, RowCount, SealedBytes, SettledDatabase,
+    ByteCount, Digest, Fault, Findings, LogReport, LostCommits, NoteKind, ObjectRef, Party,
+    PlannedSpan, Relation, RowCount, SealedBytes, SettledDatabase,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Lease, digest_from_wire, from_json, malformed, sealed_to_wire, to_json, wire_to_sealed,
@@ -77,6 +77,8 @@ pub enum LeaseReportBody {
         notes: Vec<String>,
         /// The skipped items, with reasons.
         problems: Vec<String>,
+        /// The kinds, by index. The problems count after the notes.
+        kinds: BTreeMap<u32, NoteKind>,
     },
     /// A batch of a settling span's relations, when they do not fit in its checkpoint.
     Held {
@@ -153,9 +155,17 @@ impl From<&LeaseReport> for v1::TaskReport {
                     .map(|digest| Bytes::copy_from_slice(&digest.0))
                     .unwrap_or_default(),
             }),
-            LeaseReportBody::Notes { notes, problems } => Wire::Notes(v1::TaskNotes {
+            LeaseReportBody::Notes {
+                notes,
+                problems,
+                kinds,
+            } => Wire::Notes(v1::TaskNotes {
                 notes: notes.iter().chain(problems).cloned().collect(),
                 problems: (0_u32..).skip(notes.len()).take(problems.len()).collect(),
+                kinds: kinds
+                    .iter()
+                    .map(|(index, kind)| (*index, kind.into()))
+                    .collect(),
             }),
             LeaseReportBody::Held { relations } => Wire::Held(v1::TaskHeld {
                 relations: relations.iter().map(to_json).collect(),
@@ -241,12 +251,18 @@ impl TryFrom<v1::TaskReport> for LeaseReport {
             Some(Wire::Notes(said)) => {
                 let places: BTreeSet<u32> = said.problems.into_iter().collect();
                 let all = (0..).zip(said.notes);
-                let (problems, notes): (Vec<_>, Vec<_>) =
+                let (problems, notes): (Vec<(u32, String)>, Vec<_>) =
                     all.partition(|(place, _)| places.contains(place));
+                let kinds = (0..).zip(notes.iter().chain(&problems));
+                let kinds = kinds.filter_map(|(index, (place, _))| {
+                    Some((index, said.kinds.get(place)?.read()?))
+                });
+                let kinds = kinds.collect();
                 let texts = |list: Vec<(u32, String)>| list.into_iter().map(|(_, text)| text);
                 LeaseReportBody::Notes {
                     notes: texts(notes).collect(),
                     problems: texts(problems).collect(),
+                    kinds,
                 }
             }
             Some(Wire::Collected(collected)) => {

@@ -1,6 +1,6 @@
 //! Notes for the user about a job that continues.
 
-use holdfast_types::{Fault, MAX_NOTE_BYTES};
+use holdfast_types::{Fault, MAX_NOTE_BYTES, NoteKind, Timestamp, write_time_note};
 use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -25,6 +25,8 @@ pub struct Notes {
     has_problems: Arc<AtomicBool>,
     /// Whether a problem is an error.
     is_strict: bool,
+    /// The kind of the notes that this clone adds.
+    kind: Option<Box<NoteKind>>,
 }
 
 /// A note for the user.
@@ -34,6 +36,8 @@ pub struct Note {
     pub text: String,
     /// Whether the note reports something that is missing from the result.
     pub is_problem: bool,
+    /// What the note means, if code decides by it.
+    pub kind: Option<NoteKind>,
 }
 
 impl Notes {
@@ -43,6 +47,15 @@ impl Notes {
         Self {
             is_strict: true,
             ..Self::default()
+        }
+    }
+
+    /// Returns a clone that gives its notes a kind: `notes.with_kind(NoteKind::NextStep).add(text)`.
+    #[must_use]
+    pub fn with_kind(&self, kind: impl Into<Option<NoteKind>>) -> Self {
+        Self {
+            kind: kind.into().map(Box::new),
+            ..self.clone()
         }
     }
 
@@ -105,6 +118,12 @@ impl Notes {
         self.push(text.into(), false);
     }
 
+    /// Notes that a database has the state of `time`, whatever was requested.
+    pub fn add_time(&self, time: Timestamp) {
+        self.with_kind(NoteKind::DataAsOf(time))
+            .add(write_time_note(time));
+    }
+
     /// Adds a note or a problem. Problems have a separate limit, so notes cannot crowd them out.
     fn push(&self, text: String, is_problem: bool) {
         self.has_problems
@@ -116,12 +135,20 @@ impl Notes {
             MAX_PENDING_NOTES
         };
         let alike = notes.iter().filter(|note| note.is_problem == is_problem);
-        let text = match alike.count().cmp(&limit) {
-            Ordering::Less => text,
-            Ordering::Equal => "further notes were omitted: see the worker's log".to_owned(),
+        let note = match alike.count().cmp(&limit) {
+            Ordering::Less => Note {
+                text,
+                is_problem,
+                kind: self.kind.as_deref().cloned(),
+            },
+            Ordering::Equal => Note {
+                text: "further notes were omitted: see the worker's log".to_owned(),
+                is_problem,
+                kind: None,
+            },
             Ordering::Greater => return,
         };
-        notes.push(Note { text, is_problem });
+        notes.push(note);
     }
 
     /// Whether a problem was recorded, even if it has been taken since.

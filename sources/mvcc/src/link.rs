@@ -7,7 +7,7 @@ use holdfast_proto::v1;
 use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::{CallKind, ChannelOptions, MAX_MESSAGE_SIZE, channel, status_to_fault};
 use holdfast_source::{Row, RowStream};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, FaultKind};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -101,7 +101,9 @@ impl MemberConnection {
                 fault.code = ErrorCode::Unavailable;
             }
             fault = match fault.code {
-                ErrorCode::Unavailable => fault.context(format_args!("{} {UNREACHED}", self.label)),
+                ErrorCode::Unavailable => fault
+                    .context(format_args!("{} {UNREACHED}", self.label))
+                    .with_kind(FaultKind::Unreachable),
                 _ => fault.context(&self.label),
             };
         }
@@ -121,6 +123,7 @@ impl MemberConnection {
                 limit.as_secs()
             ),
         )
+        .with_kind(FaultKind::Unreachable)
     }
 
     /// Receives the next message of a stream.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use holdfast_format::Chain;
-use holdfast_types::{ErrorCode, Fault, Hlc, LayerPath};
+use holdfast_types::{ErrorCode, Fault, FaultKind, Hlc, LayerPath};
 use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta};
 use std::collections::BTreeMap;
@@ -341,10 +341,8 @@ impl CollectionStore {
         let expired = self.expired().await?;
         let is_expired = |name: &&Path| expired.iter().any(|full| layout::points_to(name, full));
         let Some(newest) = names.iter().find(|name| !is_expired(name)) else {
-            return Err(no_full(format!(
-                "there is no finished full backup in {}",
-                self.uri()
-            )));
+            let message = format!("there is no finished full backup in {}", self.uri());
+            return Err(no_full(message).with_kind(FaultKind::NoFullBackup));
         };
         // The pointer's name gives the full's end, and its body the directory. The two must match.
         let parse = |body: Bytes| match std::str::from_utf8(&body) {

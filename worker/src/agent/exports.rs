@@ -112,6 +112,11 @@ impl RunningExports {
             }
         };
         for note in export.notes.take_all() {
+            if let Some(kind) = &note.kind {
+                chunk
+                    .typed_notes
+                    .push(v1::TypedNote::new(note.text.clone(), kind));
+            }
             if note.is_problem {
                 chunk.problems.push(note.text)
             } else {

@@ -9,8 +9,8 @@ use holdfast_proto::v1;
 use holdfast_source::{LoggedRestore, StandbyStep};
 use holdfast_types::standby::{DROPPED_NOTE, Standby};
 use holdfast_types::{
-    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, RestoreSpec, RowSum, TimeRequest,
-    Timestamp,
+    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, NoteKind, RestoreSpec, RowSum,
+    TimeRequest, Timestamp,
 };
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ pub(crate) async fn keep(
         spec,
         &restore_member(spec, member)?.from,
     );
-    let end = loop {
+    loop {
         let began = clock.monotonic();
         let limit = match standby.delay {
             Millis(0) => Timestamp::MAX,
@@ -147,10 +147,17 @@ pub(crate) async fn keep(
                 .await?;
             }
             Ok(Some(StandbyStep::TakenOver(job))) => {
-                break format!("job {job} keeps the standby now");
+                notes.add(format!("job {job} keeps the standby now"));
+                break;
             }
-            Ok(Some(StandbyStep::Promoted)) => break "the standby was promoted".to_owned(),
-            Ok(Some(StandbyStep::Dropped)) => break DROPPED_NOTE.to_owned(),
+            Ok(Some(StandbyStep::Promoted)) => {
+                notes.add("the standby was promoted");
+                break;
+            }
+            Ok(Some(StandbyStep::Dropped)) => {
+                notes.with_kind(NoteKind::StandbyDropped).add(DROPPED_NOTE);
+                break;
+            }
             Ok(None) => {
                 if !status.vanished {
                     notes.add("the standby has vanished from its server, and must be built again");
@@ -170,8 +177,7 @@ pub(crate) async fn keep(
             }
             Err(halt) => return Err(halt),
         }
-    };
-    notes.add(end);
+    }
     send_notes(context, notes).await?;
     context.report_done(Some(sum)).await
 }

@@ -36,7 +36,8 @@ impl LagCause {
         let mut cause = Self::new(format!("the job waits{}", for_whom(wait)));
         cause.error = describe_error(wait);
         if wait.party == "member"
-            && let Some(failure) = LoginFailure::recognise(&wait.error, &wait.name, source)
+            && let Some(failure) =
+                LoginFailure::recognise(wait.find_error_kind(), &wait.name, source)
         {
             cause.summary = failure.summary;
             cause.remedy = Some(failure.remedy);

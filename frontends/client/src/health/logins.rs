@@ -1,6 +1,6 @@
 //! The problems of servers that refuse new connections.
 
-use holdfast_types::{name_server, printable};
+use holdfast_types::{FaultKind, name_server, printable};
 
 use super::{Event, Health, Problems};
 
@@ -12,18 +12,19 @@ pub(super) struct LoginFailure {
 }
 
 impl LoginFailure {
-    /// Recognises a refused login and an unreachable server. The protocol carries a server's error only as text.
-    pub(super) fn recognise(error: &str, member: &str, source: &str) -> Option<Self> {
+    /// Recognises a refused login and an unreachable server.
+    pub(super) fn recognise(kind: Option<FaultKind>, member: &str, source: &str) -> Option<Self> {
+        let kind = kind?;
         let server = name_server(member);
         let update = format!("`holdfast source update {source} ADDRESS`");
-        if error.contains("(28P01)") || error.contains("(28000)") {
+        if kind.is_refused_login() {
             Some(Self {
                 summary: format!("{server} refuses the login"),
                 remedy: format!(
                     "if the password has changed, set PGPASSWORD and run {update}, or apply your fleet file again"
                 ),
             })
-        } else if error.contains("cannot be reached") {
+        } else if kind == FaultKind::Unreachable {
             Some(Self {
                 summary: format!("{server} cannot be reached"),
                 remedy: format!(
@@ -42,7 +43,8 @@ impl Health {
         for hold in &self.status.holds {
             let source = &hold.source;
             for check in &hold.failed_checks {
-                let failure = LoginFailure::recognise(&check.error, &check.member, source);
+                let failure =
+                    LoginFailure::recognise(check.find_error_kind(), &check.member, source);
                 let failure = failure.unwrap_or_else(|| LoginFailure {
                     summary: format!("{} cannot be checked", name_server(&check.member)),
                     remedy: format!("holdfast source check {source}"),
@@ -63,6 +65,40 @@ impl Health {
                 found.warning(what, failure.remedy);
                 found.alert_hold(Event::Unprotected, hold, &check.member);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_proto::v1;
+
+    #[test]
+    fn the_kind_names_the_cause_whatever_the_words() {
+        let server = |state: &str| {
+            Some(FaultKind::Server {
+                sql_state: state.to_owned(),
+            })
+        };
+        let refuses = Some("server eu refuses the login");
+        let is_away = Some("server eu cannot be reached");
+        for (kind, error, expected) in [
+            (server("28P01"), "any words", refuses),
+            (Some(FaultKind::Unreachable), "any words", is_away),
+            (server("P0001"), "the moon cannot be reached", None),
+            // An older release sends no kind.
+            (None, "wrong password (28P01)", refuses),
+            (None, "db:5432 cannot be reached: refused", is_away),
+        ] {
+            let check = v1::FailedCheck {
+                member: "eu".to_owned(),
+                error: error.to_owned(),
+                error_kind: kind.as_ref().map(Into::into),
+            };
+            let failure = LoginFailure::recognise(check.find_error_kind(), "eu", "shop");
+            let summary = failure.map(|failure| failure.summary);
+            assert_eq!(summary.as_deref(), expected, "{error}");
         }
     }
 }

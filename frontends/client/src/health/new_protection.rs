@@ -1,7 +1,7 @@
 //! Writes the commands that protect a moved database as its old one was protected.
 
 use holdfast_proto::v1;
-use holdfast_types::{JobOption, ScheduledLayer};
+use holdfast_types::{JobOption, MovedDatabase, ScheduledLayer};
 
 use super::Health;
 use crate::setup::Protection;
@@ -21,7 +21,7 @@ pub(super) struct NewPlace<'a> {
 
 impl<'a> NewPlace<'a> {
     pub(super) fn read(moved: &'a v1::MovedDatabase) -> Self {
-        let parts = moved.place.rsplit_once(" on ");
+        let parts = MovedDatabase::read_place(&moved.place);
         let (database, server) = parts.unwrap_or((&moved.database, "HOST"));
         Self { database, server }
     }

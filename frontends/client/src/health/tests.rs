@@ -72,6 +72,7 @@ pub(super) fn healthy() -> Health {
                 since: JUST_BEFORE.to_owned(),
                 error: "away".to_owned(),
                 gives_up: LATER.to_owned(),
+                ..v1::JobWait::default()
             }],
             ..v1::Job::default()
         }]),
@@ -339,6 +340,7 @@ fn every_problem_is_named_with_what_helps() {
                 health.status.holds[0].failed_checks = vec![v1::FailedCheck {
                     member: "m".to_owned(),
                     error: "wrong password (28P01)".to_owned(),
+                    error_kind: None,
                 }];
                 let second_chain = health.status.holds[0].clone();
                 health.status.holds.push(second_chain);

@@ -3,7 +3,7 @@
 use holdfast_client::changes::is_undo;
 use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1;
-use holdfast_types::{JobKind, JobState, Millis, Timestamp, name_server};
+use holdfast_types::{JobKind, JobPurpose, JobState, Millis, Timestamp, name_server};
 use maud::{Markup, html};
 
 use super::standby_lag::describe_lag;
@@ -52,7 +52,7 @@ pub(crate) fn describe_kind(job: &v1::Job) -> String {
         _ if is_undo(job) => "undo",
         _ if is_promotion(job) => "promotion",
         _ if job.standby.is_some() => "standby",
-        Some(JobKind::Backup) if job.description.starts_with("COMPACT") => "compaction",
+        Some(JobKind::Backup) if job.purpose() == JobPurpose::Compaction => "compaction",
         Some(JobKind::Backup) if job.path.starts_with("incrementals/") => "incremental backup",
         Some(JobKind::Backup) => "full backup",
         Some(JobKind::Verify) => "verification",

@@ -220,7 +220,7 @@ async fn a_statement_waits_for_its_job_and_tells_how_it_ended() {
     let fault = v1::Fault {
         code: "corrupted".to_owned(),
         message: "object x is damaged".to_owned(),
-        hint: String::new(),
+        ..v1::Fault::default()
     };
     for (state, error, code, message) in [
         ("failed", Some(fault), "XX001", "job 9: object x is damaged"),

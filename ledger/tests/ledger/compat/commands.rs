@@ -84,6 +84,7 @@ pub(super) fn commands_with_options() -> Vec<Command> {
     let problems = ReportBody::Notes {
         notes: vec!["an extension of another version".to_owned()],
         problems: vec!["database shop is not in the backup".to_owned()],
+        kinds: Default::default(),
     };
     world.accepted(&leased[0], problems);
     world.log.into_iter().map(|(_, command)| command).collect()
@@ -463,6 +464,7 @@ fn odd_actions() -> Vec<Action> {
                 report(ReportBody::Notes {
                     notes: vec!["an extension of another version".to_owned()],
                     problems: Vec::new(),
+                    kinds: Default::default(),
                 }),
             ],
         },

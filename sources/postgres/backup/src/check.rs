@@ -68,6 +68,7 @@ pub(crate) async fn check(
         sizes: report.databases.iter().map(size).collect(),
         advice: Vec::new(),
         costs: Vec::new(),
+        roles_without_password: None,
     };
     if let Some(scope) = scope {
         Box::pin(schedule_needs::add(

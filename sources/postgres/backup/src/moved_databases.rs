@@ -5,7 +5,7 @@ use holdfast_postgres_schema::system_catalog::{Database, databases};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::sql_state;
 use holdfast_source::LoggedBackup;
-use holdfast_types::{Fault, MovedDatabase, Target};
+use holdfast_types::{Fault, FaultKind, MovedDatabase, NoteKind, Target};
 use tokio_postgres::error::SqlState;
 
 use crate::{PostgresMember, any_database};
@@ -25,6 +25,7 @@ pub(crate) fn note(
     for moved in moved.filter(|moved| !exclude.has_database(&moved.database)) {
         backup
             .notes
+            .with_kind(NoteKind::MovedDatabase(moved.clone()))
             .add(format!("{moved}, so it is not in the backup"));
         last = Some(moved);
     }
@@ -36,7 +37,9 @@ pub(crate) fn note(
 
 /// A follower takes this code as the end of its database, and asks for a layer.
 fn describe(moved: &MovedDatabase) -> Fault {
-    Fault::not_found(moved.to_string()).hint(MovedDatabase::HINT)
+    Fault::not_found(moved.to_string())
+        .with_kind(FaultKind::MovedDatabase(moved.clone()))
+        .hint(MovedDatabase::HINT)
 }
 
 /// Replaces the error of a refused connection, if the address's database has moved. A backup of other

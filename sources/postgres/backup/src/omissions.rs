@@ -13,7 +13,8 @@ use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LoggedBackup, Notes};
 use holdfast_types::{
-    ErrorCode, ExclusionPatterns, Exclusions, Fault, TableName, Target, TargetIndex,
+    ErrorCode, ExclusionPatterns, Exclusions, Fault, FaultKind, NoteKind, TableName, Target,
+    TargetIndex,
 };
 
 use std::collections::BTreeSet;
@@ -482,7 +483,11 @@ pub(crate) fn keep_readable(
     let may_be_nothing = backup.partial && backup.target == Target::Source;
     let is_nothing = !may_be_nothing && !chosen.iter().any(is_readable);
     if is_nothing || backup.notes.is_strict() {
-        refuse(chosen.iter().filter_map(obstacle))?;
+        let moved = chosen.iter().find_map(Database::find_move);
+        refuse(chosen.iter().filter_map(obstacle)).map_err(|fault| match moved {
+            Some(moved) => fault.with_kind(FaultKind::MovedDatabase(moved)),
+            None => fault,
+        })?;
     }
     refuse_tables(backup, report)?;
     for database in &chosen {
@@ -492,7 +497,11 @@ pub(crate) fn keep_readable(
         {
             let name = database.name.escape_debug();
             let what = format!("database {name} is not in the backup: {message}");
-            backup.notes.problem(what, remedy.as_deref())?;
+            let kind = database.find_move().map(NoteKind::MovedDatabase);
+            backup
+                .notes
+                .with_kind(kind)
+                .problem(what, remedy.as_deref())?;
         }
     }
     Ok(chosen.into_iter().partition(is_readable))
@@ -558,7 +567,14 @@ pub(crate) fn skip_failed_databases(
             return Err(fault.context(name));
         }
         let what = format!("database {name} is not in the backup: {}", fault.message);
-        backup.notes.problem(what, fault.hint.as_deref())?;
+        let kind = match fault.kind.as_deref() {
+            Some(FaultKind::MovedDatabase(moved)) => Some(NoteKind::MovedDatabase(moved.clone())),
+            _ => None,
+        };
+        backup
+            .notes
+            .with_kind(kind)
+            .problem(what, fault.hint.as_deref())?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use futures::FutureExt;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, OPEN_EARLY};
+use holdfast_types::{Fault, NoteKind, OPEN_EARLY};
 
 use crate::begin::{create_definitions, cut_all};
 use crate::database_destination::find_destination;
@@ -42,7 +42,7 @@ async fn is_whole(marks: &Marks, session: &Session) -> Result<bool, Fault> {
 
 /// Tells the user that a database is open, and what it still lacks.
 pub(crate) fn note_opening(restore: &LoggedRestore, rest: &SelectedDatabase) {
-    restore.notes.add(format!(
+    restore.notes.with_kind(NoteKind::OpenEarly).add(format!(
         "{OPEN_EARLY}database {} can be used. Until the job has succeeded, it lacks these tables and the views on them: {}",
         rest.name.escape_debug(),
         rest.list_tables()

@@ -124,6 +124,7 @@ pub(super) async fn follow<'a>(
         gaps_total: 0,
         needs_layer: false,
         error: None,
+        error_kind: None,
         complete_until: None,
         hindrance: None,
         large_changes: Vec::new(),
@@ -194,6 +195,7 @@ impl<'a> DatabaseFollower<'a> {
             let is_gone = matches!(fault.code, ErrorCode::HistoryGone | ErrorCode::NotFound);
             let report = LogReport {
                 needs_layer: is_gone && !is_of_store,
+                error_kind: fault.kind.clone(),
                 ..self.queue.failure(self.report.clone(), fault.to_string())
             };
             member.report(report).await?;

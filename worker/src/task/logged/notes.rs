@@ -3,6 +3,7 @@
 use holdfast_proto::LeaseReportBody;
 use holdfast_source::{Note, Notes};
 use holdfast_types::MAX_NOTE_BYTES;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -23,10 +24,14 @@ pub(crate) async fn send_notes(context: &TaskContext, notes: &Notes) -> Result<(
 
 /// Builds the report, truncating each text to the length that a job stores. Statements can be long,
 /// and the leader refuses a report of more than 1 MiB, which ends the task.
-fn report_of(noted: Vec<Note>) -> LeaseReportBody {
+fn report_of(mut noted: Vec<Note>) -> LeaseReportBody {
+    // The indices of the kinds count the problems last.
+    noted.sort_by_key(|note| note.is_problem);
+    let mut kinds = BTreeMap::new();
     let mut notes = Vec::new();
     let mut problems = Vec::new();
-    for note in noted {
+    for (index, note) in (0..).zip(noted) {
+        kinds.extend(note.kind.map(|kind| (index, kind)));
         let mut text = note.text;
         let is_problem = note.is_problem;
         // Log at debug level only, because notes are shown with the job.
@@ -38,7 +43,11 @@ fn report_of(noted: Vec<Note>) -> LeaseReportBody {
             notes.push(text)
         }
     }
-    LeaseReportBody::Notes { notes, problems }
+    LeaseReportBody::Notes {
+        notes,
+        problems,
+        kinds,
+    }
 }
 
 /// Runs work that sends no reports of its own, and forwards its notes to the leader, even if it
@@ -70,6 +79,21 @@ pub(crate) async fn noting<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_types::NoteKind;
+
+    #[test]
+    fn each_kind_stays_with_its_note() {
+        let noted = Notes::default();
+        noted.with_kind(NoteKind::Access).warn("first");
+        noted.add("second");
+        noted.with_kind(NoteKind::NextStep).add("third");
+        let expected = LeaseReportBody::Notes {
+            notes: vec!["second".to_owned(), "third".to_owned()],
+            problems: vec!["first".to_owned()],
+            kinds: [(1, NoteKind::NextStep), (2, NoteKind::Access)].into(),
+        };
+        assert_eq!(report_of(noted.take_all()), expected);
+    }
 
     #[test]
     fn all_that_may_wait_fits_into_one_report() {
@@ -79,7 +103,10 @@ mod tests {
             let problem = noted.problem("é".repeat(2000), None);
             problem.expect("the job goes on");
         }
-        let LeaseReportBody::Notes { notes, problems } = report_of(noted.take_all()) else {
+        let LeaseReportBody::Notes {
+            notes, problems, ..
+        } = report_of(noted.take_all())
+        else {
             panic!("another report");
         };
         let bytes: usize = notes.iter().chain(&problems).map(String::len).sum();

@@ -2,7 +2,7 @@
 
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::cutover::{DatabasePlan, WITHOUT_PASSWORD};
+use holdfast_postgres_local::cutover::DatabasePlan;
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{Fault, JobId, JobState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,18 +84,12 @@ impl<'a> Promotions<'a> {
             return Err(fault);
         }
         let lines = restore.list_differences();
-        let find_role = |line: &String| {
-            let (role, _) = line
-                .strip_prefix("role ")?
-                .split_once(&format!(": {WITHOUT_PASSWORD}"))?;
-            Some(role.to_owned())
-        };
         Ok(TrialRestore {
             remarks: lines
                 .iter()
                 .map(|line| line.replace(TRIAL_NAME, name))
                 .collect(),
-            passwordless: lines.iter().filter_map(find_role).collect(),
+            passwordless: restore.list_roles_without_password().collect(),
             blockers: restore.refused(),
         })
     }
@@ -179,7 +173,7 @@ impl<'a> Promotions<'a> {
             if let Some(fault) = jobs.iter().find_map(explain_failure) {
                 return fault;
             }
-            let is_idle = |job: &&v1::Job| job.running_status.contains("waiting for the cutover");
+            let is_idle = |job: &&v1::Job| !has_counted_step(job);
             if shows_progress && let Some(job) = jobs.iter().min_by_key(is_idle) {
                 progress.show(job);
             }
@@ -222,6 +216,13 @@ fn name_standby(request: &v1::SubmitRestoreRequest) -> &str {
     }
     let mut names = request.target.iter().flat_map(|target| &target.databases);
     names.next().map_or("", String::as_str)
+}
+
+/// Whether a job does work that it counts. One that waits for the cutover's command does not.
+fn has_counted_step(job: &v1::Job) -> bool {
+    let tasks = job.members.iter().flat_map(|member| &member.running);
+    let mut steps = tasks.filter_map(|task| task.step.as_ref());
+    steps.any(|step| step.total > 0 || step.bytes_total > 0)
 }
 
 fn explain_failure(job: &v1::Job) -> Option<Fault> {

@@ -9,6 +9,7 @@ use holdfast_postgres_server::provider::{Provider, Takes};
 use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
 use holdfast_postgres_server::session::{CLIENTS, NEWEST, Session};
 use holdfast_types::Fault;
+use holdfast_types::check::CheckFinding;
 use tokio_postgres::Row;
 
 use super::Request;
@@ -319,8 +320,12 @@ async fn slot_hazards(session: &Session) -> Result<Vec<Finding>, Fault> {
             let what = "it was left on this former primary, and retains WAL until it is dropped";
             let remedy = format!("SELECT pg_drop_replication_slot({});", literal(slot));
             findings.push(
-                Finding::new(Severity::Warning, format!("replication slot {slot}"), what)
-                    .with_remedy(remedy),
+                Finding::new(
+                    Severity::Warning,
+                    format!("{}{slot}", CheckFinding::SLOT),
+                    what,
+                )
+                .with_remedy(remedy),
             );
         }
     } else if !slots.is_empty() && session.info().major() >= UPGRADES_SLOTS {
@@ -359,7 +364,7 @@ format!("find out who reads it; only if nobody does: {drop}")
 };
             Finding::new(
                 Severity::Warning,
-                format!("replication slot {slot}"),
+                format!("{}{slot}", CheckFinding::SLOT),
                 message,
             )
             .with_remedy(remedy)

@@ -15,7 +15,7 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_source::LoggedRestore;
-use holdfast_types::{Fault, MAX_NOTE_BYTES, NEXT_STEP, TableName, Target, with_ending};
+use holdfast_types::{Fault, MAX_NOTE_BYTES, NEXT_STEP, NoteKind, TableName, Target, with_ending};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::attachments::Attachment;
@@ -185,7 +185,7 @@ format!(
             // A job would cut a longer one, and a part of a statement must not be shown.
             let lines = lines.filter(|line| line.len() <= MAX_NOTE_BYTES);
             for line in lines {
-                notes.add(line);
+                notes.with_kind(NoteKind::NextStep).add(line);
             }
         }
         Ok(())

@@ -17,9 +17,6 @@ use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The start of the finding of a role that is created without a password.
-pub const WITHOUT_PASSWORD: &str = "without a password: ";
-
 const CONTEXT: &str = "cannot create roles";
 
 const THERE: &str = "it already exists, and is left unchanged";
@@ -40,6 +37,8 @@ pub(crate) struct GlobalsPlan {
     /// The same statements without passwords, for a server that turns out to refuse their hashes.
     pub(crate) without_passwords: Vec<GlobalStatement>,
     pub(crate) passwordless: Passwordless,
+    /// The roles that are created without a password.
+    pub(crate) roles_without_password: Vec<String>,
 }
 
 /// Plans the globals. A whole source brings all of them, and databases the missing roles that they need.
@@ -213,7 +212,11 @@ impl RolePlanner<'_> {
                 _ if is_new || known.contains(&role.name) => Finding::remark(object, THERE),
                 Some(why) => Finding::blocks(object, why, MAKE_FIRST),
                 None => match plan.passwordless.explain(&role.name) {
-                    Some(why) => Finding::changed(object, format!("{WITHOUT_PASSWORD}{why}")),
+                    Some(why) => {
+                        let what = format!("without a password: {why}");
+                        plan.roles_without_password.push(role.name.clone());
+                        Finding::changed(object, what)
+                    }
                     None => Finding::restored(object),
                 },
             });

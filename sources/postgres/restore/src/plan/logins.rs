@@ -5,7 +5,7 @@ use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::{Purpose, Session, is_past_login};
 use holdfast_source::Notes;
-use holdfast_types::{ACCESS, Fault};
+use holdfast_types::{ACCESS, Fault, NoteKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::provider_share::ProviderShare;
@@ -124,7 +124,9 @@ impl Passwordless {
                 list(roles)
             );
             let remedy = format!("ALTER ROLE {} PASSWORD '…';{each}", quote(first));
-            notes.problem(what, Some(&remedy))?;
+            notes
+                .with_kind(NoteKind::Access)
+                .problem(what, Some(&remedy))?;
         }
         Ok(locked_out.into_values().flatten().cloned().collect())
     }

@@ -219,6 +219,7 @@ pub(crate) async fn check_restore(
         ))
         .await?;
     }
+    check.roles_without_password = Some(plan.globals.roles_without_password.clone());
     check.findings = plan.report();
     for database in selection
         .databases

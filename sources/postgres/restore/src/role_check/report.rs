@@ -3,7 +3,7 @@
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_source::Notes;
-use holdfast_types::{ACCESS, Fault, count_of};
+use holdfast_types::{ACCESS, Fault, NoteKind, count_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::comparison::{Cause, Differences, Effect};
@@ -23,12 +23,13 @@ pub(super) fn report(
     notes: &Notes,
 ) -> Result<(), Fault> {
     let place = format!("in database {}", database.escape_debug());
+    let access = notes.with_kind(NoteKind::Access);
     for ((cause, _), effect) in differences.problems.iter().take(MAX_CAUSES) {
         let (what, remedy) = describe(cause, effect);
-        notes.problem(format!("{ACCESS}{place}, {what}"), Some(&remedy))?;
+        access.problem(format!("{ACCESS}{place}, {what}"), Some(&remedy))?;
     }
     if let Some(more @ 1..) = differences.problems.len().checked_sub(MAX_CAUSES) {
-        notes.problem(
+        access.problem(
             format!(
                 "{ACCESS}{place}, the roles differ in {}",
                 count_of(more, "lesser way")

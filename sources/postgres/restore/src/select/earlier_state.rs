@@ -6,7 +6,8 @@
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::quiet_period::QuietPeriod;
-use holdfast_types::{AsOf, Fault, Millis, Target, TimeRequest, Timestamp, write_time_note};
+use holdfast_source::CheckFinding;
+use holdfast_types::{AsOf, Fault, Millis, Target, TimeRequest, Timestamp};
 
 use super::SelectedDatabase;
 use super::log::{LogAddition, LogRestore};
@@ -14,7 +15,7 @@ use super::unknown_objects::UnknownObjects;
 use crate::Finding;
 
 /// The object of a finding about the state that is restored.
-const RESTORE_POINT: &str = "restore point";
+const RESTORE_POINT: &str = CheckFinding::RESTORE_POINT;
 const LATER_COMMITS: &str = "what was committed until";
 
 impl Finding {
@@ -93,7 +94,7 @@ impl LogRestore<'_> {
             ),
             LogAddition::Point(_) => format!("database {name}: restoring {}", state.describe()),
         });
-        self.restore.notes.add(write_time_note(state.time));
+        self.restore.notes.add_time(state.time);
         Ok(state.extension)
     }
 
@@ -117,7 +118,7 @@ impl LogRestore<'_> {
             );
             selected.findings = vec![Finding::changed(RESTORE_POINT, why)];
             selected.is_quiet = true;
-            self.restore.notes.add(write_time_note(time));
+            self.restore.notes.add_time(time);
             return Ok(Some(state.extension));
         }
         let Some(finding) = self.judge(selected, &state, gaps).await? else {
@@ -132,7 +133,7 @@ impl LogRestore<'_> {
         };
         selected.findings = vec![finding];
         selected.earlier_time = Some(state.time);
-        self.restore.notes.add(write_time_note(state.time));
+        self.restore.notes.add_time(state.time);
         Ok(Some(state.extension))
     }
 

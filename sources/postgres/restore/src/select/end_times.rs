@@ -3,7 +3,7 @@
 //! A layer has one name, but its databases end one after another, by their server's clock.
 
 use holdfast_source::{LayerReader, Notes};
-use holdfast_types::{Fault, Millis, write_time_note};
+use holdfast_types::{Fault, Millis};
 
 use super::SelectedDatabase;
 
@@ -40,7 +40,7 @@ pub(super) fn note_end_times(
         }
     }
     if let Some(earliest) = earliest {
-        notes.add(write_time_note(earliest));
+        notes.add_time(earliest);
     }
     for times in times.chunks(DATABASES_PER_NOTE) {
         notes.add(format!(

@@ -12,7 +12,7 @@ use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_source::{LayerReader, LogReader, LoggedRestore};
-use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp, write_time_note};
+use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -350,7 +350,7 @@ impl LogRestore<'_> {
             "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
             database.escape_debug()
         );
-        self.restore.notes.add(write_time_note(reached));
+        self.restore.notes.add_time(reached);
         // The end of another database's log is no time that the user chose.
         let point = self.restore.job_options.log_point.iter();
         if point

@@ -9,7 +9,7 @@ use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::{Archive, EntryId, Kind};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{ByteCount, Fault, TestSample, count_of};
+use holdfast_types::{ByteCount, Fault, NoteKind, TestSample, count_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::rotation::{SampleCandidate, choose_turn, limit_whole_tables, sum_bytes};
@@ -85,13 +85,17 @@ pub(super) async fn narrow_to_sample(
         let incomplete_tables = skip_other_tables(database, &whole_tables, &mut report);
         report.skipped_keys += skip_foreign_keys(database, incomplete_tables, layer_reader).await?;
     }
-    restore.notes.add(format!(
-        "{}about {} of {size}, in a rotation of {}; {}",
-        TestSample::NOTE,
+    let description = format!(
+        "about {} of {size}, in a rotation of {}; {}",
         ByteCount(sum_bytes(&turn.chosen)),
         count_of(turn.cycle, "test"),
         report.summarise(),
-    ));
+    );
+    let text = format!("{}{description}", TestSample::NOTE);
+    restore
+        .notes
+        .with_kind(NoteKind::Sample { description })
+        .add(text);
     report.note_tables(restore);
     Ok(())
 }

@@ -54,7 +54,6 @@ pub use self::findings::{Difference, Findings};
 pub(crate) use self::ordered_promotion::OrderedPromotion;
 pub use self::plan::DatabasePlan;
 pub use self::recovery::Recovery;
-pub use crate::plan::globals::WITHOUT_PASSWORD;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

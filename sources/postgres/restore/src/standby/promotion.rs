@@ -18,7 +18,7 @@ use holdfast_postgres_server::layout::{Handling, WholeReason};
 use holdfast_postgres_server::lock_capacity::{LockCapacity, is_lock_table_full};
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, NEXT_STEP, OPEN_EARLY, RowSum, write_time_note};
+use holdfast_types::{Fault, NEXT_STEP, NoteKind, OPEN_EARLY, RowSum};
 
 use self::last_step::{ClaimedStandby, LastStep, end_standby};
 use self::late_definitions::{DEFINED, LateDefinitions, OPENED};
@@ -165,7 +165,7 @@ impl<'a> StandbyPromotion<'a> {
             .as_of
             .is_none_or(|position| position.time().is_some())
         {
-            self.restore.notes.add(write_time_note(next.time));
+            self.restore.notes.add_time(next.time);
         }
         let session = enter_standby(&self.resources.server, &database.name).await?;
         let is_move = CutoverRecord::is_closed_at(&session, next.time).await?;
@@ -195,11 +195,14 @@ impl<'a> StandbyPromotion<'a> {
             .await?;
         let empty_views = late.name_empty_views().await?;
         let has_problems = self.restore.notes.has_problems();
-        self.restore.notes.add(announce_opening(
-            &database.name,
-            empty_views.as_deref(),
-            has_problems,
-        ));
+        self.restore
+            .notes
+            .with_kind(NoteKind::OpenEarly)
+            .add(announce_opening(
+                &database.name,
+                empty_views.as_deref(),
+                has_problems,
+            ));
 
         late.finish().boxed().await?;
         self.resources
@@ -207,7 +210,7 @@ impl<'a> StandbyPromotion<'a> {
             .wait_for_standbys(self.restore)
             .boxed()
             .await;
-        self.restore.notes.add(format!(
+        self.restore.notes.with_kind(NoteKind::NextStep).add(format!(
             "{NEXT_STEP}protect the promoted database in a new collection, with `holdfast protect`"
         ));
         self.restore.steps.clear();

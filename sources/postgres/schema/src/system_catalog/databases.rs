@@ -51,7 +51,7 @@ impl Closure {
 
     /// Whether a layer has left a database out because it was closed.
     pub fn is_reason(why: &str) -> bool {
-        [Self::TO_ALL, Self::TO_ROLE].contains(&why) || MovedDatabase::find_in(why).is_some()
+        [Self::TO_ALL, Self::TO_ROLE].contains(&why) || MovedDatabase::is_reason(why)
     }
 }
 

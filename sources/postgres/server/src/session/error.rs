@@ -1,7 +1,7 @@
 //! Converts server errors to `Fault`s, keeping the server's wording but removing anything that
 //! could be a row value.
 
-use holdfast_types::{Cause, ErrorCode, Fault};
+use holdfast_types::{Cause, ErrorCode, Fault, FaultKind};
 use std::borrow::Cow;
 use tokio_postgres::error::{DbError, SqlState};
 
@@ -96,6 +96,9 @@ pub(crate) fn server_fault(error: ServerError, message: &str) -> Fault {
     let usual_hint = find_limit_hint(&error).or(hint(state));
     let (code, hint) = find_lasting(&error, &message).unwrap_or((code(state), usual_hint));
     let fault = Fault::new(code, format!("{message} ({})", state.code()));
+    let fault = fault.with_kind(FaultKind::Server {
+        sql_state: state.code().to_owned(),
+    });
     let fault = fault.caused_by(Cause::new(error));
     match hint {
         Some(hint) => fault.hint(hint),
@@ -292,6 +295,7 @@ fn hint(state: &SqlState) -> Option<&'static str> {
 /// Returns the error for an unreachable server.
 pub(super) fn unreachable(dsn: &Dsn, reason: String) -> Fault {
     Fault::unavailable(format!("{} cannot be reached: {reason}", dsn.address()))
+        .with_kind(FaultKind::Unreachable)
 }
 
 #[cfg(test)]

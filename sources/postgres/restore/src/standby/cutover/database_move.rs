@@ -1,7 +1,7 @@
 //! One old database with its standby, as a cutover's command sees them.
 
 use holdfast_postgres_server::session::Session;
-use holdfast_types::{Fault, JobId};
+use holdfast_types::{Fault, JobId, MovedDatabase};
 
 use super::POLL_INTERVAL;
 use super::old_database::OldDatabase;
@@ -27,7 +27,7 @@ pub(super) struct DatabaseMove {
 
 /// Describes a database on a server, as the mark of a moved database does.
 pub(super) fn describe_place(name: &str, server: &RestoreServer) -> String {
-    format!("{name} on {}", server.dsn().address())
+    MovedDatabase::write_place(name, &server.dsn().address())
 }
 
 pub(super) fn refuse_non_standby(name: &str) -> Fault {

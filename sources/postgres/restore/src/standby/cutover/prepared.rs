@@ -12,8 +12,8 @@ use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run_alone;
-use holdfast_source::{LayerReader, LoggedRestore, Notes};
-use holdfast_types::{ACCESS, Fault, Timestamp};
+use holdfast_source::{LayerReader, LoggedRestore, Note, Notes};
+use holdfast_types::{ACCESS, Fault, NoteKind, Timestamp};
 use std::time::Duration;
 
 use super::borrowed_rights::BorrowedRights;
@@ -50,7 +50,7 @@ pub(super) struct PreparedPromotion {
     /// The notes so far. They only apply if the transaction commits.
     notes: Notes,
     /// The texts of the notes that [`Self::collect_notes`] has already handled.
-    noted: Vec<String>,
+    noted: Vec<Note>,
     pub(super) findings: Findings,
     /// How long [`Self::finish`] has taken in a trial.
     pub(super) finishing: Duration,
@@ -213,15 +213,15 @@ impl PreparedPromotion {
     /// has already described them more precisely.
     fn collect_notes(&mut self) {
         for note in self.notes.take_all() {
-            if self.noted.contains(&note.text) {
+            if self.noted.iter().any(|known| known.text == note.text) {
                 continue;
             }
-            if note.is_problem && !note.text.starts_with(ACCESS) {
+            if note.is_problem && note.kind != Some(NoteKind::Access) {
                 self.findings
                     .differences
                     .push(Difference::new("objects", &note.text, ""));
             }
-            self.noted.push(note.text);
+            self.noted.push(note);
         }
     }
 
@@ -343,13 +343,19 @@ impl PreparedPromotion {
             OldSnapshots::Wrong,
         )
         .await?;
-        for text in self.noted {
-            restore
-                .notes
-                .add(text.strip_prefix(ACCESS).unwrap_or(&text));
+        for note in self.noted {
+            if note.kind == Some(NoteKind::Access) {
+                // The user has accepted the difference, so it is a plain note.
+                restore.notes.add(note.text.trim_start_matches(ACCESS));
+            } else {
+                restore.notes.with_kind(note.kind).add(note.text);
+            }
         }
         for note in self.notes.take_all() {
-            restore.notes.problem(note.text, None)?;
+            restore
+                .notes
+                .with_kind(note.kind)
+                .problem(note.text, None)?;
         }
         Ok(())
     }

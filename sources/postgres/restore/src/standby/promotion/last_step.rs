@@ -201,7 +201,10 @@ impl<'a> LastStep<'a> {
         check_direction(position.time, next.time, self.restore.job_options.promotion)?;
         for note in quiet.notes.take_all() {
             if note.is_problem {
-                self.restore.notes.problem(note.text, None)?;
+                self.restore
+                    .notes
+                    .with_kind(note.kind)
+                    .problem(note.text, None)?;
             }
         }
         Ok(Some(ClaimedStandby {

@@ -1,0 +1,55 @@
+//! Keeps the kinds of notes and errors from coordinators that cannot decode them.
+
+use holdfast_types::RunResult;
+
+use crate::command::{Action, ReportBody};
+use crate::keep::LastExpiry;
+use crate::restore_test::RestoreTestChange;
+
+impl Action {
+    /// The command level from which every coordinator decodes the kinds of notes and errors.
+    pub const KINDS_LEVEL: u32 = 5;
+
+    /// Removes all kinds, and keeps the texts. This covers every command of a level below
+    /// [`Self::KINDS_LEVEL`] that has a note or an error. A later command needs no arm here.
+    pub fn remove_kinds(&mut self) {
+        match self {
+            Self::Batch(actions) => actions.iter_mut().for_each(Self::remove_kinds),
+            Self::Reports { reports } => {
+                for report in reports {
+                    report.body.remove_kinds();
+                }
+            }
+            Self::FailJob { fault, .. }
+            | Self::JobWaits { fault, .. }
+            | Self::ExpiryBegun {
+                result: LastExpiry::Refused(fault),
+                ..
+            }
+            | Self::RestoreTest {
+                change:
+                    RestoreTestChange::Fire {
+                        error: Some(fault), ..
+                    },
+                ..
+            } => fault.kind = None,
+            Self::FireSchedule { result, .. } => {
+                if let RunResult::Refused(fault) = result.as_mut() {
+                    fault.kind = None;
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl ReportBody {
+    fn remove_kinds(&mut self) {
+        match self {
+            Self::Notes { kinds, .. } => kinds.clear(),
+            Self::Failed { fault } | Self::FailedBy { fault, .. } => fault.kind = None,
+            Self::Collected(report) => report.error_kind = None,
+            _ => {}
+        }
+    }
+}
