@@ -13,10 +13,11 @@ mod redact;
 use std::error::Error;
 use std::path::PathBuf;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "control.proto",
     "changes.proto",
     "copies.proto",
+    "test_records.proto",
     "trends.proto",
     "worker.proto",
     "raft.proto",

@@ -32,7 +32,7 @@ mod words;
 pub use access::{AuditArgs, CredentialArgs, LoginArgs, RoleCommand, StoreCommand, TokenCommand};
 pub use backups::{
     BackupsArgs, BackupsCommand, CompactArgs, ExpireArgs, ListArgs, NamedChainArgs, RemoveArgs,
-    VerifyArgs,
+    ReportArgs, VerifyArgs,
 };
 pub use bench::{BenchCommand, FollowBenchArgs, LargeBenchArgs, StandbyBenchArgs};
 pub use calendar::CalendarArgs;

@@ -11,7 +11,6 @@ mod export;
 mod file;
 mod new_cluster;
 mod plan;
-mod schedule_change;
 mod secrets;
 mod server_checks;
 mod state;

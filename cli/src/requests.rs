@@ -3,9 +3,9 @@
 pub(crate) mod change_scope;
 pub(crate) mod collection_choice;
 pub(crate) mod fields;
-pub(crate) mod incremental;
 pub(crate) mod known_backups;
 pub(crate) mod members;
 pub(crate) mod repeated_add;
 pub(crate) mod restore;
+pub(crate) mod schedule_update;
 pub(crate) mod table_names;

@@ -23,6 +23,8 @@ mod restored_objects;
 mod schedule;
 mod source;
 mod stored_backup;
+mod test_gaps;
+mod test_report;
 mod user;
 mod values;
 
@@ -43,5 +45,7 @@ pub(crate) use notify::channels_text;
 pub(crate) use schedule::{ControlledScheduleView, ScheduleView, SchedulesView};
 pub(crate) use source::{SourceView, SourcesView};
 pub(crate) use stored_backup::StoredView;
+pub(crate) use test_gaps::ReportPeriod;
+pub(crate) use test_report::TestReport;
 pub(crate) use user::UsersView;
 pub(crate) use values::{readable, sheet};

@@ -36,6 +36,7 @@ mod slot_holders;
 mod sources;
 mod standbys;
 mod task_waits;
+mod test_records;
 mod trends;
 pub(crate) mod users;
 mod view_context;

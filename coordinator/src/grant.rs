@@ -99,7 +99,7 @@ pub(crate) fn are_lone_followers_allowed(ledger: &Ledger, config: &CoordinatorCo
     config.allows_lone_followers && ledger.command_level() >= LONE_FOLLOWERS_LEVEL
 }
 
-/// Returns a digest that changes with the addresses, secrets and limits that a job's workers get.
+/// Returns a digest that changes with the addresses, secrets, limits and settings that a job's workers get.
 pub(crate) fn digest_access(ledger: &Ledger, job: &Job) -> Digest {
     let names = job.spec().access().connections.iter();
     let connections = names.filter_map(|name| ledger.connection(name));
@@ -107,7 +107,12 @@ pub(crate) fn digest_access(ledger: &Ledger, job: &Job) -> Digest {
         .map(|connection| connection.changed_at)
         .collect();
     let source = job.spec().source().and_then(|name| ledger.source(name));
-    Digest::of(&to_json(&(changes, source.map(|source| &source.members))))
+    let access = (changes, source.map(|source| &source.members));
+    match job.settings_version() {
+        // A leader of an earlier release has sent this digest, and an upgrade restarts no task.
+        0 => Digest::of(&to_json(&access)),
+        version => Digest::of(&to_json(&(access, version))),
+    }
 }
 
 fn is_before_test_decoding(release: &str) -> bool {

@@ -7,6 +7,7 @@ mod chain_end;
 pub(crate) mod comparison;
 mod control;
 pub(crate) mod create;
+mod delays;
 mod keys;
 mod last_incremental;
 mod overdue;

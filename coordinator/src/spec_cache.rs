@@ -17,8 +17,8 @@ const MAX_SPECS: usize = 256;
 type CachedSpec = (Bytes, SpecInputs);
 
 /// The inputs of a specification: the times at which its connections last changed, the members of
-/// its source, and its sealed values.
-type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals);
+/// its source, its sealed values, and the version of its settings.
+type SpecInputs = (Vec<Timestamp>, Vec<MemberRecord>, Seals, u32);
 
 /// The current cluster key, the sealed URIs and the sealed data keys. A new key changes them.
 type Seals = (String, Option<SealedBytes>, Vec<SealedBytes>);
@@ -48,10 +48,11 @@ impl SpecCache {
             .collect();
         let seals = (key.id(), job.spec().access().sealed.clone(), data_keys);
         let mut specs = self.0.lock();
-        if let Some((spec, (connections, reached, sealed))) = specs.get(&job.id())
+        if let Some((spec, (connections, reached, sealed, version))) = specs.get(&job.id())
             && *connections == changed
             && reached == members
             && *sealed == seals
+            && *version == job.settings_version()
         {
             return Ok(spec.clone());
         }
@@ -65,7 +66,8 @@ impl SpecCache {
             standby.keys = None;
         }
         let spec = to_json(&spec);
-        specs.insert(job.id(), (spec.clone(), (changed, members.to_vec(), seals)));
+        let inputs = (changed, members.to_vec(), seals, job.settings_version());
+        specs.insert(job.id(), (spec.clone(), inputs));
         Ok(spec)
     }
 }

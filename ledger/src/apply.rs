@@ -9,6 +9,7 @@ mod connections;
 mod control;
 mod expiry;
 mod follow;
+mod follower_settings;
 mod grants;
 mod held;
 mod holds;

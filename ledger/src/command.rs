@@ -31,7 +31,7 @@ use crate::version_1;
 /// the comparisons of chains with their servers. Level 4 adds the options `replace`, `exclude_table_data`
 /// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
 /// Level 5 adds the recovery from a wrong clock, lost commits, the transaction for which a new database waits,
-/// and the pause for an upgrade of PostgreSQL.
+/// the pause for an upgrade of PostgreSQL, the changed settings of a follower, and restore tests without a job.
 pub const COMMAND_LEVEL: u32 = 5;
 
 /// The command level from which the ledger recovers from a clock that was ahead.

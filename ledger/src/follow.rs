@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_types::{
-    BackupSpec, DatabaseName, Epoch, FaultKind, Hlc, HoldId, HoldUse, JobId, JobOptions, JobSpec,
-    LargeChange, LayerPath, LogGap, LogReport, Millis, OpenTransaction, ParentLayer, TaskId,
-    Timestamp, added, incremental_subdir,
+    BackupSpec, BackupTemplate, DatabaseName, Epoch, FaultKind, Hlc, HoldId, HoldUse, JobId,
+    JobOptions, JobSpec, LargeChange, LayerPath, LogGap, LogReport, Millis, OpenTransaction,
+    ParentLayer, TaskId, Timestamp, added, incremental_subdir,
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,9 @@ use crate::ledger::Ledger;
 
 /// The time resolution of a directory's name.
 const NAME_STEP: Millis = Millis(10);
+
+/// The command level from which a follow job gets the changed settings of its schedule.
+const SETTINGS_LEVEL: u32 = 5;
 
 /// The progress of a follow job. Its size depends on the number of databases, and not on the
 /// amount of log. The collection lists the segments.
@@ -30,6 +33,9 @@ pub(crate) struct FollowBody {
     /// The ended leases whose followers may go on alone, by task and epoch.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub(crate) lone_leases: BTreeSet<(u32, Epoch)>,
+    /// How often a change of its schedule has changed the job's specification.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub(crate) settings_version: u32,
 }
 
 /// How far a database is protected.
@@ -131,6 +137,12 @@ impl Job {
         })
     }
 
+    /// Returns how often a change of its schedule has changed a follow job's specification.
+    #[must_use]
+    pub fn settings_version(&self) -> u32 {
+        self.follow().map_or(0, |body| body.settings_version)
+    }
+
     pub(crate) fn follow(&self) -> Option<&FollowBody> {
         match &self.body {
             JobBody::Follow(body) => Some(body),
@@ -165,6 +177,26 @@ impl Ledger {
             let is_live = !job.state.is_terminal() && !job.cannot_succeed();
             is_live && job.follows().is_some_and(|(_, own)| own == hold)
         })
+    }
+
+    /// Returns the job that follows the chain of a schedule with this template.
+    #[must_use]
+    pub fn follower_of(&self, template: &BackupTemplate) -> Option<&Job> {
+        let is_of_schedule = |(spec, _): (&BackupSpec, HoldId)| {
+            spec.source == template.source
+                && spec.collection == template.collection
+                && spec.target.normal() == template.target.normal()
+        };
+        let holds = self.holds().filter(|hold| hold.source == template.source);
+        holds
+            .filter_map(|hold| self.follower(hold.id))
+            .find(|job| job.follows().is_some_and(is_of_schedule))
+    }
+
+    /// Returns whether the change of a schedule reaches its follow job at once.
+    #[must_use]
+    pub fn updates_followers(&self) -> bool {
+        self.command_level() >= SETTINGS_LEVEL
     }
 }
 

@@ -86,6 +86,7 @@ pub use outcome::{Outcome, ReportOutcome};
 pub use progress::{JobProgress, MemberProgress, RunningTask, StarvedMember};
 pub use restore_test::{
     RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore, TestedSample,
+    UnstartedTest,
 };
 pub use schedule::{LastRun, RunDecision, ScheduleRecord};
 pub use settings::{MAX_BACKOFF, Setting, Settings};

@@ -1,7 +1,8 @@
 //! Restore tests: recurring restores of a schedule's newest backup into scratch databases.
 
 use holdfast_types::{
-    ByteCount, Cadence, Fault, JobId, Millis, RowCount, ScheduleId, SourceName, Timestamp, added,
+    ByteCount, Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, Millis, NoteKind, Position,
+    RowCount, ScheduleId, SourceName, Timestamp, added,
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,21 @@ pub struct RestoreTestRecord {
     pub last: Option<RestoreTestResult>,
     /// The newest result without an error.
     pub last_pass: Option<RestoreTestResult>,
+    /// The last tests that could not be submitted, oldest first.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub unstarted: Vec<UnstartedTest>,
+}
+
+/// A restore test that got no job. The cause is often the store, so the ledger remembers the test
+/// until the leader can record it there.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnstartedTest {
+    /// When the leader gave up.
+    pub at: Timestamp,
+    /// The schedule's collection at that time.
+    pub collection: String,
+    /// Why the job was refused.
+    pub error: Fault,
 }
 
 /// The result of one restore test. It outlives the job.
@@ -121,6 +137,76 @@ impl Job {
     pub fn restore_test_of(&self) -> Option<ScheduleId> {
         let key = self.request().filter(|_| self.spec.is_restore_test())?;
         key.schedule()
+    }
+
+    /// Returns the result of a restore test's job, which has ended at the given time.
+    #[must_use]
+    pub fn restore_test_result(&self, finished_at: Timestamp) -> Option<RestoreTestResult> {
+        let JobSpec::Restore(spec) = self.spec.as_ref() else {
+            return None;
+        };
+        let chain = spec.layers.first().map(|(path, _)| path.full.clone());
+        Some(RestoreTestResult {
+            finished_at,
+            restore: Some(TestedRestore {
+                job: self.id,
+                duration: finished_at.since(self.started_at.unwrap_or(self.created_at)),
+                collection: spec.collection.clone(),
+                chain: chain.unwrap_or_default(),
+                end: match spec.as_of {
+                    Position::Hlc(end) => end.wall,
+                    // A test restores the end of a layer, which is always an instant.
+                    _ => Timestamp::default(),
+                },
+                rows: self.counters.rows,
+                bytes: self.counters.bytes_written,
+                sample: find_sample(self),
+            }),
+            error: failure(self),
+        })
+    }
+}
+
+/// Returns the sample that the members have reported, unless they all loaded everything.
+fn find_sample(job: &Job) -> Option<TestedSample> {
+    let turn = job.spec.job_options()?.sample?.turn;
+    let descriptions: Vec<String> = job
+        .notes
+        .iter()
+        .filter_map(|note| match note.find_kind()? {
+            NoteKind::Sample { description } => Some(description),
+            _ => None,
+        })
+        .collect();
+    if descriptions.is_empty() {
+        return None;
+    }
+    Some(TestedSample {
+        turn,
+        description: descriptions.join("; on another member, "),
+    })
+}
+
+/// Returns why a terminal job is not a pass.
+fn failure(job: &Job) -> Option<Fault> {
+    let id = job.id;
+    let cancelled = || Fault::new(ErrorCode::Cancelled, format!("job {id} was cancelled"));
+    match job.state {
+        JobState::Succeeded => {
+            let first = &job.problems.named.first()?.text;
+            let message = match job.problems.named.len() {
+                1 => format!("the restore had a problem: {first}"),
+                _ => format!("the restore had several problems; the first: {first}"),
+            };
+            Some(Fault::precondition(message))
+        }
+        JobState::RevertFailed => {
+            let cause = job.fault().cloned().unwrap_or_else(cancelled).message;
+            let message = format!("{cause}; its scratch databases could not be dropped");
+            let hint = format!("in PostgreSQL, drop the databases named holdfast_restore_{id}_…");
+            Some(Fault::precondition(message).hint(hint))
+        }
+        _ => Some(job.fault().cloned().unwrap_or_else(cancelled)),
     }
 }
 

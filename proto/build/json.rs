@@ -163,7 +163,13 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),
     ("Target", &[]),
     ("TaskStep", &[]),
+    ("TestRecord", &[
+        (ID, "schedule"),
+        (ID_OR_NULL, "job"),
+        (NULL, "source chain backup_end sample error_code error"),
+    ]),
     ("Token", &[(NULL, "user created_by last_used")]),
+    ("UnreadableRecord", &[]),
     ("User", &[]),
     ("UserGrant", &[(NULL, "source")]),
     ("Worker", &[(ID, "incarnation"), (NULL, "locality missing_since")]),

@@ -39,6 +39,8 @@ const BACKUPS: &[Case] = &[
     ),
     ("backups residency ./c", 0, "file:"),
     ("backups residency ./none", 3, "does not exist"),
+    ("backups report ./c --since 30d", 0, "gap: no test passed"),
+    ("backups report ./none", 3, "does not exist"),
     ("point list ./none", 3, "does not exist"),
     ("keys show ./none", 3, "does not exist"),
     ("hold list", 0, "shop"),

@@ -1,5 +1,8 @@
 //! Restore tests with real processes. Whatever happens to a test, it leaves nothing on the server.
 
+mod report;
+mod settings;
+
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{
@@ -187,6 +190,8 @@ async fn a_whole_server_is_tested_on_itself_through_kills_and_damage() {
         line.ends_with(" 0.0").then_some(())
     })
     .await;
+    let outcomes = ["passed", "cancelled", "passed", "failed"];
+    report::wait_for_outcomes(&cluster, "shop", &outcomes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! Arguments of the commands that work on the contents of collections.
 
 use clap::{Args, Subcommand, ValueHint};
-use holdfast_types::{AsOf, Locality};
+use holdfast_types::{AsOf, Locality, Timestamp};
 
 use super::calendar::CalendarArgs;
 use super::collection::CollectionArg;
@@ -142,6 +142,24 @@ pub struct ListArgs {
     pub local: bool,
 }
 
+/// Arguments of `backups report`.
+#[derive(Debug, Args)]
+pub struct ReportArgs {
+    /// The collection, or the name of a source. Default: the collection that the cluster's
+    /// schedules write to
+    #[arg(value_name = "COLLECTION|SOURCE", value_hint = ValueHint::AnyPath)]
+    pub collection: Option<CollectionArg>,
+    /// The start of the period: a time (2026-01-01) or an age (90d). Default: the first test
+    #[arg(long, value_name = "TIME", value_parser = times::instant)]
+    pub since: Option<Timestamp>,
+    /// The end of the period, which is not part of it. Default: now
+    #[arg(long, value_name = "TIME", value_parser = times::instant)]
+    pub until: Option<Timestamp>,
+    /// Read the collection in this process, without a cluster
+    #[arg(long)]
+    pub local: bool,
+}
+
 /// Arguments of `backups`. A collection without a subcommand means `list`.
 #[derive(Debug, Args)]
 pub struct BackupsArgs {
@@ -186,6 +204,8 @@ pub enum BackupsCommand {
         #[arg(long)]
         local: bool,
     },
+    /// List the restore tests of a period, their failures, and the weeks without a passed test
+    Report(ReportArgs),
     /// Show which bytes of a chain are in which store; fails if any are in the wrong store
     Residency {
         /// All stores of the collection, the default store first

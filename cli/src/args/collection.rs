@@ -36,6 +36,13 @@ impl CollectionArg {
         !is_uri(&self.0)
     }
 
+    /// Returns the text if it is a single word, which may be a name.
+    pub fn as_name(&self) -> Option<&str> {
+        let is_name =
+            !self.0.is_empty() && !self.0.contains(['/', ':']) && !self.0.starts_with(['.', '~']);
+        is_name.then_some(self.0.as_str())
+    }
+
     /// Returns whether this refers to an external connection, which only a cluster can resolve.
     pub fn is_external(&self) -> bool {
         self.0.trim_start().starts_with("external:")

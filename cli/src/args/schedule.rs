@@ -160,7 +160,7 @@ pub struct AlterScheduleArgs {
     /// Whether every version of every row is kept between the backups
     #[arg(long, value_name = "true|false", group = "changes")]
     pub revision_history: Option<bool>,
-    /// Use only workers in this locality, from the next run on; empty allows all
+    /// Use only workers in this locality; empty allows all
     #[arg(long, value_name = "LOCALITY", group = "changes")]
     pub execution_locality: Option<Locality>,
     #[command(flatten)]

@@ -61,13 +61,17 @@ pub(super) fn age(text: &str) -> Result<Millis, Fault> {
 
 /// Reads an age or a time, and returns the time in RFC 3339.
 pub(super) fn since(text: &str) -> Result<String, Fault> {
+    instant(text).map(|time| time.to_string())
+}
+
+/// Reads an age or a time.
+pub(super) fn instant(text: &str) -> Result<Timestamp, Fault> {
     let time = match Age::read(text.strip_prefix('-').unwrap_or(text))? {
         Some(Age(age)) => Some(now().minus(age)),
         None => Zone::of_machine().read(text, now())?,
     };
     let message = "write an age such as 36h, or a time such as 2026-11-24 08:00";
-    time.map(|time| time.to_string())
-        .ok_or_else(|| Fault::invalid(message))
+    time.ok_or_else(|| Fault::invalid(message))
 }
 
 /// Parses the time of a schedule's first run.

@@ -1,5 +1,6 @@
 //! `holdfast backups`.
 
+mod report;
 mod retention;
 
 use holdfast_client::v1;
@@ -7,7 +8,8 @@ use holdfast_types::Fault;
 
 use self::retention::{expire, pin, remove};
 use crate::args::{
-    BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ListArgs, StoreUris, first_and_others,
+    BackupsArgs, BackupsCommand, CollectionArg, CompactArgs, ListArgs, ReportArgs, StoreUris,
+    first_and_others,
 };
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
@@ -43,6 +45,11 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
 
 async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Fault> {
     let mut collection = collection_of(&command);
+    if let BackupsCommand::Report(arguments) = &command
+        && let Some(stores) = report::find_stores(context, arguments).await?
+    {
+        collection = stores;
+    }
     if collection.is_empty() {
         let remedy = "name the collection: holdfast backups show /backups/shop";
         let found = known_collection(context).await;
@@ -50,6 +57,7 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
     }
     let (local, access) = match &command {
         BackupsCommand::List(ListArgs { local, .. })
+        | BackupsCommand::Report(ReportArgs { local, .. })
         | BackupsCommand::Show { local, .. }
         | BackupsCommand::Residency { local, .. } => (*local, AccessMode::Read),
         BackupsCommand::Expire(arguments) => {
@@ -101,6 +109,7 @@ fn collection_of(command: &BackupsCommand) -> Vec<CollectionArg> {
         }
         BackupsCommand::Confirm { collection, .. } => collection.iter().cloned().collect(),
         BackupsCommand::Residency { collections, .. } => collections.clone(),
+        BackupsCommand::Report(arguments) => arguments.collection.iter().cloned().collect(),
         BackupsCommand::Show {
             collection, also, ..
         } => with(collection.as_ref(), also),
@@ -155,6 +164,9 @@ async fn run_on_collection(
         }
         BackupsCommand::Confirm { .. } => {
             loss_alarms::confirm(context, api.api(), first_and_others(uris).0).await
+        }
+        BackupsCommand::Report(arguments) => {
+            report::run(context, api.api(), first_and_others(uris).0, &arguments).await
         }
         BackupsCommand::Unpin(chain) => {
             pin(context, api, first_and_others(uris), chain, None).await

@@ -15,6 +15,7 @@ use crate::exit::Exit;
 use crate::keys;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
 use crate::requests::repeated_add::find_same_schedule;
+use crate::requests::schedule_update::update_schedule;
 use crate::unscheduled_holds::note_unscheduled;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
 
@@ -86,16 +87,15 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let encryption = keys::further(context, &arguments.keys).await?;
             let found = fetch_schedules(&api, &arguments.schedule).await?;
             let prove = arguments.prove.clone();
-            let changed = api
-                .alter_schedule(v1::AlterScheduleRequest {
-                    // Either schedule of a pair identifies both.
-                    schedule: found.first().map_or(0, |schedule| schedule.id),
-                    encryption,
-                    ..alter(context, *arguments)?
-                })
-                .await?;
-            check_restore_test_kept(prove.as_deref(), &changed.schedules)?;
-            let view = SchedulesView::from(changed.schedules);
+            let update = v1::AlterScheduleRequest {
+                // Either schedule of a pair identifies both.
+                schedule: found.first().map_or(0, |schedule| schedule.id),
+                encryption,
+                ..alter(context, *arguments)?
+            };
+            let changed = update_schedule(context, &api, update).await?;
+            check_restore_test_kept(prove.as_deref(), &changed)?;
+            let view = SchedulesView::from(changed);
             context.output.result(&view, || view.text());
             return Ok(Exit::Ok);
         }

@@ -1,6 +1,7 @@
 //! Compares a declaration with the cluster, and checks each difference. Nothing here changes the cluster.
 
 use futures::{StreamExt, stream};
+use holdfast_client::schedule_settings::plan_update;
 use holdfast_client::setup::{ExistingBackups, test_store};
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{Fault, count_of, parse_interval};
@@ -9,7 +10,6 @@ use std::time::Duration;
 use super::declaration::{Declaration, DeclaredStandby, DeclaredUser};
 use super::declared_schedule::DeclaredSchedule;
 use super::file::Named;
-use super::schedule_change::plan_update;
 use super::server_checks::{
     check_collection, check_login, describe_lack, review_server, test_stores,
 };

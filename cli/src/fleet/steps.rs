@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::declaration::DeclaredStandby;
 use crate::context::Context;
-use crate::requests::incremental::run_incremental;
+use crate::requests::schedule_update::update_schedule;
 use crate::source_removal::remove_source;
 use crate::views::describe_difference;
 
@@ -146,7 +146,10 @@ impl Step {
             Call::AddServer(server) => api.register_source(server).await.map(drop),
             Call::UpdateServer(server) => api.update_source(server).await.map(drop),
             Call::AddSchedule { request, replaced } => add_schedule(api, *request, &replaced).await,
-            Call::UpdateSchedule(update) => update_schedule(api, *update).await,
+            Call::UpdateSchedule(update) if update.into.is_some() => {
+                move_schedule(api, *update).await
+            }
+            Call::UpdateSchedule(update) => update_schedule(context, api, *update).await.map(drop),
             Call::AddStandby(standby) => add_standby(context, api, *standby).await,
             Call::PutAlarm(alarm) => api.put_channel(alarm).await.map(drop),
             Call::PutUser(user) => api.put_user(user).await.map(drop),
@@ -197,21 +200,15 @@ async fn add_schedule(
     allow_collection(api, &api.create_schedule(request).await?.schedules).await
 }
 
-async fn update_schedule(
+/// Gives a schedule another collection, and starts a full there.
+async fn move_schedule(
     api: &dyn ControlApi,
     update: v1::AlterScheduleRequest,
 ) -> Result<(), Fault> {
-    let has_moved = update.into.is_some();
-    let has_options = update.options.is_some();
     let full = update.schedule;
     let pair = api.alter_schedule(update).await?.schedules;
-    if has_moved {
-        allow_collection(api, &pair).await?;
-        control_schedule(api, full, "run").await?;
-    } else if has_options {
-        run_incremental(api, &pair).await?;
-    }
-    Ok(())
+    allow_collection(api, &pair).await?;
+    control_schedule(api, full, "run").await
 }
 
 async fn control_schedule(api: &dyn ControlApi, schedule: u64, verb: &str) -> Result<(), Fault> {

@@ -68,7 +68,7 @@ impl CollectionChoice {
         let given = keys::read_given_keys(context, &self.keys, self.schedule_keys).await?;
         if let (Some(name), true) = (&self.what, stores.is_empty()) {
             let hint = format!("to read a directory without a cluster, write ./{name}");
-            let found = find_named(context, api, name).await;
+            let found = find_named(context, api, name, Some("--from")).await;
             let (found, is_source) =
                 found.map_err(|fault| context.add_cluster_hint(fault, &hint))?;
             stores = found;

@@ -89,6 +89,7 @@ pub(crate) async fn find_named(
     context: &Context,
     api: &dyn ControlApi,
     name: &str,
+    option: Option<&str>,
 ) -> Result<(Vec<String>, bool), Fault> {
     let mut schedules = api.list_schedules().await?;
     let mut sources = api.list_sources().await?;
@@ -118,7 +119,7 @@ pub(crate) async fn find_named(
             Fault::not_found(message).hint("name the collection instead, such as /backups/shop")
         );
     }
-    let stores = choose_only(context, known, Some("--from"))?;
+    let stores = choose_only(context, known, option)?;
     Ok((stores, is_source))
 }
 
@@ -215,6 +216,7 @@ mod tests {
             ..v1::Schedule::default()
         };
         let listed = || v1::ListSchedulesResponse {
+            delayed: Vec::new(),
             schedules: vec![
                 schedule("all", "file:///all", target(&[], &[])),
                 schedule("all", "file:///all", target(&[], &[])),

@@ -93,6 +93,14 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.list_points(request)).await
     }
 
+    async fn list_test_records(
+        &self,
+        request: v1::ListTestRecordsRequest,
+    ) -> Result<v1::ListTestRecordsResponse, Fault> {
+        let rule = Rule::read("ListTestRecords", Stores(EITHER)).stores(&request.collection, &[]);
+        self.run(rule, self.inner.list_test_records(request)).await
+    }
+
     async fn list_changes(
         &self,
         request: v1::ListChangesRequest,

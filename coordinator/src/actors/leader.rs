@@ -156,6 +156,7 @@ impl LeaderTasks {
                 crate::losses::watch::start(core, &term),
                 crate::schedule::upgrade_watch::start(core, &term),
                 restore_test::clock::start(core, &term),
+                restore_test::recorder::start(core, &term),
                 standby::clock::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),

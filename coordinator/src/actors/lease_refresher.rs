@@ -1,4 +1,4 @@
-//! The lease refresher gives followers and standbys a changed password, address or limit.
+//! The lease refresher gives followers and standbys a changed password, address, limit or setting.
 //!
 //! Other tasks end soon, and their next lease has the change. These tasks never end. So the refresher sends their
 //! grants again, and a worker that finds a difference gives the lease back for a new one.

@@ -13,7 +13,8 @@ use std::time::Duration;
 use super::forwarding::{ANSWER_TIMEOUT, CHECK_TIMEOUT, LeaderChannel};
 use super::job_filter::JobFilter;
 use super::{
-    check, cluster, collections, connections, holds, keys, members, points, residency, users, watch,
+    check, cluster, collections, connections, holds, keys, members, points, residency,
+    test_records, users, watch,
 };
 use crate::access::{audit, manage, status, switch};
 use crate::core::Core;
@@ -147,6 +148,13 @@ impl ControlApi for Coordinator {
 
     async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
         points::list(&self.core, request).await
+    }
+
+    async fn list_test_records(
+        &self,
+        request: v1::ListTestRecordsRequest,
+    ) -> Result<v1::ListTestRecordsResponse, Fault> {
+        Box::pin(test_records::list(&self.core, request)).await
     }
 
     async fn expire_backups(

@@ -1,6 +1,8 @@
-//! Requests for restore tests, and their views. [`clock`] runs them.
+//! Requests for restore tests, and their views. [`clock`] runs them, and [`recorder`] stores their results.
 
 pub(crate) mod clock;
+pub(crate) mod recorder;
+mod records;
 mod sample;
 
 use holdfast_client::Cron;

@@ -9,6 +9,7 @@ use holdfast_types::{
 };
 
 use super::create::{next_of, read_keep};
+use super::delays::EarlierPair;
 use super::pace::{FullsOption, Pace, read_zone};
 use super::view::views_of;
 use crate::access::call;
@@ -30,8 +31,9 @@ pub(crate) async fn alter(
     submit::catch_up(core).await?;
     let now = core.env.clock.now();
     let id = ScheduleId(request.schedule);
-    let SchedulePair { full, incremental } =
-        core.replica.read(|ledger| SchedulePair::find(ledger, id))?;
+    let pair = core.replica.read(|ledger| SchedulePair::find(ledger, id))?;
+    let earlier = EarlierPair::read(core, &pair.ids()).await;
+    let SchedulePair { full, incremental } = pair;
     let keep = read_keep(
         request.keep.as_deref(),
         request.keep_fulls,
@@ -167,9 +169,9 @@ pub(crate) async fn alter(
         .read(|ledger| SchedulePair::find(ledger, full.id))
         .map(|pair| pair.ids())
         .unwrap_or_default();
-    Ok(v1::ListSchedulesResponse {
-        schedules: views_of(core, &pair).await,
-    })
+    let schedules = views_of(core, &pair).await;
+    let delayed = earlier.start_changes(core, &schedules).await;
+    Ok(v1::ListSchedulesResponse { schedules, delayed })
 }
 
 /// Adds to the error of `parts[index]` which parts of a change have taken effect.

@@ -31,6 +31,7 @@ pub(crate) async fn list(core: &Core) -> Result<v1::ListSchedulesResponse, Fault
             (Reverse(pair), record.layer == ScheduledLayer::Full)
         });
         v1::ListSchedulesResponse {
+            delayed: Vec::new(),
             schedules: listed
                 .into_iter()
                 .map(|record| viewer.view(record))

@@ -102,6 +102,9 @@ macro_rules! control_calls {
                 /// Lists the named points of a collection, oldest first.
                 list_points(ListPointsRequest) -> NamedPoints: Read, long,
                     else "this cluster has no named points";
+                /// Lists the records that restore tests have left in a collection.
+                list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse: Read, long,
+                    else "this cluster keeps no records of restore tests";
                 /// Lists the transactions that a collection has kept. See [`crate::changes`] for long answers.
                 list_changes(ListChangesRequest) -> ListChangesResponse: Read, long,
                     else "this cluster cannot read or undo changes";

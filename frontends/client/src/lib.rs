@@ -13,6 +13,7 @@ mod api;
 mod calls;
 pub mod changes;
 mod cron;
+mod delayed_change;
 mod grpc;
 mod health;
 mod log_window;
@@ -21,6 +22,7 @@ mod quoting;
 mod retention;
 mod retry;
 mod schedule_names;
+pub mod schedule_settings;
 pub mod setup;
 pub mod standbys;
 mod times;
@@ -30,6 +32,7 @@ mod zone;
 pub use access::{describe_role, read_audit_log};
 pub use api::{ControlApi, JobStream};
 pub use cron::Cron;
+pub use delayed_change::{describe_delay, describe_delay_with_command};
 pub use grpc::GrpcClient;
 pub use health::{
     Alert, Event, Health, HealthBySource, Level, Problem, RestoreTestState, SourceState,

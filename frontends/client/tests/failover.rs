@@ -135,6 +135,7 @@ impl Control for Fake {
         submit_verify(SubmitVerifyRequest) -> SubmitJobResponse,
         create_point(CreatePointRequest) -> NamedPoints,
         list_points(ListPointsRequest) -> NamedPoints,
+        list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse,
         expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse,
         list_jobs(ListJobsRequest) -> ListJobsResponse,
         control_job(ControlJobRequest) -> ControlJobResponse,

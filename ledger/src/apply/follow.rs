@@ -18,6 +18,7 @@ use super::Apply;
 use crate::follow::{FollowedDatabase, layer_for_follower};
 use crate::hold::ChainHold;
 use crate::job::Job;
+use crate::ledger::Ledger;
 
 /// A restore reads all log since the newest layer, so that layer should not be older than this.
 const MAX_LAYER_AGE: Millis = Millis(24 * 3_600_000);
@@ -44,11 +45,14 @@ impl Apply<'_> {
         let databases = databases_of(job, backup);
         let is_scheduled = job.request.as_ref().is_some_and(RequestKey::is_of_a_run);
         let owner = job.owner.clone();
-        let wanted = (backup.job_options.recovery_point).map(|_| follow_spec(backup, hold));
+        let current = self.refresh_settings(job, backup);
+        let wanted = (current.job_options.recovery_point).map(|_| follow_spec(&current, hold));
 
         // A schedule's options decide. An occasional backup without the option changes nothing.
         let ends = |job: &&Job| match (job.follows(), &wanted) {
-            (Some((old, _)), Some(new)) => job.state == JobState::Running && differs(old, new),
+            (Some((old, _)), Some(new)) => {
+                job.state == JobState::Running && differs(self.ledger, old, new)
+            }
             _ => is_scheduled,
         };
         if let Some(old) = self.ledger.follower(hold).filter(ends).map(Job::id) {
@@ -107,7 +111,7 @@ impl Apply<'_> {
         }
     }
 
-    fn end_follower(&mut self, id: JobId, why: &str) {
+    pub(super) fn end_follower(&mut self, id: JobId, why: &str) {
         self.revoke_leases(id);
         // Only a pending job can start. Every other state of a live follower can complete.
         let _ = self.fire(id, JobEvent::Start);
@@ -246,11 +250,15 @@ fn follow_spec(backup: &BackupSpec, hold: HoldId) -> BackupSpec {
 }
 
 /// Returns whether a follower must be replaced to obey a new specification.
-fn differs(old: &BackupSpec, new: &BackupSpec) -> bool {
+fn differs(ledger: &Ledger, old: &BackupSpec, new: &BackupSpec) -> bool {
+    // Earlier releases ignore these options here, and all coordinators must decide alike.
+    let watches_differently = old.job_options.alert_rows != new.job_options.alert_rows
+        || old.job_options.globals != new.job_options.globals;
     old.job_options.recovery_point != new.job_options.recovery_point
         || old.job_options.point_budget != new.job_options.point_budget
         || old.execution_locality != new.execution_locality
         || old.history != new.history
+        || (watches_differently && ledger.updates_followers())
 }
 
 /// Returns the databases in a backup's layer for each member, restorable until the layer's end.

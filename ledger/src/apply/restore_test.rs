@@ -1,17 +1,20 @@
 //! Changing and running restore tests, and recording their results.
 
 use holdfast_types::{
-    Cadence, ErrorCode, Fault, JobId, JobSpec, JobState, NoteKind, Position, RequestKey,
-    ScheduleId, SourceName, Timestamp,
+    Cadence, Fault, JobId, JobSpec, RequestKey, ScheduleId, SourceName, Timestamp,
 };
 
 use super::Apply;
 use super::schedules::check_cron;
 use crate::job::Job;
 use crate::outcome::Outcome;
-use crate::restore_test::{
-    RestoreTestChange, RestoreTestRecord, RestoreTestResult, TestedRestore, TestedSample,
-};
+use crate::restore_test::{RestoreTestChange, RestoreTestRecord, RestoreTestResult, UnstartedTest};
+
+/// The command level from which the ledger remembers the tests that got no job.
+const UNSTARTED_LEVEL: u32 = 5;
+
+/// The number of such tests that it remembers for each schedule.
+const MAX_UNSTARTED: usize = 64;
 
 impl Apply<'_> {
     pub(super) fn change_restore_test(
@@ -53,6 +56,7 @@ impl Apply<'_> {
             last_due: None,
             last: None,
             last_pass: None,
+            unstarted: Vec::new(),
         };
         let record = self.ledger.restore_tests.entry(full).or_insert(new);
         record.into = into.cloned();
@@ -102,6 +106,8 @@ impl Apply<'_> {
         error: Option<&Fault>,
     ) -> Result<Outcome, Fault> {
         let at = self.at;
+        let keeps_unstarted = self.ledger.command_level() >= UNSTARTED_LEVEL;
+        let collection = self.schedule_mut(full)?.template.collection.clone();
         let record = self.restore_test_mut(full)?;
         if record.next_run != due {
             return Err(Fault::precondition(format!(
@@ -116,6 +122,16 @@ impl Apply<'_> {
                 restore: None,
                 error: Some(error.clone()),
             });
+            if keeps_unstarted {
+                if record.unstarted.len() >= MAX_UNSTARTED {
+                    record.unstarted.remove(0);
+                }
+                record.unstarted.push(UnstartedTest {
+                    at,
+                    collection,
+                    error: error.clone(),
+                });
+            }
         }
         Ok(Outcome::Done)
     }
@@ -179,31 +195,14 @@ impl Apply<'_> {
         let Some(job) = self.ledger.jobs.get(&id) else {
             return;
         };
-        let (Some(full), JobSpec::Restore(spec)) = (job.restore_test_of(), job.spec.as_ref())
-        else {
+        let Some(full) = job.restore_test_of() else {
             return;
         };
         let Some(record) = self.ledger.restore_tests.get_mut(&full) else {
             return;
         };
-        let chain = spec.layers.first().map(|(path, _)| path.full.clone());
-        let result = RestoreTestResult {
-            finished_at: self.at,
-            restore: Some(TestedRestore {
-                job: id,
-                duration: self.at.since(job.started_at.unwrap_or(job.created_at)),
-                collection: spec.collection.clone(),
-                chain: chain.unwrap_or_default(),
-                end: match spec.as_of {
-                    Position::Hlc(end) => end.wall,
-                    // A test restores the end of a layer, which is always an instant.
-                    _ => Timestamp::default(),
-                },
-                rows: job.counters.rows,
-                bytes: job.counters.bytes_written,
-                sample: find_sample(job),
-            }),
-            error: failure(job),
+        let Some(result) = job.restore_test_result(self.at) else {
+            return;
         };
         if result.error.is_none() {
             record.last_pass = Some(result.clone());
@@ -224,47 +223,4 @@ fn compare_rows(job: &Job) -> Result<(), Fault> {
     }
     let message = format!("{loaded} rows were loaded, but the scratch databases have {counted}");
     Err(Fault::corrupted(message).hint("check the scratch source and the backup"))
-}
-
-/// Returns the sample that the members have reported, unless they all loaded everything.
-fn find_sample(job: &Job) -> Option<TestedSample> {
-    let turn = job.spec.job_options()?.sample?.turn;
-    let descriptions: Vec<String> = job
-        .notes
-        .iter()
-        .filter_map(|note| match note.find_kind()? {
-            NoteKind::Sample { description } => Some(description),
-            _ => None,
-        })
-        .collect();
-    if descriptions.is_empty() {
-        return None;
-    }
-    Some(TestedSample {
-        turn,
-        description: descriptions.join("; on another member, "),
-    })
-}
-
-/// Returns why a terminal job is not a pass.
-fn failure(job: &Job) -> Option<Fault> {
-    let id = job.id;
-    let cancelled = || Fault::new(ErrorCode::Cancelled, format!("job {id} was cancelled"));
-    match job.state {
-        JobState::Succeeded => {
-            let first = &job.problems.named.first()?.text;
-            let message = match job.problems.named.len() {
-                1 => format!("the restore had a problem: {first}"),
-                _ => format!("the restore had several problems; the first: {first}"),
-            };
-            Some(Fault::precondition(message))
-        }
-        JobState::RevertFailed => {
-            let cause = job.fault().cloned().unwrap_or_else(cancelled).message;
-            let message = format!("{cause}; its scratch databases could not be dropped");
-            let hint = format!("in PostgreSQL, drop the databases named holdfast_restore_{id}_…");
-            Some(Fault::precondition(message).hint(hint))
-        }
-        _ => Some(job.fault().cloned().unwrap_or_else(cancelled)),
-    }
 }

@@ -228,10 +228,13 @@ impl Apply<'_> {
         self.pair_as(full, change.pairing.as_ref())?;
         let (_, incremental) = self.pair_of(full)?;
         let record = self.schedule_mut(full)?;
+        let before = Arc::clone(&record.template);
         alter(record, change, change.full.as_ref());
         if let Some(on_previous) = change.on_previous {
             record.on_previous = on_previous;
         }
+        let after = Arc::clone(&record.template);
+        self.update_follower(&before, &after);
         if let Some(incremental) = incremental {
             let record = self.schedule_mut(incremental)?;
             let moves = (change.collection.as_ref())

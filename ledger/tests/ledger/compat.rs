@@ -187,6 +187,12 @@ fn version_2_is_read_and_written_as_ever() {
         ("replica", replica_commands(), 2),
         ("lone", crate::follow::lone_commands(), 2),
         ("rewind", crate::schedules::rewind_commands(), 1),
+        ("follower-settings", crate::follow::settings_commands(), 2),
+        (
+            "unstarted-tests",
+            crate::restore_test::unstarted_commands(),
+            2,
+        ),
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
         ("histories", history_commands(), 2),

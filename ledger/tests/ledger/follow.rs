@@ -5,12 +5,12 @@ use holdfast_ledger::{
     TaskView,
 };
 use holdfast_types::{
-    BackupSpec, ByteCount, ControlVerb, DeletionBurst, ErrorCode, Fallback, Fault, Hlc, HoldId,
-    HoldUse, JobId, JobKind, JobSpec, JobState, LargeChange, LogGap, LogReport, Millis,
-    TimeRequest, Timestamp,
+    AlertRule, BackupSpec, ByteCount, ControlVerb, DeletionBurst, ErrorCode, Fallback, Fault, Hlc,
+    HoldId, HoldUse, JobId, JobKind, JobOptions, JobSpec, JobState, LargeChange, LogGap, LogReport,
+    Millis, RequestKey, ScheduleChange, ScheduleId, TimeRequest, Timestamp,
 };
 
-use crate::logged::{finish, full, on, run, world};
+use crate::logged::{SOURCE, finish, full, on, run, world};
 use crate::specs::{self, hlc};
 use crate::world::{World, plan_of};
 
@@ -465,4 +465,99 @@ pub(crate) fn lone_commands() -> Vec<Command> {
     // Without the last command, the fixture's snapshot has a lone follower.
     world.log.pop();
     world.log.into_iter().map(|(_, command)| command).collect()
+}
+
+const SCHEDULE: ScheduleId = ScheduleId(7);
+
+impl FollowedChain {
+    /// Returns a chain whose schedule has the follower's recovery point.
+    fn scheduled(level: u32) -> Self {
+        let mut chain = Self::new();
+        chain.world.done(Action::RaiseLevel { level });
+        let mut schedule = specs::schedule(SCHEDULE.0, Some(8), hlc(900).wall);
+        schedule.template.source = SOURCE.parse().expect("a name");
+        schedule.template.job_options.recovery_point = Some(Millis(10_000));
+        chain.world.done(Action::CreateSchedule {
+            schedule: Box::new(schedule),
+            if_not_exists: false,
+        });
+        chain
+    }
+
+    fn set_options(&mut self, options: JobOptions) {
+        self.world.done(Action::AlterSchedule {
+            schedule: SCHEDULE,
+            change: Box::new(ScheduleChange {
+                job_options: Some(options),
+                ..ScheduleChange::default()
+            }),
+        });
+    }
+
+    /// Returns the options of the job that follows the chain now.
+    fn options(&self) -> Option<JobOptions> {
+        let job = self.world.ledger.follower(self.hold)?;
+        job.spec().job_options().cloned()
+    }
+}
+
+fn alerting_options() -> JobOptions {
+    JobOptions {
+        recovery_point: Some(Millis(2000)),
+        point_budget: Some(20),
+        alert_rows: Some(AlertRule::Rows(500)),
+        ..JobOptions::default()
+    }
+}
+
+/// Returns the commands of a follower whose schedule changes.
+pub(crate) fn settings_commands() -> Vec<Command> {
+    let mut chain = FollowedChain::scheduled(5);
+    chain.set_options(alerting_options());
+    let log = chain.world.log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
+#[test]
+fn a_follower_gets_the_settings_of_its_schedule_and_keeps_its_progress() {
+    let mut chain = FollowedChain::scheduled(5);
+    chain.report(25, false);
+    for _ in 0..2 {
+        chain.set_options(alerting_options());
+    }
+    assert_eq!(chain.options(), Some(alerting_options()));
+    assert_eq!(chain.shop().end, 25);
+    let job = chain.world.ledger.job(chain.job).expect("the job");
+    assert_eq!(job.settings_version(), 1, "a repetition restarts no task");
+
+    chain.set_options(JobOptions::default());
+    assert_eq!(chain.world.state(chain.job), JobState::Succeeded);
+    let hold = chain.world.ledger.holds().next().expect("a hold");
+    assert_eq!(hold.releasing, None, "incrementals go on");
+}
+
+#[test]
+fn a_backup_that_ran_during_a_change_does_not_bring_the_old_settings_back() {
+    for options in [alerting_options(), JobOptions::default()] {
+        let mut chain = FollowedChain::scheduled(5);
+        let spec = followed(on(&chain.layer, chain.hold, 35), 10);
+        let mut action = chain.world.submission(JobSpec::Backup(spec));
+        let Action::SubmitJob { job, request, .. } = &mut action else {
+            panic!("no submission");
+        };
+        *request = Some(RequestKey::of_run(ScheduleId(8), hlc(35).wall));
+        let job = *job;
+        chain.world.apply(action);
+        chain.set_options(options.clone());
+        finish(&mut chain.world, job, [(40, 40); 4]);
+        assert_eq!(chain.options().unwrap_or_default(), options);
+    }
+}
+
+#[test]
+fn a_follower_keeps_its_settings_while_older_coordinators_run() {
+    let mut chain = FollowedChain::scheduled(4);
+    let before = chain.options();
+    chain.set_options(alerting_options());
+    assert_eq!(chain.options(), before);
 }

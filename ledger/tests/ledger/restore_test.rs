@@ -326,3 +326,27 @@ fn coordinators_of_an_earlier_release_never_get_a_test() {
     assert_eq!(action.level(), 1);
     assert_eq!(change(FULL, RestoreTestChange::Drop).level(), 1);
 }
+
+/// Returns a world in which this many tests got no job.
+fn refuse_tests(level: u32, tests: usize) -> World {
+    let mut world = scheduled();
+    world.done(Action::RaiseLevel { level });
+    for _ in 0..tests {
+        fire(&mut world, Some(Fault::unavailable("the store is down")));
+    }
+    world
+}
+
+/// Returns the commands of the fixture with tests that got no job.
+pub(crate) fn unstarted_commands() -> Vec<Command> {
+    let log = refuse_tests(5, 2).log.into_iter();
+    log.map(|(_, command)| command).collect()
+}
+
+#[test]
+fn the_last_tests_without_a_job_are_remembered_once_all_coordinators_can() {
+    for (level, tests, remembered) in [(4, 2, 0), (5, 2, 2), (5, 70, 64)] {
+        let world = refuse_tests(level, tests);
+        assert_eq!(record(&world).unstarted.len(), remembered);
+    }
+}

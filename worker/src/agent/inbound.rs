@@ -108,7 +108,7 @@ impl Agent {
         if let Some(held) = self.held.get_mut(&lease) {
             held.may_go_on_alone = wire.may_go_on_alone;
             if held.access_digest != wire.access_digest {
-                info!(%lease, "an address, secret or limit has changed, starting the task again");
+                info!(%lease, "an address, secret, limit or setting has changed, starting the task again");
                 held.task.stop();
             }
             return;

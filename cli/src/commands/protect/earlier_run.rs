@@ -1,16 +1,28 @@
 //! Finds what an earlier run has set up, and changes it as the options say.
 
+use holdfast_client::schedule_settings::plan_update;
 use holdfast_client::setup::ExistingBackups;
 use holdfast_client::{ControlApi, find_schedules, has_recovery_point, v1};
 use holdfast_postgres_local::server_address::is_same_login;
-use holdfast_types::{Age, Fault};
+use holdfast_types::Fault;
 
 use super::limits::{ServerLimits, find_source};
 use super::plan::ProtectPlan;
 use crate::args::{MemberAddress, ONLY_MEMBER, ProtectArgs};
 use crate::collection_uri::place_of;
 use crate::context::Context;
-use crate::requests::incremental::run_incremental;
+use crate::requests::schedule_update::update_schedule;
+
+/// The settings that `--keep forever` clears.
+const RETENTION: [&str; 7] = [
+    "keep",
+    "keep_fulls",
+    "keep_daily",
+    "keep_weekly",
+    "keep_monthly",
+    "keep_yearly",
+    "shed",
+];
 
 /// Returns the full schedule, if it exists. Fails if it is for something else.
 pub(super) async fn find_schedule(
@@ -142,6 +154,57 @@ async fn check_keys(
     )))
 }
 
+/// Returns the options that differ from the schedule, as they were typed, and the update for them.
+async fn plan_changes(
+    api: &dyn ControlApi,
+    plan: &ProtectPlan<'_>,
+) -> Result<(Vec<String>, v1::AlterScheduleRequest), Fault> {
+    let arguments = plan.arguments;
+    let limit = arguments.prove_limit_mib.map(|limit| limit.to_string());
+    let is_forever = plan.protection.keep.is_empty();
+    let retention = if is_forever {
+        &RETENTION[..]
+    } else {
+        &["keep"]
+    };
+    let options: [(&str, &Option<String>, &[&str]); 5] = [
+        ("--keep", &arguments.keep, retention),
+        ("--prove", &arguments.prove, &["prove"]),
+        ("--prove-into", &arguments.prove_into, &["prove_into"]),
+        (
+            "--recovery-point",
+            &arguments.recovery_point,
+            &["options.recovery_point"],
+        ),
+        ("--prove-limit-mib", &limit, &["options.prove_limit_mib"]),
+    ];
+    if options.iter().all(|(_, value, _)| value.is_none()) {
+        return Ok(Default::default());
+    }
+    let wanted = plan.protection.request(&plan.into);
+    let request = v1::CompareRequest {
+        schedule: Some(wanted.clone()),
+        ..v1::CompareRequest::default()
+    };
+    let mut comparison = api.compare(request).await?;
+    let all = std::mem::take(&mut comparison.differences);
+    let mut changes = Vec::new();
+    for (flag, value, settings) in options {
+        let is_named =
+            |difference: &&v1::Difference| settings.contains(&difference.setting.as_str());
+        let named: Vec<_> = all.iter().filter(is_named).cloned().collect();
+        if let Some(value) = value
+            && !named.is_empty()
+        {
+            changes.push(format!("{flag} {value}"));
+            comparison.differences.extend(named);
+        }
+    }
+    let update = plan_update(&wanted, &comparison)
+        .map_err(|setting| Fault::internal(format!("{setting} cannot be changed")))?;
+    Ok((changes, update))
+}
+
 /// Changes the settings of a schedule that the options name, if the user agrees.
 pub(super) async fn change(
     context: &Context,
@@ -153,74 +216,17 @@ pub(super) async fn change(
     let arguments = plan.arguments;
     let is_renewed = renew_login(context, api, plan).await?;
     check_keys(context, api, plan, schedule).await?;
-    let wanted = plan.protection.request(&plan.into);
-    let mut request = v1::AlterScheduleRequest {
-        schedule: schedule.id,
-        ..v1::AlterScheduleRequest::default()
-    };
-    let mut changes = Vec::new();
-    let has_rules = schedule.keep_fulls > 0 || schedule.keep_calendar.is_some();
-    if let Some(age) = &arguments.keep
-        && (Age::read(age)? != Age::read(&schedule.keep)?
-            || plan.protection.keep.is_empty() && has_rules)
+    if let Some(time) = &arguments.recovery_point
+        && has_recovery_point(schedule) != plan.protection.recovery_point.is_some()
     {
-        changes.push(format!("--keep {age}"));
-        request.keep = Some(age.clone());
+        let message = format!(
+            "{name} is protected already, and --recovery-point {time} needs other schedules"
+        );
+        return Err(Fault::precondition(message).hint(format!(
+            "run `holdfast unprotect {name}`, and then this command again"
+        )));
     }
-    let test = schedule.restore_test.as_ref();
-    if let Some(cadence) = &arguments.prove
-        && plan
-            .protection
-            .restore_test
-            .as_ref()
-            .map(|cadence| cadence.trim_start_matches('@'))
-            != test.map(|test| test.recurrence.trim_start_matches('@'))
-    {
-        changes.push(format!("--prove {cadence}"));
-        request.restore_test = Some(wanted.restore_test);
-    }
-    if let Some(source) = &arguments.prove_into
-        && test.map(|test| &test.into_source) != Some(source)
-    {
-        changes.push(format!("--prove-into {source}"));
-        request.restore_test_into = Some(source.clone());
-    }
-    if let Some(time) = &arguments.recovery_point {
-        if has_recovery_point(schedule) != plan.protection.recovery_point.is_some() {
-            let message = format!(
-                "{name} is protected already, and --recovery-point {time} needs other schedules"
-            );
-            return Err(Fault::precondition(message).hint(format!(
-                "run `holdfast unprotect {name}`, and then this command again"
-            )));
-        }
-        let read = |options: &Option<v1::JobOptions>| options.clone().unwrap_or_default().read();
-        if read(&wanted.options)?.recovery_point != read(&schedule.options)?.recovery_point {
-            changes.push(format!("--recovery-point {time}"));
-            let mut options = wanted.options.unwrap_or_default();
-            options
-                .given
-                .retain(|option| option.name == "recovery_point");
-            request.options = Some(options);
-        }
-    }
-    let has_new_recovery_point = request.options.is_some();
-    if let Some(limit) = arguments.prove_limit_mib
-        && schedule
-            .options
-            .clone()
-            .unwrap_or_default()
-            .read()?
-            .prove_limit_mib
-            != Some(limit)
-    {
-        changes.push(format!("--prove-limit-mib {limit}"));
-        let option = v1::JobOption {
-            name: "prove_limit_mib".to_owned(),
-            values: vec![limit.to_string()],
-        };
-        request.options.get_or_insert_default().given.push(option);
-    }
+    let (mut changes, update) = plan_changes(api, plan).await?;
     let changes_schedule = !changes.is_empty();
     changes.extend(plan.limits.list_changes(&find_source(api, name).await?));
     if changes.is_empty() {
@@ -248,12 +254,8 @@ pub(super) async fn change(
         context.require_confirmation("Change it?").await?;
     }
     plan.limits.apply(api, name).await?;
-    if !changes_schedule {
-        return Ok(());
-    }
-    let pair = api.alter_schedule(request).await?.schedules;
-    if has_new_recovery_point {
-        run_incremental(api, &pair).await?;
+    if changes_schedule {
+        update_schedule(context, api, update).await?;
     }
     Ok(())
 }

@@ -59,6 +59,11 @@ pub(super) fn fit_to_schedule(
         own.recovery_point = usual.recovery_point;
         taken.push("recovery point");
     }
+    // The backup may start or replace the schedule's follower.
+    if own.recovery_point.is_some() {
+        own.point_budget = own.point_budget.or(usual.point_budget);
+        own.alert_rows = own.alert_rows.or(usual.alert_rows);
+    }
     let joins = (!taken.is_empty()).then(|| {
         format!(
             "this backup has the {} of schedule {id}",

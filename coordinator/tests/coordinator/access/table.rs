@@ -87,6 +87,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));
         ListPoints: EITHER, api.list_points(v1::ListPointsRequest { collection: VAULT.to_owned() });
+        ListTestRecords: EITHER, api.list_test_records(with!(ListTestRecordsRequest { collection: VAULT.to_owned() }));
         ListChanges: EITHER, api.list_changes(with!(ListChangesRequest { scope: in_vault() }));
         ShowRow: RESTORER, api.show_row(with!(ShowRowRequest { scope: in_vault() }));
         PlanUndo: RESTORER, api.plan_undo(undo());

@@ -2,7 +2,7 @@
 //! so that all of them apply or none.
 
 use axum::extract::Path;
-use holdfast_client::v1;
+use holdfast_client::{describe_delay, v1};
 use holdfast_types::{ErrorCode, Fault};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -70,7 +70,11 @@ pub(super) async fn save(cx: Context, Path(id): Path<String>) -> Reply {
     match async { cx.api.alter_schedule(read_request(&cx, schedule)?).await }.await {
         Ok(changed) => {
             let full = changed.schedules.last().map_or(schedule, |full| full.id);
-            Ok(cx.redirect(&format!("/schedules/{full}"), "The schedule is changed."))
+            let mut notice = "The schedule is changed.".to_owned();
+            for change in &changed.delayed {
+                notice.push_str(&format!(" Note: {}.", describe_delay(change)));
+            }
+            Ok(cx.redirect(&format!("/schedules/{full}"), &notice))
         }
         Err(fault) => Ok(reply::refused(
             render(&cx, &id, Some(&fault)).await?,

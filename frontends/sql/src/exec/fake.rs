@@ -362,6 +362,7 @@ impl ControlApi for FakeCluster {
     async fn list_schedules(&self) -> Result<v1::ListSchedulesResponse, Fault> {
         Ok(v1::ListSchedulesResponse {
             schedules: schedules(),
+            delayed: Vec::new(),
         })
     }
 

@@ -1,7 +1,8 @@
 //! Schedules: CREATE SCHEDULE FOR BACKUP, ALTER BACKUP SCHEDULE, SHOW SCHEDULES, and PAUSE, RESUME
 //! and DROP.
 
-use holdfast_client::{find_schedules, v1};
+use holdfast_client::v1::delayed_change::Event;
+use holdfast_client::{describe_delay, find_schedules, v1};
 use holdfast_types::{JobKind, JobOption, ScheduledLayer};
 
 use super::schedule_options::{ScheduleOptions, twice};
@@ -198,7 +199,19 @@ impl Execution<'_> {
         request.copy = requested.retention.copy()?;
         request.restore_test = requested.restore_test;
         request.restore_test_into = requested.restore_test_into;
-        let changed = self.api().alter_schedule(request).await?.schedules;
+        let response = self.api().alter_schedule(request).await?;
+        let changed = response.schedules;
+        for change in &response.delayed {
+            let (is_executed, clause) = match change.event() {
+                Event::Backup => (now.is_some(), Some("EXECUTE")),
+                Event::FullBackup => (now == Some(true), Some("EXECUTE FULL")),
+                Event::RestoreTest => (tests_now, Some("EXECUTE RESTORE TEST")),
+                Event::Expiry => (now.is_some(), None),
+            };
+            if !is_executed {
+                self.notify_of_delay(change, clause).await;
+            }
+        }
         if tests_now {
             let verb = "test".to_owned();
             let request = v1::ControlScheduleRequest { schedule, verb };
@@ -212,6 +225,21 @@ impl Execution<'_> {
             tag: "ALTER SCHEDULE",
             rows: made_rows(changed),
         })
+    }
+
+    /// Says when changed settings take effect. `clause` would end the wait.
+    async fn notify_of_delay(&self, change: &v1::DelayedChange, clause: Option<&str>) {
+        let id = change.schedule;
+        let hint = if change.started {
+            None
+        } else if change.paused {
+            Some(format!("to resume it: RESUME SCHEDULE {id}"))
+        } else {
+            clause.map(|clause| {
+                format!("to start it now: ALTER BACKUP SCHEDULE {id} {clause} IMMEDIATELY")
+            })
+        };
+        self.notice(describe_delay(change), hint.as_deref()).await;
     }
 
     /// Resolves a schedule name to an id. Either schedule of a pair identifies both.
