@@ -8,6 +8,7 @@ use holdfast_ledger::{CLOCK_TOLERANCE, Ledger};
 use holdfast_proto::{ProtectionState, v1};
 use holdfast_types::{ALL_DATABASES, MemberName, Millis, SourceRecord, Timestamp};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::follow_view::{followed, seconds};
 use super::promises::{Promise, list_promises};
@@ -146,7 +147,7 @@ impl PromiseJudge<'_> {
     /// A new leader gets the grace for hearing of the servers' clocks.
     fn judge_unknown_age(&self) -> ProtectionState {
         let began = self.context.term.map(|term| term.began).unwrap_or_default();
-        if self.context.monotonic.saturating_sub(began) <= GRACE.into() {
+        if self.context.monotonic.saturating_sub(began) <= Duration::from(GRACE) {
             ProtectionState::Unknown
         } else {
             ProtectionState::Unprotected

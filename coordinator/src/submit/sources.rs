@@ -280,6 +280,8 @@ pub(crate) fn source_view(source: &SourceRecord) -> v1::Source {
     v1::Source {
         moved: Vec::new(),
         lost_commits: Vec::new(),
+        databases: Vec::new(),
+        clock_differences: Vec::new(),
         stored_bytes: 0,
         name: source.name.to_string(),
         kind: source.kind.to_string(),
