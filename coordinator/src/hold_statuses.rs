@@ -1,6 +1,7 @@
 //! The status of holds, as workers last reported it. It is volatile, and a new leader queries it
 //! again.
 
+use holdfast_ledger::FormerHold;
 use holdfast_proto::v1;
 use holdfast_types::{Fault, HoldId, MemberName, MemberRecord, SourceName};
 use parking_lot::{Mutex, MutexGuard};
@@ -37,10 +38,20 @@ type ForeignSlots = BTreeMap<(SourceName, MemberName), Vec<v1::ForeignSlot>>;
 pub(crate) struct HoldStatuses {
     holds: Mutex<Holds>,
     foreign: Mutex<ForeignSlots>,
+    /// The last error of each hold on a former server, by the server's address.
+    former_failures: Mutex<BTreeMap<(HoldId, String), Fault>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
+}
+
+fn view_failure(member: &MemberRecord, fault: &Fault) -> v1::FailedCheck {
+    v1::FailedCheck {
+        member: member.name.to_string(),
+        error: fault.message.clone(),
+        error_kind: fault.kind.as_deref().map(Into::into),
+    }
 }
 
 impl HoldStatuses {
@@ -100,13 +111,26 @@ impl HoldStatuses {
             if !is_lasting || failures.member != *member {
                 return None;
             }
-            Some(v1::FailedCheck {
-                member: member.name.to_string(),
-                error: failures.last_fault.message.clone(),
-                error_kind: failures.last_fault.kind.as_deref().map(Into::into),
-            })
+            Some(view_failure(member, &failures.last_fault))
         };
         members.iter().filter_map(find_failure).collect()
+    }
+
+    /// Records why a hold was not released on a former server, or with `None` that it was.
+    pub(crate) fn note_former_failure(&self, former: &FormerHold, fault: Option<Fault>) {
+        let key = (former.hold, former.member.address.clone());
+        let mut failures = lock(&self.former_failures);
+        match fault {
+            Some(fault) => failures.insert(key, fault),
+            None => failures.remove(&key),
+        };
+    }
+
+    /// Returns why a hold is still on a former server, once this leader has tried to release it.
+    pub(crate) fn find_former_failure(&self, former: &FormerHold) -> Option<v1::FailedCheck> {
+        let key = (former.hold, former.member.address.clone());
+        let failures = lock(&self.former_failures);
+        Some(view_failure(&former.member, failures.get(&key)?))
     }
 
     /// Forgets every hold that is not in the list.

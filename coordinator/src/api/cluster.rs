@@ -175,7 +175,7 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
             .chain(
                 ledger
                     .former_holds()
-                    .map(|hold| former_hold_view(hold, now)),
+                    .map(|hold| former_hold_view(hold, now, hold_statuses)),
             )
             .collect(),
         settings: ledger

@@ -43,8 +43,14 @@ pub(super) fn hold_view(
 }
 
 /// Returns the client view of a hold that remains on a member's former server.
-pub(super) fn former_hold_view(former: &FormerHold, now: Timestamp) -> v1::Hold {
+pub(super) fn former_hold_view(
+    former: &FormerHold,
+    now: Timestamp,
+    statuses: Option<&HoldStatuses>,
+) -> v1::Hold {
+    let failure = statuses.and_then(|statuses| statuses.find_former_failure(former));
     v1::Hold {
+        failed_checks: failure.into_iter().collect(),
         id: former.hold.0,
         source: former.source.to_string(),
         age_seconds: now.since(former.since).0 as f64 / 1000.0,

@@ -33,6 +33,10 @@ fn is_protected(mut health: Health, source: Option<&SourceName>, now: Timestamp)
     {
         database.large_changes.clear();
     }
+    // Nor do commits that the collection has, and the server has lost.
+    for source in &mut health.sources {
+        source.lost_commits.clear();
+    }
     let mut sources = health.by_source(now).sources;
     sources.retain(|summary| source.is_none_or(|name| name.as_str() == summary.name));
     !sources.is_empty()

@@ -27,7 +27,10 @@ mod source_status;
 mod standbys;
 
 use holdfast_proto::v1;
-use holdfast_types::{Age, ByteCount, ErrorCode, Fault, JobState, Millis, Timestamp, name_server};
+use holdfast_types::{
+    Age, ByteCount, ErrorCode, Fault, FaultKind, JobState, Millis, Timestamp, name_server,
+    printable,
+};
 use std::fmt;
 use std::future::Future;
 use std::time::Duration;
@@ -56,8 +59,7 @@ const LOG_PERCENT: u64 = 80;
 /// The retained bytes of WAL at which a slot without a hold is reported. Nothing drops such a slot
 /// automatically.
 const FOREIGN_SLOT_WARNING_BYTES: u64 = 1 << 30;
-/// The age after which a hold on a member's former server is reported. That server may be gone
-/// permanently.
+/// The age after which a hold on a member's former server is reported.
 const LEFT_BEHIND_SECONDS: f64 = 3600.0;
 /// How long a restore that could not be undone is reported.
 const NOT_UNDONE: Millis = Millis(24 * 3600 * 1000);
@@ -482,14 +484,22 @@ impl Health {
     fn check_holds(&self, found: &mut Problems) {
         for hold in &self.status.holds {
             let id = hold.id;
-            if !hold.left_on.is_empty() && hold.age_seconds > LEFT_BEHIND_SECONDS {
+            // A server that is gone has no disk to fill, and its slot is dropped if it returns.
+            let mut failures = hold.failed_checks.iter();
+            let refusal =
+                failures.find(|check| check.find_error_kind() != Some(FaultKind::Unreachable));
+            if let Some(refusal) = refusal
+                && !hold.left_on.is_empty()
+                && hold.age_seconds > LEFT_BEHIND_SECONDS
+            {
                 found.warning(
                     format!(
                         "the history that Holdfast retains on the former server {} cannot be \
-                         released, and may fill that server's disk",
-                        hold.left_on
+                         released, and may fill that server's disk; the error: {}",
+                        hold.left_on,
+                        printable(&refusal.error)
                     ),
-                    format!("holdfast hold remove {id}, if that server is gone"),
+                    format!("drop its slots that begin with holdfast_ there, then: holdfast hold remove {id}"),
                 );
             }
             for member in &hold.missing_on {

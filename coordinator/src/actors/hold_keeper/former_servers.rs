@@ -37,9 +37,18 @@ pub(super) async fn release(
         Some(present) => is_on(core, term, &former, &present).await?,
         None => false,
     };
-    if !is_still_there && is_on(core, term, &former, &former.member).await? {
-        end(core, term, &former).await?;
+    if !is_still_there {
+        let statuses = &term.hold_statuses;
+        let note_failure =
+            |fault: &Fault| statuses.note_former_failure(&former, Some(fault.clone()));
+        let found = is_on(core, term, &former, &former.member).await;
+        if found.inspect_err(note_failure)? {
+            // The server answers, so a hold that stays there needs attention.
+            note_failure(&Fault::unavailable("the server has not dropped the slot"));
+            end(core, term, &former).await?;
+        }
     }
+    term.hold_statuses.note_former_failure(&former, None);
     let action = Action::FormerHoldReleased {
         hold: key.hold,
         member: key.member,

@@ -40,7 +40,12 @@ impl LoginFailure {
 impl Health {
     /// Reports each server that fails the leader's regular check. Open connections may still work.
     pub(super) fn check_logins(&self, found: &mut Problems) {
-        for hold in &self.status.holds {
+        for hold in self
+            .status
+            .holds
+            .iter()
+            .filter(|hold| hold.left_on.is_empty())
+        {
             let source = &hold.source;
             for check in &hold.failed_checks {
                 let failure =

@@ -95,6 +95,19 @@ fn a_cluster_without_a_problem_is_healthy() {
 }
 
 #[test]
+fn a_former_server_that_is_gone_is_no_problem() {
+    let mut health = healthy();
+    let hold = &mut health.status.holds[0];
+    hold.left_on = "m=old:1".to_owned();
+    hold.age_seconds = 1e6;
+    hold.failed_checks = vec![v1::FailedCheck {
+        error_kind: Some((&FaultKind::Unreachable).into()),
+        ..v1::FailedCheck::default()
+    }];
+    assert_eq!(problems(&health), []);
+}
+
+#[test]
 fn every_problem_is_named_with_what_helps() {
     type Damage = fn(&mut Health);
     let cases: [(Damage, Level, &str, &str); 34] = [
@@ -330,6 +343,7 @@ fn every_problem_is_named_with_what_helps() {
             |health| {
                 health.status.holds[0].left_on = "m=old:1".to_owned();
                 health.status.holds[0].age_seconds = 1e6;
+                health.status.holds[0].failed_checks = vec![v1::FailedCheck::default()];
             },
             Level::Warning,
             "former server m=old:1 cannot be released",
