@@ -92,7 +92,7 @@ fn describe_job(
     let reveal = |text: String| (!is_encrypted).then_some(text);
     let (outcome, checks) = match (&result.error, job.state()) {
         (None, _) => (TestOutcome::Passed, list_checks(spec.kind)),
-        (Some(_), JobState::Cancelled) => (TestOutcome::Cancelled, Vec::new()),
+        (Some(_), JobState::Canceled) => (TestOutcome::Cancelled, Vec::new()),
         (Some(_), _) => (TestOutcome::Failed, Vec::new()),
     };
     Some(TestRecord {
