@@ -7,6 +7,7 @@ use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeMap;
 
 use crate::core::Core;
+use crate::jobs::restore_test::recorder::complete_records;
 use crate::location::Collection;
 
 /// The number of records that are read at once.
@@ -20,6 +21,10 @@ pub(super) async fn list(
     let until = read_time("until", &request.until)?.unwrap_or(Timestamp::MAX);
     let collection = Collection::to_restore(core, &request.collection, &[])?;
     let store = core.open_existing(&collection).await?;
+    // A test may have ended a moment ago. The report must work on a store that takes no writes.
+    if let Err(fault) = complete_records(core, &collection.to_string()).await {
+        tracing::debug!(%collection, %fault, "a report may lack the last restore tests");
+    }
     let what = format!("listing {collection}");
     let names = core.bounded(what, store.list_test_records()).await?;
     let mut first_tests = BTreeMap::new();

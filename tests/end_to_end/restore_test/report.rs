@@ -9,9 +9,11 @@ use holdfast_tests::{Accounts, Cluster, eventually, run};
 use holdfast_types::Millis;
 use serde_json::Value;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::{cluster, create, files_of, holdfast, passphrase_file, prove};
+use super::{cluster, create, files_of, holdfast, passphrase_file, prove, schedule};
 
 const WEEK: u64 = 7 * 24 * 3_600_000;
 
@@ -34,7 +36,18 @@ pub(super) async fn wait_for_outcomes(
     .await
 }
 
-/// Repeats the only record of a collection for each week of the year before.
+/// Returns the files of the records, oldest first.
+fn list_record_files(cluster: &Cluster) -> Vec<PathBuf> {
+    let mut files = files_of(cluster, "bank");
+    files.retain(|file| {
+        file.parent()
+            .is_some_and(|parent| parent.ends_with("restore-tests"))
+    });
+    files.sort();
+    files
+}
+
+/// Repeats the first record of a collection for each week of the year before.
 async fn add_year(collection: &str) {
     let env = Env::system();
     let provider: Arc<dyn StoreProvider> =
@@ -82,9 +95,28 @@ async fn a_year_of_tests_is_reported_alike_without_the_cluster() {
     )
     .await;
     let passed = prove(&cluster, "bank").await;
+    // The leader writes the record without being asked for a report.
+    eventually("the test is recorded", || async {
+        list_record_files(&cluster).pop()
+    })
+    .await;
     let tests = wait_for_outcomes(&cluster, "bank", &["passed"]).await;
     assert_eq!(tests[0]["rows"], passed.rows);
     assert_eq!(tests[0]["backup_end"], passed.backup_end);
+
+    // The record outlasts the backup that it is about.
+    let collection = format!("{}/bank", cluster.collection());
+    let full = schedule(&cluster, "bank", "FULL").await.id;
+    let backup = cluster.run_schedule(full, Duration::from_secs(60)).await;
+    cluster.succeeded(backup).await;
+    let expire = format!("backups expire {collection} --keep-fulls 1 --passphrase-file {file}");
+    eventually("the tested chain has expired", || async {
+        let _ = cluster.command(&expire.split(' ').collect::<Vec<_>>());
+        let chains = holdfast(&cluster, &format!("backups list {collection}"));
+        (!chains.contains(&passed.chain)).then_some(())
+    })
+    .await;
+    assert_eq!(list_record_files(&cluster).len(), 1);
 
     // A new leader knows the first test too, and must not record it again.
     cluster.coordinators[0].kill();
@@ -93,7 +125,6 @@ async fn a_year_of_tests_is_reported_alike_without_the_cluster() {
     assert_eq!(prove_without_manifest(&cluster).await.job, 0);
     wait_for_outcomes(&cluster, "bank", &["passed", "not-started"]).await;
 
-    let collection = format!("{}/bank", cluster.collection());
     add_year(&collection).await;
     // The last weeks depend on the present time.
     let until = tests[0]["started"].as_str().expect("a time");
@@ -114,12 +145,7 @@ async fn a_year_of_tests_is_reported_alike_without_the_cluster() {
     };
     assert_eq!(report().stdout, with_cluster);
 
-    let mut records = files_of(&cluster, "bank");
-    records.retain(|file| {
-        file.parent()
-            .is_some_and(|parent| parent.ends_with("restore-tests"))
-    });
-    records.sort();
+    let records = list_record_files(&cluster);
     for record in &records {
         let text = fs::read_to_string(record).expect("read");
         assert!(!text.contains("bank"), "the backups are encrypted: {text}");

@@ -90,6 +90,13 @@ async fn store_missing(
     stored
 }
 
+/// Stores the records that one collection still lacks, without waiting for the leader's next round.
+pub(crate) async fn complete_records(core: &Core, collection: &str) -> Result<(), Fault> {
+    let mut records = core.replica.read(list_records);
+    records.retain(|due| due.collection == collection);
+    store_in_collection(core, &records).await
+}
+
 /// Stores records that all belong into one collection.
 async fn store_in_collection(core: &Core, records: &[DueRecord]) -> Result<(), Fault> {
     let Some(last) = records.last() else {
