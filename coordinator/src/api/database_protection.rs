@@ -49,6 +49,7 @@ pub(super) fn add_to(
                 is_damaged,
             };
             view.databases.extend(judge.judge_databases());
+            view.databases.extend(judge.judge_new_databases());
         }
         view.clock_differences = list_differences(&clocks, context.now);
     }
@@ -125,6 +126,51 @@ impl PromiseJudge<'_> {
                 schedule: schedule.map_or(0, |schedule| schedule.id.0),
                 follow_job: self.promise.follower.map_or(0, |job| job.id().0),
                 lacks_point: is_log_current && age > recovery_point,
+            });
+        }
+        databases
+    }
+
+    /// Judges the databases that the follower has noticed, and that no backup has yet.
+    fn judge_new_databases(&self) -> Vec<v1::DatabaseProtection> {
+        let promise = self.promise;
+        let Some((follower, recovery_point)) = promise.follower.zip(promise.find_recovery_point())
+        else {
+            return Vec::new();
+        };
+        // The follower of each database reports all new databases of its server.
+        let mut created = BTreeMap::new();
+        for database in followed(follower, self.context) {
+            for new in database.new_databases {
+                let since = new.since.parse::<Timestamp>().unwrap_or_default();
+                created
+                    .entry((database.member.clone(), new.name))
+                    .or_insert(since);
+            }
+        }
+        let mut databases = Vec::new();
+        for ((member, database), since) in created {
+            let clock = self.find_clock(&member);
+            let age = clock
+                .map_or(self.context.now, |clock| clock.now)
+                .since(since);
+            let state = match self.judge_age(Some(age), recovery_point) {
+                _ if self.context.term.is_none() => ProtectionState::Unknown,
+                ProtectionState::Protected => ProtectionState::Behind,
+                state => state,
+            };
+            databases.push(v1::DatabaseProtection {
+                member,
+                database,
+                collection: self.collection.to_owned(),
+                state: state.as_str().to_owned(),
+                age_seconds: seconds(age),
+                recovery_point_seconds: seconds(recovery_point),
+                schedule: promise
+                    .choose_schedule()
+                    .map_or(0, |schedule| schedule.id.0),
+                follow_job: follower.id().0,
+                ..v1::DatabaseProtection::default()
             });
         }
         databases

@@ -218,7 +218,7 @@ impl Health {
             self.check_standbys(&mut found);
             self.check_large_changes(&mut found, now);
             self.check_lost_commits(&mut found, now);
-            self.check_new_databases(&mut found, now);
+            self.check_new_databases(&mut found);
             self.check_holds(&mut found);
             self.check_channels(&mut found);
             self.check_clocks(&mut found);

@@ -1,47 +1,44 @@
 //! Databases that were created on a followed server, and that no backup has yet.
 
-use holdfast_proto::v1;
-use holdfast_types::{Millis, Timestamp, printable};
-use std::collections::BTreeMap;
+use holdfast_proto::{ProtectionState, v1};
+use holdfast_types::printable;
 
-use super::{Health, Level, Problems, time};
-
-/// How long a new database may wait for its first backup before that is a problem.
-const TOLERANCE: Millis = Millis(30_000);
+use super::{Health, Problems};
 
 impl Health {
-    /// Reports each new database that has waited for long, with the transaction that is in the way.
-    pub(super) fn check_new_databases(&self, found: &mut Problems, now: Timestamp) {
-        let jobs = self.jobs.iter().flatten();
-        for job in jobs.filter(|job| !job.has_ended()) {
-            // The follower of each database reports all new databases of its server.
-            let mut distinct = BTreeMap::new();
-            for followed in job.followed.iter().filter(|own| own.error.is_empty()) {
-                for new in &followed.new_databases {
-                    distinct.insert((&followed.member, &new.name), (followed, new));
-                }
-            }
-            for (followed, new) in distinct.into_values() {
-                if time(&new.since).is_some_and(|since| now.since(since) > TOLERANCE) {
-                    report(job, followed, new, found);
+    /// Reports each new database that is older than the recovery point, with the transaction that is in the way.
+    pub(super) fn check_new_databases(&self, found: &mut Problems) {
+        for source in &self.sources {
+            for database in &source.databases {
+                if database.restorable_until.is_empty() && database.misses_recovery_point() {
+                    report(&source.name, database, self.find_blocker(database), found);
                 }
             }
         }
     }
+
+    fn find_blocker(&self, new: &v1::DatabaseProtection) -> Option<&v1::OpenTransaction> {
+        let mut jobs = self.jobs.iter().flatten();
+        let job = jobs.find(|job| job.id == new.follow_job)?;
+        let mut neighbours = job
+            .followed
+            .iter()
+            .filter(|other| other.member == new.member);
+        neighbours.find_map(|other| other.open_transaction.as_ref())
+    }
 }
 
 fn report(
-    job: &v1::Job,
-    followed: &v1::FollowedDatabase,
-    new: &v1::NewDatabase,
+    source: &str,
+    new: &v1::DatabaseProtection,
+    blocker: Option<&v1::OpenTransaction>,
     found: &mut Problems,
 ) {
-    let source = &job.source;
     let subject = format!(
         "the new database {} of source {source} has no backup yet",
-        printable(&new.name)
+        printable(&new.database)
     );
-    let (what, remedy) = match &followed.open_transaction {
+    let (what, remedy) = match blocker {
         Some(transaction) => (
             format!(
                 "{subject}, because PostgreSQL waits for the open transaction of {}",
@@ -54,8 +51,10 @@ fn report(
             "an incremental adds it by itself; see holdfast job list".to_owned(),
         ),
     };
-    found.add(Level::Warning, what, &new.since, remedy);
-    found.alert_unprotected(source, &format!("new {} {}", followed.member, new.name));
+    found.warning(what, remedy);
+    if new.state() == ProtectionState::Unprotected {
+        found.alert_unprotected(source, &format!("new {} {}", new.member, new.database));
+    }
 }
 
 fn describe_way_out(transaction: &v1::OpenTransaction) -> String {
