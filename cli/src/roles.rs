@@ -220,6 +220,7 @@ pub async fn start_coordinator(
         config.plaintext = role.security.plaintext();
     }
     config.allows_lone_followers = !role.for_good;
+    config.is_short_lived = role.for_good;
     config.reflection = !role.for_good;
     config.secure = role.security.secure;
     config.audit_sink = role.audit_sink;

@@ -106,6 +106,9 @@ pub struct CoordinatorConfig {
     /// Whether followers go on while no coordinator answers. This is useless if the followers run
     /// in the coordinator's process.
     pub allows_lone_followers: bool,
+    /// Whether the coordinator runs only as long as one command, so that much may happen to a server
+    /// between two of its runs.
+    pub is_short_lived: bool,
     /// The timeout for one call to a collection.
     pub io_timeout: Duration,
     /// The first backoff of a failed effect. It doubles with each further failure, up to
@@ -141,6 +144,7 @@ impl CoordinatorConfig {
             limits: ControlLimits::default(),
             lease_margin: Duration::from_secs(1),
             allows_lone_followers: true,
+            is_short_lived: false,
             io_timeout: Duration::from_secs(45),
             effect_backoff_first: Duration::from_millis(100),
             effect_backoff_most: Duration::from_secs(30),

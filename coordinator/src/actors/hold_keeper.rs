@@ -96,7 +96,9 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
     {
         return Err(EffectError::Later);
     }
-    if let Some((kind, member)) = core.replica.read(|ledger| find_member(ledger, &key)) {
+    let member = core.replica.read(|ledger| find_member(ledger, &key));
+    let member = member.filter(|(kind, _)| !(kind.is_logged() && is_left_over(core, term, &key)));
+    if let Some((kind, member)) = member {
         let order = HoldOrder {
             hold: key.hold,
             source: key.source.clone(),
@@ -121,6 +123,23 @@ async fn carry_out(core: &Core, term: &LeaderTerm, key: MemberHold) -> Result<()
         Outcome::Refused(fault) => Err(fault.into()),
         _ => Ok(()),
     }
+}
+
+/// Returns whether an earlier command has left an advance undone. The server may have gone back in time
+/// since, which only the WAL behind the hold can show. So the next incremental advances it, after that check.
+fn is_left_over(core: &Core, term: &LeaderTerm, key: &MemberHold) -> bool {
+    let HoldChange::Advance(path, _) = &key.change else {
+        return false;
+    };
+    let term_age = core.env.clock.monotonic().saturating_sub(term.began);
+    let now = core.env.clock.now();
+    let is_earlier = |ledger: &Ledger| {
+        let hold = ledger.hold(key.hold).filter(|hold| !hold.has_log)?;
+        let chain = hold.chain.as_ref()?;
+        let layer = ledger.catalogue().layer(&chain.collection, path)?;
+        Some(Duration::from_millis(now.since(layer.committed_at).0) > term_age)
+    };
+    core.config.is_short_lived && core.replica.read(is_earlier) == Some(true)
 }
 
 /// Returns whether advancing a hold would take commits from a follower that may yet collect them.

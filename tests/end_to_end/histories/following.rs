@@ -47,7 +47,7 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
     wait_for_point(&machine).await;
     let control_follower = |verb: &str| {
         let job = "holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }'";
-        let line = format!("holdfast job {verb} $({job}) --wait");
+        let line = format!("holdfast job {verb} $({job})");
         machine.types(&line).assert_ok();
     };
     let data = shop.server.data().display().to_string();
@@ -59,7 +59,7 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
     };
 
     // A slot waits only for a running follower. So the test moves it back, as if it had waited.
-    control_follower("pause");
+    control_follower("pause --wait");
     copy_slots(&data, ".");
     let deletion = shop.sql("WITH gone AS (DELETE FROM orders WHERE id = 1) SELECT txid_current()");
     let deleted = shop.sql("SELECT pg_current_wal_insert_lsn()");

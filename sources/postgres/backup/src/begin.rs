@@ -487,6 +487,7 @@ async fn continue_chain(
         identity,
     )
     .await?;
+    crate::holds::catch_up(backup, &session, &names.slot, parent.end).await;
     wal_budget::check(member, &session, backup.hold, &names, Some(&backup.notes)).await?;
     let log = LogPlan {
         names,

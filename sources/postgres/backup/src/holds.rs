@@ -48,6 +48,23 @@ pub(crate) fn needed_from(backup: &LoggedBackup, start: WalPosition) -> WalPosit
     }
 }
 
+/// Advances the slot of a chain without a log to the end of an incremental's parent. A command without a
+/// cluster may exit before its slot has moved.
+pub(crate) async fn catch_up(
+    backup: &LoggedBackup,
+    session: &Session,
+    slot: &str,
+    upto: WalPosition,
+) {
+    if backup.log.is_some() {
+        return;
+    }
+    // The backup does not depend on this, and a cluster may be advancing the slot too.
+    if let Err(fault) = hold::advance(session, slot, upto).await {
+        tracing::debug!(%fault, "cannot advance a replication slot");
+    }
+}
+
 /// See [`holdfast_source::LoggedSource::advance_hold`].
 pub(crate) async fn advance(
     member: &PostgresMember,
