@@ -69,9 +69,11 @@ fn create_table(table: &str) -> String {
     )
 }
 
-/// The new default is harmless DDL, which excuses the other writes of the columns.
+/// The new default is harmless DDL, which excuses the other writes of the columns. In one transaction, no
+/// point sees the table in between.
 fn write_migration(table: &str, migration: &str) -> String {
-    format!("{migration}; ALTER TABLE $T ALTER views SET DEFAULT 1;").replace("$T", table)
+    format!("BEGIN; {migration}; ALTER TABLE $T ALTER views SET DEFAULT 1; COMMIT;")
+        .replace("$T", table)
 }
 
 async fn assert_exact_point(shop: &mut FollowedDatabase) {
@@ -145,8 +147,13 @@ async fn latest_goes_back_before_points_that_cannot_be_restored() {
     let latest = shop.types("holdfast restore ./c --to $SERVER/copy --as-of latest");
     assert_ends(&latest, 8, "s earlier");
     want.assert_is(&Truth::read(&shop.server, "copy"), "the last good point");
-    let named = shop.types("holdfast restore ./c --to $SERVER/named --as-of reverted");
-    assert_ends(&named, 4, "restore AS OF");
+    let named = shop.types("holdfast restore ./c --to $SERVER/named --as-of later");
+    assert_ends(&named, 4, "restore --as-of ");
+    let (_, hint) = named.stderr.split_once("restore --as-of ").expect("a hint");
+    let (time, _) = hint.split_once(',').expect("a time");
+    let remedy = format!("holdfast restore ./c --to $SERVER/named --as-of {time}");
+    shop.types(&remedy).assert_ok();
+    want.assert_is(&Truth::read(&shop.server, "named"), "the hint's state");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -139,8 +139,9 @@ async fn deletions_in_batches_raise_one_alert_and_a_queue_raises_none() {
     let listed = cluster.command(&[&["changes", "--limit=99", "--json"], &selection[..]].concat());
     let transactions = listed.json()["transactions"].as_array().map(Vec::len);
     assert_eq!(transactions, Some(50), "{health}");
+    let until = format!("--until={}", shop.run("").await);
     cluster
-        .command(&[&["undo", "--yes"], &selection[..]].concat())
+        .command(&[&["undo", "--yes", &until], &selection[..]].concat())
         .assert_ok();
     assert_eq!(shop.psql(r#"SELECT count(*) FROM "Order""#), "2000");
 }

@@ -29,7 +29,11 @@ impl Health {
                     );
                     let selection = write_selection(change, &database.database);
                     let remedy = format!("holdfast changes {} {selection}", job.source);
-                    found.add(Level::Warning, what, &change.time, remedy);
+                    let since = match change.since.as_str() {
+                        "" => change.time.as_str(),
+                        start => start,
+                    };
+                    found.add(Level::Warning, what, since, remedy);
                     found.alert_large_change(&job.source, at);
                 }
             }

@@ -149,6 +149,9 @@ impl LogRestore<'_> {
             if gaps.is_empty() || is_point && selected.state.known.is_some() {
                 return Ok(gaps);
             }
+            if is_point {
+                Box::pin(self.skip_unusable_points(selected)).await?;
+            }
             let covered = if has_tried_log {
                 None
             } else {

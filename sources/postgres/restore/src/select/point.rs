@@ -2,7 +2,7 @@
 
 use holdfast_postgres_layer::gaps::ALTERED;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_state::point::{Probe, StoredPoint};
+use holdfast_postgres_state::point::{FoldedPoint, Probe, StoredPoint};
 use holdfast_types::{ErrorCode, Fault, SegmentId};
 
 use super::choice::choose_again;
@@ -85,18 +85,7 @@ impl LogRestore<'_> {
         UsablePoint { stored, into }: UsablePoint,
         gaps: &mut UnknownObjects,
     ) -> Result<(), Fault> {
-        let restore = self.restore;
-        let without =
-            SkippedObjects::find(restore, &stored.layer, &into, self.layer_reader).await?;
-        let tables = list_restored(&stored.layer, &into, &without).map(|entry| entry.layout.oid);
-        let tables = tables.collect();
-        restore.steps.begin("reading the collected log", 0, 0);
-        let reads_rows = restore.options.reads_rows();
-        let folding = selected
-            .state
-            .fold_point(self.chain(), stored, &tables, reads_rows);
-        let folded = folding.await?;
-        restore.steps.clear();
+        let (folded, without) = self.fold_point(selected, stored, &into).await?;
         if let Some(unusable) = folded.find_unusable() {
             selected.unusable_points = Some(unusable);
             let layer = folded.layer();
@@ -109,5 +98,42 @@ impl LogRestore<'_> {
         selected.without = without;
         selected.into = into;
         selected.state.add_point(self.layer_reader, folded).await
+    }
+
+    /// Rules out earlier points until the last one fits its changes, so that no hint names one that does not.
+    pub(super) async fn skip_unusable_points(
+        &self,
+        selected: &mut SelectedDatabase,
+    ) -> Result<(), Fault> {
+        while let Some(point) = Box::pin(self.find_point(selected)).await? {
+            let UsablePoint { stored, into } = *point;
+            let (folded, _) = self.fold_point(selected, stored, &into).await?;
+            let Some(unusable) = folded.find_unusable() else {
+                break;
+            };
+            selected.unusable_points = Some(unusable);
+        }
+        Ok(())
+    }
+
+    /// Folds the changes up to a point, and returns them with the objects that the restore skips there.
+    async fn fold_point(
+        &self,
+        selected: &SelectedDatabase,
+        stored: StoredPoint,
+        into: &TargetDatabase,
+    ) -> Result<(FoldedPoint, SkippedObjects), Fault> {
+        let restore = self.restore;
+        let without = SkippedObjects::find(restore, &stored.layer, into, self.layer_reader).await?;
+        let tables = list_restored(&stored.layer, into, &without).map(|entry| entry.layout.oid);
+        let tables = tables.collect();
+        restore.steps.begin("reading the collected log", 0, 0);
+        let reads_rows = restore.options.reads_rows();
+        let folding = selected
+            .state
+            .fold_point(self.chain(), stored, &tables, reads_rows);
+        let folded = folding.await?;
+        restore.steps.clear();
+        Ok((folded, without))
     }
 }
