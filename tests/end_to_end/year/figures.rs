@@ -210,7 +210,7 @@ mod tests {
         Duration::from_secs(second)
     }
 
-    /// A restore at 100 s lacks a commit of 10 s. A coordinator is green at 40 s and at 50 s.
+    /// A restore at 100 s lacks a commit of 10 s. A coordinator is green at 45 s and at 55 s.
     fn record_outage() -> Records {
         let green = |second| HealthResult {
             node: 1,
@@ -224,7 +224,7 @@ mod tests {
             time: at(10),
         };
         Records {
-            answers: vec![green(40), green(50)],
+            answers: vec![green(45), green(55)],
             leaders: vec![LeaderSample {
                 time: at(90),
                 since: at(0),

@@ -88,7 +88,7 @@ pub(super) struct FaultPeriod {
 pub(super) struct RecoveryTimes {
     /// Until a restore began that had a commit from after that end.
     pub(super) restorable: Duration,
-    /// Until every coordinator was green too, and no alert was open.
+    /// Until every coordinator had been green too, and no alert was open.
     pub(super) green: Duration,
 }
 
@@ -128,10 +128,6 @@ impl Records {
     ) -> impl Iterator<Item = &'a Commit> {
         let missing = restore.missing.iter();
         missing.filter(|commit| !self.is_discarded(commit))
-    }
-
-    pub(super) fn find_last_answer(&self, node: u8) -> Option<&HealthResult> {
-        self.answers.iter().rfind(|answer| answer.node == node)
     }
 }
 

@@ -128,7 +128,7 @@ fn ask_health(journal: &Journal, node: u8, command: &mut Command) {
         problems: problems.collect(),
     };
     let mut records = journal.lock();
-    let last = records.find_last_answer(node);
+    let last = records.answers.iter().rfind(|last| last.node == node);
     if last.is_none_or(|last| describe_kind(last) != describe_kind(&answer)) {
         let texts: Vec<_> = answer
             .problems

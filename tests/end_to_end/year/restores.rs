@@ -92,7 +92,12 @@ impl Restorer {
         );
         let output = type_line(directory.root(), &line);
         if output.code != 0 {
-            journal.print(&format!("a restore says: {output:?}"));
+            let lines = output.stderr.lines();
+            let reasons: Vec<_> = lines.filter(|line| !line.starts_with("RESTORE ")).collect();
+            journal.print(&format!(
+                "a restore exits with {}: {reasons:?}",
+                output.code
+            ));
         }
         // Exit code 8 stands for a restore with problems.
         let has_ended = matches!(output.code, 0 | 8);

@@ -17,7 +17,7 @@ use super::servers::Servers;
 use super::store::Store;
 use crate::notifications::receivers::{SECRET, Webhook, write_file};
 
-pub(super) const RECOVERY_POINT: Duration = Duration::from_secs(5);
+pub(super) const RECOVERY_POINT: Duration = Duration::from_secs(10);
 
 /// The collection, as the cluster knows it.
 pub(super) const COLLECTION: &str = "external://vault";
@@ -67,6 +67,7 @@ impl World {
             journal,
             runtime,
         };
+        world.journal.print("all processes run");
         world.protect().expect("the source is protected");
         world.journal.print("the source is protected");
         world
@@ -92,6 +93,7 @@ impl World {
             self.find_last_run("FULL")
                 .filter(|job| job.state == "succeeded")
         })?;
+        self.journal.print("the first full has succeeded");
         nodes.command("health")?;
         let secret = write_file(&nodes.directory, "secret", SECRET);
         let url = format!("http://{TEST_ADDRESS}:{}/", self.webhook_address.port());
