@@ -50,27 +50,28 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
         let line = format!("holdfast job {verb} $({job})");
         machine.types(&line).assert_ok();
     };
-    let data = shop.server.data().display().to_string();
-    let copy_slots = |from: &str, to: &str| {
-        shop.server.stop();
-        let line = format!("cp -a {from}/pg_replslot {to}");
-        shop.types(&line).assert_ok();
-        shop.server.launch();
+    let slot = shop.sql("SELECT slot_name FROM pg_replication_slots WHERE database = 'shop'");
+    let copy_slot = |from: &str, to: &str| {
+        shop.sql(&format!(
+            "SELECT pg_copy_logical_replication_slot('{from}', '{to}')"
+        ))
     };
 
     // A slot waits only for a running follower. So the test moves it back, as if it had waited.
     control_follower("pause --wait");
-    copy_slots(&data, ".");
+    copy_slot(&slot, "kept");
     let deletion = shop.sql("WITH gone AS (DELETE FROM orders WHERE id = 1) SELECT txid_current()");
     let deleted = shop.sql("SELECT pg_current_wal_insert_lsn()");
     machine.expect("holdfast backup all INTO $C --append", 0, "succeeded");
-    let moved =
-        format!("SELECT bool_and(confirmed_flush_lsn >= '{deleted}') FROM pg_replication_slots");
-    eventually("the slots have moved", || async {
+    let moved = format!(
+        "SELECT confirmed_flush_lsn >= '{deleted}' AND NOT active FROM pg_replication_slots WHERE slot_name = '{slot}'"
+    );
+    eventually("the slot has moved", || async {
         (shop.sql(&moved) == "t").then_some(())
     })
     .await;
-    copy_slots(".", &data);
+    shop.sql(&format!("SELECT pg_drop_replication_slot('{slot}')"));
+    copy_slot("kept", &slot);
     control_follower("resume");
     wait_for_point(&machine).await;
     let listing = format!("holdfast changes all --transaction {deletion}");

@@ -37,7 +37,7 @@ fn report(source: &v1::Source, lost: &v1::LostCommits, now: Timestamp, found: &m
     };
     let what = format!(
         "{} of source {} has lost commits by a failover or a return to an earlier state; the collection has \
-         those from {first} to {}{earlier}; this warning ends at {shown_until}",
+         those from {first} to {}{earlier} (this warning ends at {shown_until})",
         name_server(&lost.member),
         source.name,
         lost.last
