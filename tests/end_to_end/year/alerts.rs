@@ -53,11 +53,20 @@ fn find_wrong_problem(records: &Records) -> Option<String> {
     None
 }
 
+/// A fault that has just ended counts only if no other has begun, or it would excuse that one's alerts.
 fn list_parties_at_fault(records: &Records, time: Duration) -> BTreeSet<Party> {
-    let faults = records.faults.iter().filter(|fault| {
-        fault.time.start <= time && time <= fault.time.end.saturating_add(DELIVERY_TIME)
-    });
-    faults.map(|fault| fault.party).collect()
+    let list = |margin: Duration| -> BTreeSet<Party> {
+        let faults = records.faults.iter().filter(|fault| {
+            fault.time.start <= time && time <= fault.time.end.saturating_add(margin)
+        });
+        faults.map(|fault| fault.party).collect()
+    };
+    let parties = list(Duration::ZERO);
+    if parties.is_empty() {
+        list(DELIVERY_TIME)
+    } else {
+        parties
+    }
 }
 
 fn check_alert(summary: &str, parties: &BTreeSet<Party>) -> Result<(), String> {
