@@ -251,7 +251,7 @@ async fn unpublish_unidentified(session: &Session, base: &DatabaseCatalog) -> Re
         return Ok(true);
     };
     let unpublishing = hold::unpublish_unidentified(session, &state.names.publication);
-    match session.waiting_briefly(unpublishing).await? {
+    match Box::pin(session.waiting_briefly(unpublishing)).await? {
         Err(fault) if fault.is_retryable() => return Ok(false),
         Err(fault) => tracing::warn!(%fault, "cannot unpublish a table without a replica identity"),
         Ok(_) => {}

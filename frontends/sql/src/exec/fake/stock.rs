@@ -9,6 +9,8 @@ pub(crate) fn source(name: &str, kind: &str) -> v1::Source {
         stored_bytes: 0,
         moved: Vec::new(),
         lost_commits: Vec::new(),
+        databases: Vec::new(),
+        clock_differences: Vec::new(),
         name: name.to_owned(),
         kind: kind.to_owned(),
         members: vec![v1::Member {
