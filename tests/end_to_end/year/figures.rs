@@ -9,9 +9,11 @@ use super::journal::{HealthResult, Records, Recovery, format_time};
 use super::nodes::NODE_COUNT;
 use super::world::RECOVERY_POINT;
 
-/// The age from which a restore must have a commit: the recovery point, the 30 seconds that `health`
-/// tolerates, and a second for rounding.
-pub(super) const LAG_LIMIT: Duration = Duration::from_secs(RECOVERY_POINT.as_secs() + 30 + 1);
+/// The age from which a restore must have a commit while all is well: the recovery point, and a second
+/// for rounding.
+const GREEN_LIMIT: Duration = Duration::from_secs(RECOVERY_POINT.as_secs() + 1);
+/// The age from which a missing commit calls for an alert.
+pub(super) const LAG_LIMIT: Duration = Duration::from_secs(GREEN_LIMIT.as_secs() + 30);
 /// The time from then until the alert. On a slow machine, the leader looks only every 20 seconds.
 pub(super) const ALERT_GRACE: Duration = Duration::from_secs(25);
 /// The time for which a new leader waits for reports.
@@ -34,10 +36,11 @@ pub(super) struct Figures {
 impl Figures {
     pub(super) fn count(records: &Records) -> Self {
         let periods = list_unprotected_periods(records);
+        let lags = list_lags(records, GREEN_LIMIT);
         let mut answers_while_unprotected = 0;
         let mut false_greens = Vec::new();
         for answer in &records.answers {
-            let is_unprotected = periods.iter().any(|period| covers(period, &answer.time));
+            let is_unprotected = lags.iter().any(|period| covers(period, &answer.time));
             answers_while_unprotected += usize::from(is_unprotected);
             if answer.is_green && is_unprotected {
                 false_greens.push(describe_green(answer, "a restore lacks an overdue commit"));
@@ -83,14 +86,19 @@ impl Figures {
     }
 }
 
-/// Returns the periods in which a restore would have lacked an overdue commit. A restore that lacks
-/// one proves that for the time since the previous restore.
+/// Returns the periods that call for an alert.
 pub(super) fn list_unprotected_periods(records: &Records) -> Vec<Range<Duration>> {
+    list_lags(records, LAG_LIMIT)
+}
+
+/// Returns the periods in which a restore would have lacked a commit older than `limit`. A restore that
+/// lacks one proves that for the time since the previous restore.
+fn list_lags(records: &Records, limit: Duration) -> Vec<Range<Duration>> {
     let mut periods: Vec<Range<Duration>> = Vec::new();
     let mut previous = Duration::ZERO;
     for restore in &records.restores {
         if let Some(oldest) = records.list_owed(restore).next() {
-            let start = previous.max(oldest.time + LAG_LIMIT);
+            let start = previous.max(oldest.time + limit);
             match periods.last_mut() {
                 Some(last) if last.end == start => last.end = restore.started,
                 _ if start < restore.started => periods.push(start..restore.started),
@@ -210,7 +218,7 @@ mod tests {
         Duration::from_secs(second)
     }
 
-    /// A restore at 100 s lacks a commit of 10 s. A coordinator is green at 45 s and at 55 s.
+    /// A restore at 100 s lacks a commit of 10 s. A coordinator is green at 15 s and at 25 s.
     fn record_outage() -> Records {
         let green = |second| HealthResult {
             node: 1,
@@ -224,7 +232,7 @@ mod tests {
             time: at(10),
         };
         Records {
-            answers: vec![green(45), green(55)],
+            answers: vec![green(15), green(25)],
             leaders: vec![LeaderSample {
                 time: at(90),
                 since: at(0),
@@ -239,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn green_is_false_only_beyond_the_tolerance_and_for_a_commit_that_still_exists() {
+    fn green_is_false_only_beyond_the_recovery_point_and_for_a_commit_that_still_exists() {
         let mut records = record_outage();
         assert_eq!(Figures::count(&records).false_greens.len(), 1);
         records.discarded.insert(7);
