@@ -19,8 +19,6 @@ const MAX_READING_AGE: Duration = Duration::from_secs(300);
 pub(crate) struct ServerClock {
     /// Its time.
     pub(crate) now: Timestamp,
-    /// The time since a follower last reached the end of the server's log.
-    pub(crate) silence: Millis,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -43,7 +41,6 @@ impl Reading {
         let shown = Timestamp::from_micros(self.reported.micros);
         Some(ServerClock {
             now: wall.max(shown.plus(min_age)).min(shown.plus(max_age)),
-            silence: min_age,
         })
     }
 }

@@ -18,6 +18,7 @@ mod emergency;
 mod encryption;
 mod exactness;
 mod export;
+mod fake_clock;
 mod faults;
 mod first_backup;
 mod fleet;

@@ -102,12 +102,9 @@ impl PromiseJudge<'_> {
         let by_schedule = self.judge_schedule();
         let mut databases = Vec::new();
         for ((member, database), reach) in self.list_reaches() {
-            let age = reach
-                .until
-                .and_then(|until| self.find_age(&member, until, &reach));
-            let log_age = reach
-                .log_until
-                .and_then(|until| self.find_age(&member, until, &reach));
+            let age_of = |time| self.find_age(&member, time);
+            let age = reach.until.and_then(age_of);
+            let log_age = reach.log_until.and_then(age_of);
             let state = match recovery_point {
                 _ if self.context.term.is_none() => ProtectionState::Unknown,
                 _ if self.is_damaged => ProtectionState::Unprotected,
@@ -231,15 +228,11 @@ impl PromiseJudge<'_> {
         }
     }
 
-    /// Returns the age of a time of a member's clock, or `None` if that cannot be told.
-    fn find_age(&self, member: &str, time: Timestamp, reach: &DatabaseReach) -> Option<Millis> {
+    /// Returns the age of a time of a member's clock. A time in the future proves nothing, and has none.
+    fn find_age(&self, member: &str, time: Timestamp) -> Option<Millis> {
         let clock = self.find_clock(member);
         let now = clock.map_or(self.context.now, |clock| clock.now);
-        if time.since(now) <= MAX_LEAD {
-            return Some(now.since(time));
-        }
-        // The server's clock was set back. The times of a log never go back, so they stand still.
-        reach.log_until.and(clock).map(|clock| clock.silence)
+        (time.since(now) <= MAX_LEAD).then(|| now.since(time))
     }
 
     fn find_clock(&self, member: &str) -> Option<&ServerClock> {
@@ -280,7 +273,8 @@ impl PromiseJudge<'_> {
             .iter()
             .flat_map(|job| followed(job, self.context))
         {
-            let until = restorable_whole(&database);
+            let is_past = |time: &Timestamp| self.find_age(&database.member, *time).is_some();
+            let until = restorable_whole(&database).filter(is_past);
             let key = (database.member, database.database);
             if let Some(reach) = reaches.get_mut(&key)
                 && !reach.has_log

@@ -142,7 +142,11 @@ fn followers(ledger: &Ledger) -> BTreeMap<(&SourceName, String), &Job> {
             let known = found
                 .entry((&spec.source, spec.target.normal()))
                 .or_insert(job);
-            if reached(job) >= reached(known) {
+            // The times of a chain before are later if the server's clock was set back.
+            let has_taken_over = known.state().is_terminal()
+                && !job.state().is_terminal()
+                && job.followed().any(|(.., database)| database.end != 0);
+            if has_taken_over || reached(job) >= reached(known) {
                 *known = job;
             }
         }

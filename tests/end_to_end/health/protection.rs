@@ -1,8 +1,11 @@
 //! "All is well" is proved by a recent restorable time, and protection comes back by itself.
 
+use holdfast_postgres_testing::Options;
 use holdfast_tests::{ShopServer, TestDirectory, assert_ends, eventually};
 use serde_json::Value;
+use std::time::Duration;
 
+use crate::fake_clock::FakeClock;
 use crate::protect::Machine;
 
 const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY);
@@ -98,6 +101,43 @@ async fn protection_comes_back_after_each_mishap_and_is_not_claimed_before() {
     machine.types(&copy).assert_ok();
     let rows = shop.server.psql("copy", "SELECT count(*) FROM orders");
     assert_eq!(rows, "2003");
+}
+
+#[tokio::test]
+async fn a_new_chain_starts_when_the_servers_clock_is_set_back() {
+    let home = TestDirectory::create();
+    let clock = FakeClock::create(home.root().join("clock"));
+    clock.set_offset(Duration::from_secs(3600));
+    let server_options = Options {
+        environment: clock.list_variables(),
+        ..Options::default()
+    };
+    let shop = ShopServer::with(server_options, ORDERS);
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let options = "--recovery-point 3s --no-encryption --prove never";
+    let protect = machine.protect_at(&shop.server.dsn("shop"), options);
+    machine.expect(&protect, 0, "shop is protected");
+
+    clock.set_offset(Duration::ZERO);
+    eventually("there is a new chain", || async {
+        (machine.list_chains().len() > 1).then_some(())
+    })
+    .await;
+    shop.sql("INSERT INTO orders DEFAULT VALUES");
+    let written = shop.now();
+    eventually("the new row is protected", || async {
+        let health = machine.types("holdfast health --json");
+        let view: Value = serde_json::from_str(&health.stdout).ok()?;
+        let until = view["databases"][0]["restorable_until"].as_str()?;
+        let until = until.parse().ok()?;
+        (health.code == 0 && written < until && until < shop.now()).then_some(())
+    })
+    .await;
+    let restore = "holdfast restore --database shop --as-of latest --new-db-name copy";
+    machine.types(restore).assert_ok();
+    let rows = shop.server.psql("copy", "SELECT count(*) FROM orders");
+    assert_eq!(rows, "2001");
 }
 
 #[test]

@@ -9,19 +9,12 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use super::network::Namespace;
+use crate::fake_clock::FakeClock;
 
 pub(super) const NODE_COUNT: u8 = 3;
 
 /// How long an operator repeats a command that fails.
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
-
-/// The settings of libfaketime, which reads the clock's offset from a file once a second.
-const FAKETIME: [&str; 4] = [
-    "FAKETIME_DONT_FAKE_MONOTONIC=1",
-    "FAKETIME_CACHE_DURATION=1",
-    "FAKETIME_DISABLE_SHM=1",
-    "NO_FAKE_STAT=1",
-];
 
 /// One machine of the cluster.
 #[derive(Debug)]
@@ -30,7 +23,7 @@ pub(super) struct Node {
     pub(super) namespace: Namespace,
     /// The machine's disk.
     data: PathBuf,
-    clock_file: PathBuf,
+    clock: FakeClock,
 }
 
 impl Node {
@@ -45,7 +38,7 @@ impl Node {
     }
 
     pub(super) fn set_clock_ahead(&self, offset: Duration) {
-        write_offset(&self.clock_file, offset);
+        self.clock.set_offset(offset);
     }
 }
 
@@ -85,15 +78,10 @@ impl Nodes {
 
     fn start_node(&self, id: u8, namespace: Namespace, tools: &Path) -> Node {
         let data = self.directory.path().join(format!("data{id}"));
-        let clock_file = self.directory.path().join(format!("clock{id}"));
-        write_offset(&clock_file, Duration::ZERO);
-        let mut arguments = vec![
-            namespace.nsenter_option(),
-            "env".to_owned(),
-            format!("LD_PRELOAD={}", find_libfaketime()),
-            format!("FAKETIME_TIMESTAMP_FILE={}", clock_file.display()),
-        ];
-        arguments.extend(FAKETIME.map(str::to_owned));
+        let clock = FakeClock::create(self.directory.path().join(format!("clock{id}")));
+        let mut arguments = vec![namespace.nsenter_option(), "env".to_owned()];
+        let variables = clock.list_variables().into_iter();
+        arguments.extend(variables.map(|(name, value)| format!("{name}={value}")));
         arguments.extend([
             holdfast_binary().display().to_string(),
             "start".to_owned(),
@@ -112,7 +100,7 @@ impl Nodes {
             process: Process::start_binary(nsenter, &name, self.directory.path(), arguments),
             namespace,
             data,
-            clock_file,
+            clock,
         }
     }
 
@@ -155,21 +143,4 @@ impl Nodes {
 
 fn format_address(namespace: &Namespace) -> String {
     format!("{}:7420", namespace.address)
-}
-
-/// Replaces the file at once, so that libfaketime never reads half of it.
-fn write_offset(clock_file: &Path, offset: Duration) {
-    let draft = clock_file.with_extension("new");
-    std::fs::write(&draft, format!("+{}\n", offset.as_secs())).expect("a file");
-    std::fs::rename(draft, clock_file).expect("a new name");
-}
-
-fn find_libfaketime() -> String {
-    let architecture = std::env::consts::ARCH;
-    let path = format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketimeMT.so.1");
-    assert!(
-        Path::new(&path).exists(),
-        "{path} is not installed: run `cargo xtask servers`"
-    );
-    path
 }

@@ -5,6 +5,7 @@
 //! between that layer and the round's end, so the log is all that happened.
 
 mod alerts;
+mod clock_watch;
 mod ddl_watch;
 mod deletion_window;
 mod feed;
@@ -51,6 +52,7 @@ use crate::PostgresMember;
 use crate::point::DatabasePoints;
 use crate::rollback::{ChainTip, check_history, read_start_time};
 use alerts::AlertCandidates;
+use clock_watch::ClockWatch;
 use ddl_watch::{DdlWatch, InheritedSegment};
 use feed::Feed;
 use followed_server::FollowedServer;
@@ -104,6 +106,7 @@ struct Follower {
     last_commit: Option<Transaction>,
     /// When the server was started, by its own clock.
     server_started_at: Timestamp,
+    clock_watch: ClockWatch,
     oldest_writer: OldestWriter,
     /// The gaps, until the description or the base changes.
     gaps: Option<GapReport>,
@@ -153,7 +156,9 @@ pub(crate) async fn start(
     let tip = Box::pin(ChainTip::read(&base.catalog, log.as_deref())).await?;
     let inherited = Box::pin(read_last_segment(&base.catalog, layer_reader)).await;
     let mut lines = LineWatch::default();
+    let mut latest_time = base.catalog.ended_at;
     if let Some(last) = &inherited {
+        latest_time = latest_time.max(last.end.time);
         lines.samples.add_all(last.misfit_lines.iter().cloned());
     }
     let inherited = inherited.filter(|_| base.catalog.plugin().prints_text());
@@ -169,6 +174,12 @@ pub(crate) async fn start(
     let session = member.control(&base.catalog.facts.name).await?;
     let server = FollowedServer::of(member, &session, &base.catalog).await?;
     check_history(member, &session, &base.catalog, log.as_deref()).await?;
+    let clock_watch = Box::pin(ClockWatch::start(
+        &session,
+        names.slot.as_str(),
+        latest_time,
+    ))
+    .await?;
     let server_started_at = read_start_time(&session).await?;
     let seat = member.seats.take(Connections::read(&session).await?);
     server.set_seated(seat.is_some());
@@ -202,6 +213,7 @@ pub(crate) async fn start(
         reached_at: None,
         last_commit: tip.last_commit,
         server_started_at,
+        clock_watch,
         oldest_writer: OldestWriter::default(),
         gaps: None,
         unreadable: UnreadableTables::default(),
@@ -279,6 +291,7 @@ impl Follower {
     ) -> Result<ReadEnd, Fault> {
         // Read the clock first, so that every commit acknowledged by then precedes the end.
         let now = read_log_time(session).await?;
+        self.clock_watch.check_reading(now)?;
         let server_end = log_end(session).await?.max(self.position);
         if server_end > self.position || self.reached_at.is_none() {
             self.reached_at = Some(clock(session).await?);

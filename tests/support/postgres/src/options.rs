@@ -22,6 +22,8 @@ pub struct Options {
     pub files: Vec<(String, Vec<u8>)>,
     /// Locales that this server has besides the system's, such as `de_DE`.
     pub locales: Vec<String>,
+    /// Additional environment variables of the server, by name.
+    pub environment: Vec<(String, String)>,
     /// The managed service that the server imitates.
     pub provider: Option<Provider>,
 }
@@ -44,6 +46,7 @@ impl Options {
             initdb: Vec::new(),
             files: Vec::new(),
             locales: Vec::new(),
+            environment: Vec::new(),
             provider: None,
         }
     }

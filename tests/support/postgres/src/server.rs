@@ -267,6 +267,7 @@ impl Server {
             .expect("a log file");
         let mut command = self.user.command(&self.binaries.join("postgres"));
         command.arg("-D").arg(self.data());
+        command.envs(self.options.environment.iter().cloned());
         if !self.options.locales.is_empty() {
             command.env("LOCPATH", &self.directory);
         }

@@ -110,6 +110,7 @@ impl Follower {
         let is_same = has_room
             && self.still.is_some()
             && activity.state == idle.state
+            && self.clock_watch.check_reading(activity.time).is_ok()
             && self.summaries.of_points.lock().is_empty()
             && self.observer.has_same_sequences(session).await?;
         if !is_same {
