@@ -14,6 +14,7 @@ use crate::actors::term_loop::TermLoop;
 use crate::api::Coordinator;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::schedule::is_failing;
 
 /// The least time between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 
 /// Returns the cluster's whole health, with the unfinished jobs.
 pub(super) async fn ask_health(core: &Core, api: &Coordinator) -> Result<Health, Fault> {
-    // Alerts depend only on unfinished jobs, which are listed first.
+    // New alerts depend only on unfinished jobs, which are listed first.
     let jobs = v1::ListJobsRequest {
         limit: core
             .replica
@@ -67,6 +68,12 @@ pub(super) async fn ask_health(core: &Core, api: &Coordinator) -> Result<Health,
 /// Returns whether a lag may only be the silence of a follower that had no leader to report to.
 fn awaits_report(event: Event, lag: Duration, term_age: Duration) -> bool {
     event == Event::LogLag && term_age < FIRST_REPORTS && lag > term_age
+}
+
+/// Returns whether a notification is of a large change that still counts. Its follower may have ended.
+fn is_recent_change(notification: &Notification, now: Timestamp) -> bool {
+    notification.event == Event::LargeChange.as_str()
+        && now.since(notification.since) < Health::LARGE_CHANGE_SHOWN
 }
 
 async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(), Fault> {
@@ -97,11 +104,11 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         .collect();
     alerts.extend(worse);
     // Health shows no failure while a schedule's next run is under way. The notification must still
-    // stay open until a run succeeds.
+    // stay open until there is a backup.
     let failing: Vec<String> = core.replica.read(|ledger| {
         let failing = ledger
             .schedules()
-            .filter(|schedule| schedule.failures_in_a_row > 0);
+            .filter(|schedule| is_failing(ledger, schedule, now));
         failing
             .map(|schedule| Event::Failed.schedule_key(schedule.id.0))
             .collect()
@@ -113,6 +120,7 @@ async fn round(core: &Core, api: &Coordinator, term_age: Duration) -> Result<(),
         .collect();
     let (lasting, ended): (Vec<_>, Vec<_>) = open.iter().partition(|notification| {
         current.contains(&notification.key)
+            || is_recent_change(notification, now)
             || health.may_persist(
                 notification.key.trim_end_matches(CRITICAL),
                 notification.since,

@@ -52,6 +52,21 @@ pub(crate) fn newest(
     layers.filter_map(|layer| date(ledger, layer, now)).max()
 }
 
+/// Returns whether a schedule's runs fail, and no backup has made up for that.
+pub(crate) fn is_failing(ledger: &Ledger, record: &ScheduleRecord, now: Timestamp) -> bool {
+    record.failures_in_a_row > 0 && !is_made_up(ledger, record, now)
+}
+
+/// Returns whether a layer was taken since the last incremental of a schedule was due.
+pub(super) fn is_made_up(ledger: &Ledger, record: &ScheduleRecord, now: Timestamp) -> bool {
+    let is_later = |layer: &LayerRecord| {
+        Some(layer.committed_at) > record.last_due && date(ledger, layer, now) > record.last_due
+    };
+    record.layer == ScheduledLayer::Incremental
+        && !record.paused
+        && list_layers(ledger, record).any(is_later)
+}
+
 fn list_layers<'a>(
     ledger: &'a Ledger,
     record: &'a ScheduleRecord,

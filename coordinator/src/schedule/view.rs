@@ -8,7 +8,7 @@ use holdfast_types::{Age, Fault, OnPrevious, ScheduleId, ScheduledLayer, Timesta
 use std::cmp::Reverse;
 
 use super::chain_end::ChainEnds;
-use super::overdue::{newest, overdue_since};
+use super::overdue::{is_made_up, newest, overdue_since};
 use crate::api::ViewContext;
 use crate::core::Core;
 use crate::jobs::copy::CopiedSchedule;
@@ -209,7 +209,7 @@ impl<'a> Viewer<'a> {
             Some(LastRun {
                 job,
                 result: Some(Err(fault)),
-            }) => {
+            }) if !is_made_up(self.ledger, record, self.now) => {
                 let what = match job {
                     Some(job) => format!("job {job} failed: {fault}"),
                     None => format!("the run could not be submitted: {fault}"),

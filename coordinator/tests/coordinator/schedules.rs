@@ -119,6 +119,31 @@ fn a_full_follows_at_once_when_an_incremental_finds_no_log() {
 }
 
 #[test]
+fn a_full_makes_up_for_a_failed_incremental() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        register_shop(&scene).await;
+        let worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+        scheduled(&scene, "shop", false).await;
+        drop(worker);
+        run(&scene, "INCREMENTAL").await;
+        let job = until("the run has a job", || async {
+            half(&scene, "INCREMENTAL").await.running.pop()
+        })
+        .await;
+        scene.control(job, "cancel").await;
+        let _worker = scene.worker("w-2", EU, WorkerBehaviour::Diligent(1)).await;
+        until("the failure is shown", || async {
+            (half(&scene, "INCREMENTAL").await.state_kind == "failed").then_some(())
+        })
+        .await;
+        run(&scene, "FULL").await;
+        renewed(&scene, 2).await;
+        scene.handle.shutdown().await;
+    });
+}
+
+#[test]
 fn only_one_extra_full_is_taken_at_once_until_an_incremental_follows() {
     play(async {
         let scene = Scene::start(&[EU]).await;

@@ -73,4 +73,6 @@ async fn a_changed_setting_takes_effect_at_once_or_its_command_says_when() {
 
     assert_eq!(update(&cluster, "--alert-rows= --recovery-point none"), "");
     assert_eq!(find_follower(&cluster).await, None);
+    // The warning outlasts the follower that raised it.
+    assert_ends(&cluster.command(&["health"]), 8, "holdfast changes shop");
 }

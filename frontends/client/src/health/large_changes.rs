@@ -2,24 +2,29 @@
 
 use holdfast_proto::v1;
 use holdfast_types::{Millis, Timestamp, printable};
+use std::collections::BTreeSet;
 
 use super::{Health, Level, Problems, time};
 
-/// How long a large change counts as a problem.
-const LARGE_CHANGE_SHOWN: Millis = Millis(3_600_000);
-
 impl Health {
+    /// How long a large change counts as a problem.
+    pub const LARGE_CHANGE_SHOWN: Millis = Millis(3_600_000);
+
     /// Reports the recent large changes, each with the command that shows it.
     pub(super) fn check_large_changes(&self, found: &mut Problems, now: Timestamp) {
-        let jobs = self.jobs.iter().flatten();
-        for job in jobs.filter(|job| job.finished.is_empty()) {
+        // A new chain has a new follower, so those that have ended count too. Both may have read a change.
+        let mut reported = BTreeSet::new();
+        for job in self.jobs.iter().flatten() {
             for database in &job.followed {
                 for change in &database.large_changes {
                     let Some(at) =
-                        time(&change.time).filter(|at| now.since(*at) < LARGE_CHANGE_SHOWN)
+                        time(&change.time).filter(|at| now.since(*at) < Self::LARGE_CHANGE_SHOWN)
                     else {
                         continue;
                     };
+                    if !reported.insert((&job.source, &database.database, at, &change.what)) {
+                        continue;
+                    }
                     let what = format!(
                         "{} {} in database {} of source {}",
                         change.name_author(),
