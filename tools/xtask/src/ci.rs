@@ -2,7 +2,7 @@
 //! servers, and then the simulator and the end-to-end tests, all from one build. It stops at the
 //! first failing step, and finally prints each step's duration.
 //!
-//! It must take less than 50 minutes from a clean clone on two slow cores. `--long` runs the checks
+//! It must take less than 70 minutes from a clean clone on two slow cores. `--long` runs the checks
 //! that do not fit.
 
 use crate::package::{output, run_command};
