@@ -145,7 +145,9 @@ impl DoubtFinder<'_> {
                 !then.standing.key.is_empty()
                     && can_carry(&then.layout, then.standing.last_generated, now)
             };
-            if has_usable_form && self.can_scan(then, stamp, view) {
+            // A scan needs the chain's rows, and the truncation may be that of another table with this name.
+            let has_doubtful_truncation = truncation.is_some() && trust == Trust::Nothing;
+            if has_usable_form && !has_doubtful_truncation && self.can_scan(then, stamp, view) {
                 candidates.push(table);
             } else {
                 doubts.leave_unscanned(&table);
