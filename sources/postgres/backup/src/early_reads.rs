@@ -20,6 +20,7 @@ use holdfast_postgres_log::changes::unframe;
 use holdfast_source::{Extent, LoggedBackup, WorkFolder};
 use holdfast_types::{Fault, Relation};
 
+use self::row_digests::hash_bytes;
 use crate::PostgresMember;
 use crate::plan::read_start;
 use crate::read::PART_TIME;
@@ -38,8 +39,12 @@ pub(crate) fn find_snapshot_limit(member: &PostgresMember) -> u64 {
 }
 
 /// Returns the folder of an early read. Its extents cover pages.
+///
+/// Two reads of a table have the same start if no WAL was written in between, so the name also has a hash
+/// of the read's plan.
 pub(crate) fn rows_folder(backup: &LoggedBackup, relation: &Relation) -> WorkFolder {
-    let name = format!("{:x}-{:x}", relation.id.0, read_start(relation).0);
+    let plan = u64::from_be_bytes(hash_bytes(&relation.definition));
+    let name = format!("{:x}-{:x}-{plan:x}", relation.id.0, read_start(relation).0);
     WorkFolder::new(&backup.work_files, name)
 }
 
