@@ -27,7 +27,7 @@ type Body = BoxBody<Bytes, io::Error>;
 pub enum Act {
     /// Forwards the request unchanged.
     Pass,
-    /// Forwards it after this time.
+    /// Reads its body, and forwards it after this time.
     Delay(Duration),
     /// Responds that the server is overloaded, without forwarding the request.
     SlowDown,
@@ -187,9 +187,17 @@ async fn pass(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let (mut parts, body) = request.into_parts();
+    let mut body = body.map_err(io::Error::other).boxed();
     let act = behaviour.request(&mut parts);
     match act {
-        Act::Delay(time) => tokio::time::sleep(time).await,
+        Act::Delay(time) => {
+            // TCP gives up a peer that takes no byte for long.
+            let Ok(whole) = body.collect().await else {
+                return error(StatusCode::BAD_REQUEST, "IncompleteBody");
+            };
+            body = whole.map_err(|never| match never {}).boxed();
+            tokio::time::sleep(time).await;
+        }
         Act::Hang => std::future::pending().await,
         Act::SlowDown => return error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
         Act::Refuse(status, code) => return error(status, code),
@@ -212,7 +220,7 @@ async fn pass(
     }
 }
 
-async fn forward(to: u16, request: Request<Incoming>) -> Result<Response<Incoming>, io::Error> {
+async fn forward(to: u16, request: Request<Body>) -> Result<Response<Incoming>, io::Error> {
     let stream = TcpStream::connect(("127.0.0.1", to)).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
