@@ -150,7 +150,8 @@ fn has_reached(job: &v1::Job, time: Timestamp) -> bool {
 
 /// Returns the time until which a job's error says that the worker has the log.
 fn spooled_until(error: &str) -> Option<Timestamp> {
-    let (_, rest) = error.split_once("the store is unreachable; the worker has the log until ")?;
+    let (_, rest) =
+        error.split_once("the store is unreachable or too slow; the worker has the log until ")?;
     let time = rest.split(' ').next()?;
     time.trim_end_matches(':').parse().ok()
 }

@@ -398,7 +398,7 @@ impl PointSink for PointWriter<'_> {
         if !self.data.queue.is_stalled() {
             self.spooled = 0;
         } else if self.spooled > SPOOLED_BYTES {
-            return Err(Fault::unavailable("the store is unreachable"));
+            return Err(Fault::unavailable("the store is unreachable or too slow"));
         }
         let object = self.data.put_for_source(bytes).await?;
         self.spooled += object.length.0;

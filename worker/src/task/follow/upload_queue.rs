@@ -250,7 +250,7 @@ impl<'a> UploadQueue<'a> {
         drop(state);
         let blocked = blocked_by.map(|why| format!(" and has stopped reading ({why})"));
         let error = format!(
-            "the store is unreachable; the worker has the log until {}{}: {reason}",
+            "the store is unreachable or too slow; the worker has the log until {}{}: {reason}",
             newest.until,
             blocked.unwrap_or_default()
         );

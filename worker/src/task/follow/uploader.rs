@@ -163,7 +163,7 @@ impl LogUploader<'_> {
     async fn stall(&self, reason: &str) -> Result<(), Halt> {
         if !self.queue.set_stalled(true) {
             let lease = self.member.context.lease();
-            tracing::warn!(%lease, reason, "the store is unreachable, spooling the log");
+            tracing::warn!(%lease, reason, "the store has stalled, spooling the log");
         }
         self.member.report(self.queue.outage(reason)).await
     }
