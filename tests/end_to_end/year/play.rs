@@ -2,6 +2,7 @@
 
 use holdfast_postgres_testing::{Server, connect};
 use holdfast_tests::STEP_TIMEOUT;
+use holdfast_types::JobState;
 use std::time::Duration;
 use tokio_postgres::Client;
 
@@ -211,7 +212,7 @@ impl World {
             Cause::RunningFull(earlier) => {
                 wait_for("the full succeeds", STEP_TIMEOUT, || {
                     let job = self.find_last_run("FULL")?;
-                    (job.id != earlier && job.state == "succeeded").then_some(())
+                    (job.id != earlier && job.is_in(JobState::Succeeded)).then_some(())
                 })?;
             }
         }

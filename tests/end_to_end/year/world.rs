@@ -4,6 +4,7 @@ use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_env::Env;
 use holdfast_postgres_testing::{Options, Proxy, Server};
 use holdfast_tests::STEP_TIMEOUT;
+use holdfast_types::JobState;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -91,7 +92,7 @@ impl World {
         nodes.command_with(&words)?;
         wait_for("the first full succeeds", STEP_TIMEOUT, || {
             self.find_last_run("FULL")
-                .filter(|job| job.state == "succeeded")
+                .filter(|job| job.is_in(JobState::Succeeded))
         })?;
         self.journal.print("the first full has succeeded");
         nodes.command("health")?;
