@@ -100,8 +100,9 @@ impl Replica {
     /// Replicates a command, which may be a retry.
     pub(crate) async fn propose_command(&self, command: &Command) -> Result<Outcome, Fault> {
         // A coordinator of an earlier release would stop at a command that it cannot decode.
-        if !self.all_decode() && command.action.level() > 0 {
-            self.await_upgrade().await?;
+        let level = command.action.level();
+        if !self.decodes(level) {
+            self.await_level(level).await?;
         }
         let began = self.env.clock.monotonic();
         let outcome = self.node.propose(command).await;
@@ -187,10 +188,16 @@ impl Replica {
         as_of.is_some_and(|as_of| self.env.clock.monotonic().saturating_sub(as_of) <= age)
     }
 
-    /// Waits until every coordinator is known to read this release's commands. In a new cluster,
-    /// that takes a few seconds.
+    /// Waits until every coordinator is known to read the tagged encoding.
     pub(crate) async fn await_upgrade(&self) -> Result<(), Fault> {
-        if self.is_upgraded() {
+        self.await_level(TAGGED_LEVEL).await
+    }
+
+    /// Waits until every coordinator is known to read the commands of a level. In a new cluster,
+    /// that takes a few seconds.
+    async fn await_level(&self, level: u32) -> Result<(), Fault> {
+        let is_reached = || self.read(|ledger| ledger.command_level() >= level);
+        if is_reached() {
             return Ok(());
         }
         if let Some(node) = self.older() {
@@ -198,14 +205,14 @@ impl Replica {
         }
         let mut applied = self.applied();
         let raised = async {
-            while !self.is_upgraded() {
+            while !is_reached() {
                 if applied.changed().await.is_err() {
                     break;
                 }
             }
         };
         drop(tokio::time::timeout(UPGRADE_PATIENCE, raised).await);
-        if self.is_upgraded() {
+        if is_reached() {
             return Ok(());
         }
         let message = "not every coordinator has confirmed that it supports this change";

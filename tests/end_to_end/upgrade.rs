@@ -155,6 +155,16 @@ impl UpgradedCluster {
         GrpcClient::new(Env::system(), addresses, ClientOptions::default()).expect("an address")
     }
 
+    /// The last coordinator still runs the release, and would stop at this command.
+    async fn assert_newest_command_is_refused(&self) {
+        let request = v1::ControlScheduleRequest {
+            schedule: self.schedule,
+            verb: "pause-for-upgrade".to_owned(),
+        };
+        let answer = self.client_of(0).control_schedule(request).await;
+        answer.expect_err("coordinator 3 does not know it");
+    }
+
     /// Whether a coordinator refuses both raft and the worker link without TLS.
     async fn refuses_plaintext(&self, index: usize) -> bool {
         let address = &self.cluster.coordinator_addresses()[index];
@@ -277,6 +287,9 @@ async fn jobs_go_on_while_every_process_is_replaced() {
             let fault = refused.expect_err("coordinator 3 does not know it");
             assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
             assert!(fault.message.contains("earlier release"), "{fault}");
+        }
+        if is_upgrade && index == 1 && !is_from_first_release {
+            system.assert_newest_command_is_refused().await;
         }
     }
     if is_upgrade {
