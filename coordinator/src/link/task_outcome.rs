@@ -49,6 +49,16 @@ pub(super) fn retry_on_another_worker(
     }
 }
 
+fn shows_progress(body: &LeaseReportBody) -> bool {
+    match body {
+        LeaseReportBody::Plan { last, .. } => *last,
+        LeaseReportBody::Checkpoint { .. } | LeaseReportBody::Done { .. } => true,
+        // A follower's task is never done, so its failures of a whole year would count as one row.
+        LeaseReportBody::Collected(report) => report.error.is_none(),
+        _ => false,
+    }
+}
+
 /// Records whether a worker's tasks for a member fail or make progress.
 pub(super) fn record_task_outcome(
     core: &Core,
@@ -59,9 +69,7 @@ pub(super) fn record_task_outcome(
     let task = report.lease.task;
     let failure = match &report.body {
         LeaseReportBody::Failed { fault } => Some(fault),
-        LeaseReportBody::Plan { last: true, .. }
-        | LeaseReportBody::Checkpoint { .. }
-        | LeaseReportBody::Done { .. } => None,
+        body if shows_progress(body) => None,
         _ => return,
     };
     let backoffs = &term.worker_backoffs;
@@ -82,4 +90,34 @@ pub(super) fn record_task_outcome(
             None => backoffs.went_on(part, worker),
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_types::{ByteCount, Hlc, LogReport, Timestamp};
+
+    #[test]
+    fn a_follower_that_collects_the_log_has_ended_its_row_of_failures() {
+        let collect = |error: Option<&str>| {
+            LeaseReportBody::Collected(Box::new(LogReport {
+                database: "shop".to_owned(),
+                base: Hlc::at(Timestamp::default()),
+                end: 1,
+                until: Timestamp::default(),
+                written: ByteCount(0),
+                gaps: Vec::new(),
+                gaps_total: 0,
+                needs_layer: false,
+                error: error.map(str::to_owned),
+                error_kind: None,
+                complete_until: None,
+                hindrance: None,
+                large_changes: Vec::new(),
+                open_transaction: None,
+            }))
+        };
+        assert!(shows_progress(&collect(None)));
+        assert!(!shows_progress(&collect(Some("the store is full"))));
+    }
 }
