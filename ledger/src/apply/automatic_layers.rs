@@ -1,6 +1,6 @@
 //! The times of the incrementals that a follow job starts.
 
-use holdfast_types::{BackupSpec, JobKind, JobState, LogReport, Millis, Timestamp};
+use holdfast_types::{BackupSpec, JobKind, JobState, LogGap, LogReport, Millis, Timestamp};
 
 use super::Apply;
 use crate::command::{CLOCK_TOLERANCE, WRONG_CLOCK_LEVEL};
@@ -13,7 +13,7 @@ const FIRST_BACKOFF: Millis = Millis(1000);
 /// The longest such wait, and the wait after an automatic incremental that did not succeed.
 const MAX_BACKOFF: Millis = Millis(600_000);
 
-/// The longest wait while a database's log is not collected at all, as after a failover.
+/// The longest wait while a database's log is not collected at all, as after a failover or its creation.
 const URGENT_BACKOFF: Millis = Millis(30_000);
 
 /// The number of incrementals in a row after which another one is unlikely to help.
@@ -44,7 +44,8 @@ impl Apply<'_> {
             if finished.since(self.at) > CLOCK_TOLERANCE {
                 return false;
             }
-            let is_urgent = report.error.is_some()
+            let lacks_database = report.gaps.iter().any(LogGap::is_new_database);
+            let is_urgent = (report.error.is_some() || lacks_database)
                 && last.state != JobState::Canceled
                 && (in_a_row < MAX_URGENT_ATTEMPTS || self.has_restored_since(last, finished));
             if is_urgent {

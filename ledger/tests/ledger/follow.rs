@@ -288,6 +288,27 @@ fn a_failed_incremental_is_not_repeated_at_once() {
 }
 
 #[test]
+fn a_new_database_does_not_wait_long_after_a_failed_incremental() {
+    let mut chain = FollowedChain::new();
+    chain.world.done(Action::RaiseLevel { level: 5 });
+    chain.report(25, true);
+    let job = chain.backup().expect("an incremental").id();
+    let fault = Fault::internal("broken");
+    chain.world.apply(Action::FailJob { job, fault });
+    chain.world.now = chain.world.now.plus(Millis(30_000));
+    chain.report(26, true);
+    assert!(chain.backup().is_none());
+
+    let mut body = report(chain.layer.end, 27, true);
+    if let ReportBody::Collected(report) = &mut body {
+        report.gaps[0].object = LogGap::name_database("extra");
+        report.gaps[0].reason = LogGap::NEW.to_owned();
+    }
+    chain.world.accepted(&chain.tasks[0], body);
+    assert!(chain.backup().is_some());
+}
+
+#[test]
 fn a_day_without_a_layer_starts_an_incremental() {
     let mut chain = FollowedChain::new();
     chain.world.now = chain.layer.end.wall.plus(Millis(24 * 3_600_000));

@@ -332,12 +332,13 @@ impl GapReport {
         let mut add = |is_lasting, name: &str, reason: &str| {
             all.push((is_lasting, name.to_owned(), reason.to_owned()));
         };
-        let mut lacks_database = false;
+        let mut new_names = BTreeSet::new();
         if *target == Target::Source {
             let missing = base.missing.keys().cloned().collect();
             for name in new_databases(catalog, &base.databases, &missing, now)? {
-                lacks_database = true;
-                add(false, &LogGap::name_database(name), NEW);
+                let name = LogGap::name_database(name);
+                add(false, &name, NEW);
+                new_names.insert(name);
             }
             if base.globals != now.globals {
                 add(false, "roles or tablespaces", ALTERED);
@@ -346,10 +347,11 @@ impl GapReport {
         if !is_of_tables && (now.has_large_objects || catalog.large_objects.count > 0) {
             add(true, "large objects", NOT_LOGGED);
         }
-        all.sort_by_key(|(is_lasting, ..)| *is_lasting);
+        // A report has room for few gaps, and nothing else shows a new database.
+        all.sort_by_key(|(is_lasting, name, _)| (*is_lasting, !new_names.contains(name)));
         Ok(Self {
             needs_layer: all.first().is_some_and(|(is_lasting, ..)| !is_lasting),
-            lacks_database,
+            lacks_database: !new_names.is_empty(),
             objects: all
                 .into_iter()
                 .map(|(_, name, reason)| (name, reason))

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct GapTimes {
     known: BTreeMap<String, Timestamp>,
+    /// Those of `known` that are new databases.
+    new_databases: BTreeMap<String, Timestamp>,
     /// The time until which the newest layer is complete.
     layer: Timestamp,
     /// The time of the previous segment, if it covers every object that is not in `known`.
@@ -20,6 +22,7 @@ impl GapTimes {
     pub(super) fn new(layer: Timestamp) -> Self {
         Self {
             known: BTreeMap::new(),
+            new_databases: BTreeMap::new(),
             layer,
             others: None,
             has_changed_schema: false,
@@ -42,25 +45,37 @@ impl GapTimes {
             .iter()
             .map(|(name, until)| (name, *until))
             .collect();
+        // A new database that is gone may only have been renamed.
+        let is_gone = |name: &String| round.gaps.iter().all(|(object, _)| object != name);
+        let gone = self.new_databases.iter().filter(|(name, _)| is_gone(name));
+        let renamed = gone.map(|(_, until)| *until).min();
         let gap = |(object, reason): &(String, String)| {
-            let last_change = dropped.get(object).copied();
-            let new = self
-                .others
-                .map(|other| last_change.map_or(other, |at| at.max(other)));
-            let until = self.known.get(object).copied().or(new);
-            LogGap {
+            let mut gap = LogGap {
                 object: object.clone(),
                 reason: reason.clone(),
-                until: until.map_or(self.layer, |until| until.max(self.layer)),
+                until: self.layer,
+            };
+            let last_change = dropped.get(object).copied();
+            let new = match renamed {
+                Some(until) if gap.is_new_database() => Some(until),
+                _ => self
+                    .others
+                    .map(|other| last_change.map_or(other, |at| at.max(other))),
+            };
+            if let Some(until) = self.known.get(object).copied().or(new) {
+                gap.until = until.max(self.layer);
             }
+            gap
         };
         round.gaps.iter().map(gap).collect()
     }
 
     /// Records that a round is stored with these gaps, in a segment of the time `until`.
     pub(super) fn record(&mut self, round: &LogRound, gaps: &[LogGap], until: Timestamp) {
-        let times = gaps.iter().map(|gap| (gap.object.clone(), gap.until));
-        self.known = times.collect();
+        let read_time = |gap: &LogGap| (gap.object.clone(), gap.until);
+        self.known = gaps.iter().map(read_time).collect();
+        let new_databases = gaps.iter().filter(|gap| gap.is_new_database());
+        self.new_databases = new_databases.map(read_time).collect();
         self.others = Some(until);
         self.has_changed_schema = round.needs_layer;
     }
@@ -92,6 +107,21 @@ mod tests {
         let all = "altered dropped keyless";
         assert_eq!(store(&mut times, 40, all, 35), [20, 35, 10]);
         assert_eq!(store(&mut times, 50, all, 0), [20, 35, 10]);
+    }
+
+    #[test]
+    fn a_new_database_keeps_its_time_when_it_is_renamed() {
+        let mut times = GapTimes::new(Timestamp::from_micros(10));
+        store(&mut times, 20, "keyless", 0);
+        for (until, name) in [(30, "extra"), (40, "extra"), (50, "renamed")] {
+            let round = LogRound {
+                gaps: vec![(LogGap::name_database(name), LogGap::NEW.to_owned())],
+                ..LogRound::default()
+            };
+            let gaps = times.gaps(&round);
+            assert_eq!(gaps[0].until.as_micros(), 20, "{name}");
+            times.record(&round, &gaps, Timestamp::from_micros(until));
+        }
     }
 
     #[test]
