@@ -1,5 +1,6 @@
 //! A disk that goes back to a snapshot ends the chain, and a crash does not.
 
+use holdfast_postgres_testing::{Options, Proxy, Server};
 use holdfast_tests::{ShopServer, assert_ends, eventually};
 
 use super::ORDERS;
@@ -25,10 +26,14 @@ fn roll_back(shop: &ShopServer, sql: &str) {
     let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
     run_while_stopped(shop, "rm -r $DATA && cp -a snapshot $DATA");
     shop.sql(sql);
+    write_beyond(&shop.server, &reached);
+}
+
+fn write_beyond(server: &Server, reached: &str) {
     let is_beyond = format!("SELECT pg_current_wal_insert_lsn() > '{reached}'");
-    while shop.sql(&is_beyond) != "t" {
+    while server.psql("postgres", &is_beyond) != "t" {
         let fill = "SELECT pg_logical_emit_message(true, 'test', ''), pg_switch_wal()";
-        shop.server.psql("postgres", fill);
+        server.psql("postgres", fill);
     }
 }
 
@@ -89,6 +94,32 @@ fn an_incremental_does_not_skip_the_first_commits_after_a_rollback() {
     shop.types(APPEND).assert_ok();
     roll_back(&shop, "DELETE FROM orders WHERE id <= 10");
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_that_ran_beside_the_server_does_not_continue_its_chain() {
+    let shop = ShopServer::new(ORDERS);
+    let address = Proxy::start(shop.server.port()).await;
+    let port = address.port();
+    let backup = format!("holdfast backup postgres://postgres@127.0.0.1:{port}/shop INTO ./c");
+    shop.types(&format!("{backup} --start-chain")).assert_ok();
+    take_snapshot(&shop);
+    let copy = Server::start(Options::default());
+    copy.stop();
+    let data = copy.data().display().to_string();
+    let own_settings = format!("cp -a {data}/postgresql.auto.conf snapshot");
+    shop.types(&format!(
+        "{own_settings} && rm -r {data} && cp -a snapshot {data}"
+    ))
+    .assert_ok();
+    copy.launch();
+
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    let append = format!("{backup} --append");
+    shop.types(&append).assert_ok();
+    write_beyond(&copy, &shop.sql("SELECT pg_current_wal_insert_lsn()"));
+    address.lead_to(copy.port());
+    assert_ends(&shop.types(&append), 4, WENT_BACK);
 }
 
 #[tokio::test]

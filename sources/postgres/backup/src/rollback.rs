@@ -171,26 +171,29 @@ pub(crate) async fn find_rollback(
         return Ok(None);
     };
     let name = held.names.slot.as_str();
-    let started_at = read_start_time(session).await?;
-    let mut tip = ChainTip::of_layer(layer);
-    if started_at > tip.reached_at {
-        tip = ChainTip::read(layer, log).await?;
-    }
-    let end = log_end(session).await?;
-    let is_short = end < tip.position;
-    if started_at <= tip.reached_at && !is_short {
+    // An earlier start would prove nothing: a copy may run beside the server until it gets the address.
+    let is_same_process = layer.server_started_at == Some(read_start_time(session).await?);
+    if is_same_process && log_end(session).await? >= layer.end {
         return Ok(None);
     }
-    if session.info().in_recovery && !hold::is_standbys_own(session, name).await? {
+    // A follower has made this check before it took the slot.
+    if is_slot_followed(session, name).await? {
+        return Ok(None);
+    }
+    let tip = ChainTip::read(layer, log).await?;
+    if session.info().in_recovery && !may_standby_differ(session, name, tip).await? {
         return Ok(None);
     }
     let slot = hold::state(session, name).await?;
-    let start = slot.map_or(end, |slot| slot.confirmed.min(end));
-    // A follower has made this check before it took the slot.
-    if start >= tip.position || is_slot_followed(session, name).await? {
+    let find_start = |end: WalPosition| slot.as_ref().map_or(end, |slot| slot.confirmed.min(end));
+    if find_start(log_end(session).await?) >= tip.position {
         return Ok(None);
     }
     check_recovered(session).await?;
+    // Until its recovery has ended, a standby's WAL is short without a cause.
+    let end = log_end(session).await?;
+    let is_short = end < tip.position;
+    let start = find_start(end);
     let connecting = ReplicationSession::connect(&member.env, &member.dsn);
     let now = connecting.await?.identify().await?;
     if now.system_id != layer.system_id || now.timeline != layer.timeline {
@@ -206,6 +209,13 @@ pub(crate) async fn find_rollback(
         // Whoever reads the slot next gets the same error, and knows what it means for the chain.
         Ok(()) | Err(_) => Ok(is_short.then_some(comparison.shared_until)),
     }
+}
+
+/// Whether a standby has its own slot, and has been restarted or is behind since the chain's tip.
+async fn may_standby_differ(session: &Session, slot: &str, tip: ChainTip) -> Result<bool, Fault> {
+    let has_restarted = read_start_time(session).await? > tip.reached_at;
+    let is_short = log_end(session).await? < tip.position;
+    Ok((has_restarted || is_short) && hold::is_standbys_own(session, slot).await?)
 }
 
 /// Passes each commit of a window to a comparison, without moving the slot.

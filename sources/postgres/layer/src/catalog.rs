@@ -90,6 +90,9 @@ pub struct DatabaseCatalog {
     /// has another history. `None` in layers from releases that did not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit: Option<Transaction>,
+    /// When the server that gave this layer was started. `None` as for the last commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_started_at: Option<Timestamp>,
     /// Whether this layer continues an older layer of the chain.
     pub continues: bool,
     /// Whether [`Self::versions`] has every change in the window, so that any commit in it can be

@@ -271,6 +271,7 @@ async fn read_catalog(
         end: base.end,
         ended_at: base.ended_at,
         last_commit: None,
+        server_started_at: None,
         continues: true,
         history: false,
         relations,

@@ -25,6 +25,7 @@ use super::whole_tables::TableCopier;
 use super::window::WindowStart;
 use super::{objects, standby_source};
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
+use crate::rollback::read_start_time;
 use crate::{late_ddl, stamps};
 
 /// The state of an attempt while it holds its final snapshot.
@@ -40,6 +41,7 @@ pub(super) struct Attempt<'a> {
     asked_at: Timestamp,
     /// The server's time once the snapshot was ready.
     taken_at: Timestamp,
+    server_started_at: Timestamp,
     small: SmallCopies,
     omitted: OmittedObjects,
 }
@@ -97,6 +99,7 @@ impl<'a> Attempt<'a> {
             before,
             asked_at,
             taken_at,
+            server_started_at: read_start_time(&source.session).await?,
             small,
         })
     }
@@ -254,6 +257,7 @@ impl<'a> Attempt<'a> {
             changes,
             &self.before,
         );
+        catalog.server_started_at = Some(self.server_started_at);
         catalog.left_out.clone_from(&self.omitted.left_out);
         let latest = changes.map(|changes| changes.rest.latest);
         catalog.ended_at = latest.map_or(self.asked_at, |latest| latest.max(self.asked_at));

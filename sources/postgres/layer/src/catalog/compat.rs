@@ -108,6 +108,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         end: WalPosition(200),
         ended_at: Timestamp::from_micros(1_790_000_000_000_000),
         last_commit: None,
+        server_started_at: None,
         continues: false,
         history: false,
         relations: relations.into_iter().map(entry).collect(),
@@ -154,6 +155,18 @@ fn catalogs_of_every_version_are_read_and_written_as_ever() {
         assert_eq!(DatabaseCatalog::decode(&kept), Ok(catalog(version)));
         assert!(kept == bytes, "version {version} is written in another way");
     }
+}
+
+#[test]
+fn the_servers_start_is_written_as_ever() {
+    let kept = include_str!("../../../../../tests/compat/postgres-server-start-v1.json");
+    let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+    let mut today = catalog(1);
+    today.server_started_at = Some(Timestamp::from_micros(1_700_000_000_000_000));
+    let bytes = today.encode().expect("JSON");
+    let written: serde_json::Value = serde_json::from_slice(&bytes).expect("JSON");
+    assert_eq!(written["server_started_at"], kept["server_started_at"]);
+    assert_eq!(DatabaseCatalog::decode(&bytes), Ok(today));
 }
 
 #[test]
