@@ -466,6 +466,9 @@ impl Follower {
         let description = self.observer.description();
         details.misfit_lines = self.lines.lock().list_misfits(base, description);
         self.lines.lock().trim_to(&details.misfit_lines);
+        details
+            .misfit_lines
+            .truncate(line_watch::MAX_STORED_SAMPLES);
         details.last_commit = self.last_commit;
         details.reached_at = self.reached_at;
         let monotonic = self.server.member.env.clock.monotonic();

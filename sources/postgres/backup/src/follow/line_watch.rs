@@ -13,6 +13,10 @@ use std::sync::Arc;
 /// `REPLICA IDENTITY FULL` have one for each combination of nulls.
 const MAX_SAMPLES: usize = 10_000;
 
+/// The number of misfits that a segment passes on. Every segment repeats them until the next layer, and a
+/// migration of many tables has thousands. A restore checks the lines itself.
+pub(super) const MAX_STORED_SAMPLES: usize = 50;
+
 /// A follower shares its lines with its maker of points.
 pub(crate) type SharedLines = Arc<Mutex<LineWatch>>;
 
