@@ -162,7 +162,8 @@ async fn compare_one(
     let sent = loaded.stored.rows.0;
     let held = if is_summed(session, layout, target, &loaded.stored) {
         let held = sum_table(session, layout, &target.schema, &target.table).await?;
-        if held.padded() == loaded.padded() {
+        // The sums of rows that an earlier release has loaded are not padded.
+        if held.padded() == loaded.padded() || held.canonical() == loaded.canonical() {
             return Ok(None);
         }
         Some(held.stored.rows.0)
