@@ -45,6 +45,8 @@ fn a_low_connection_limit_is_refused_and_the_least_one_suffices() {
         1,
         "ALTER DATABASE \"shop\" CONNECTION LIMIT 16;",
     );
+    let of_server = shop.types(&format!("holdfast backup {address} INTO ./server"));
+    assert_ends(&of_server, 8, "database shop is not in the backup");
     shop.sql("ALTER DATABASE shop CONNECTION LIMIT 16; ALTER ROLE admin CONNECTION LIMIT 6");
     assert_ends(
         &shop.types(&backup),

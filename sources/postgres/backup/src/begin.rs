@@ -106,17 +106,7 @@ async fn plan(
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
-    let names: Vec<&str> = chosen
-        .iter()
-        .map(|database| database.name.as_str())
-        .collect();
-    throttle::check_connection_limits(
-        session,
-        &names,
-        "a backup",
-        throttle::LEAST_BACKUP_CONNECTIONS,
-    )
-    .await?;
+    throttle::check_role_limit(session, "a backup", throttle::LEAST_BACKUP_CONNECTIONS).await?;
     let tool = member.tried_dump_tool(session.info().major());
     request.continued = parents
         .iter()

@@ -24,6 +24,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session};
+use holdfast_postgres_server::throttle::{LEAST_BACKUP_CONNECTIONS, list_low_limits};
 use holdfast_types::{Fault, Target};
 use std::collections::BTreeMap;
 
@@ -105,6 +106,8 @@ pub(crate) async fn check_with(
 ) -> Result<PreflightReport, Fault> {
     // This runs alone, because it counts the open sessions.
     let connections = server::connections(session, request).await?;
+    let names: Vec<&str> = databases.iter().map(|database| &*database.name).collect();
+    let low_limits = list_low_limits(session, &names, "a backup", LEAST_BACKUP_CONNECTIONS).await?;
     let of_server = async {
         let mut findings = server::check_server(session, databases.len(), request).await?;
         findings.extend(plugin::check_allowed(request));
@@ -113,7 +116,11 @@ pub(crate) async fn check_with(
     };
     let mut checks = Vec::new();
     for database in databases {
-        checks.push(database::check_database(env, dsn, database, request, reuse));
+        let mut limits = low_limits.iter();
+        let low_limit = limits.find(|limit| limit.database.as_ref() == Some(&database.name));
+        checks.push(database::check_database(
+            env, dsn, database, low_limit, request, reuse,
+        ));
     }
     let checks = stream::iter(checks)
         .buffered(CONCURRENT_DATABASE_CHECKS)

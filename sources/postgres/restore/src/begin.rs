@@ -6,7 +6,7 @@ pub(crate) mod globals;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_postgres_server::throttle::check_connection_limits;
+use holdfast_postgres_server::throttle::check_role_limit;
 use holdfast_source::{LayerReader, LoggedRelation, LoggedRestore};
 use holdfast_types::{ByteCount, Fault, KeyRange, Position, Relation, TableName, Target};
 use std::collections::BTreeSet;
@@ -72,7 +72,7 @@ pub(crate) async fn begin_restore(
     let restore = fitted.as_deref().unwrap_or(restore);
     note_untested(restore);
     let maintenance = server.maintenance().await?;
-    check_connection_limits(&maintenance, &[], "a restore", LEAST_CONNECTIONS).await?;
+    check_role_limit(&maintenance, "a restore", LEAST_CONNECTIONS).await?;
     let mut plan = Box::pin(plan_restore(
         resources,
         restore,

@@ -166,41 +166,57 @@ impl Connections {
     }
 }
 
-/// Checks that neither the session's role nor one of `databases` has a `CONNECTION LIMIT` below the `least`
-/// connections of some `work`, such as "a backup".
-///
-/// # Errors
-/// `FailedPrecondition` if one has, because no wait can help.
-pub async fn check_connection_limits(
+/// A `CONNECTION LIMIT` that is too low for some work, so that no wait can help.
+#[derive(Debug)]
+pub struct LowLimit {
+    /// The database that has it, or `None` for the role.
+    pub database: Option<String>,
+    pub message: String,
+    pub remedy: String,
+}
+
+/// Lists the limits of the session's role and of `databases` that are below the `least` connections of some
+/// `work`, such as "a backup".
+pub async fn list_low_limits(
     session: &Session,
     databases: &[&str],
     work: &str,
     least: i64,
-) -> Result<(), Fault> {
-    let rows = session
-        .query(
-            include_str!("connections/low_limits.sql"),
-            &[&databases, &least],
-        )
-        .await?;
-    let Some(row) = rows.first() else {
-        return Ok(());
-    };
-    let is_role: bool = row.get("is_role");
-    let owner = if is_role {
-        LimitOwner::Role
-    } else {
-        LimitOwner::Database
-    };
-    let name: &str = row.get("name");
-    let size: i64 = row.get("size");
-    let message = format!(
-        "{} {name} has a connection limit of {size}, but {work} needs {least} connections",
-        owner.as_str()
-    );
-    // An application may already use the whole limit.
-    let statement = owner.write_limit(name, size + least + SPARE_CONNECTIONS);
-    Err(Fault::precondition(message).hint(format!("to raise the limit, run: {statement}")))
+) -> Result<Vec<LowLimit>, Fault> {
+    let sql = include_str!("connections/low_limits.sql");
+    let rows = session.query(sql, &[&databases, &least]).await?;
+    let limits = rows.iter().map(|row| {
+        let is_role: bool = row.get("is_role");
+        let name: &str = row.get("name");
+        let size: i64 = row.get("size");
+        let owner = if is_role {
+            LimitOwner::Role
+        } else {
+            LimitOwner::Database
+        };
+        // An application may already use the whole limit.
+        let statement = owner.write_limit(name, size + least + SPARE_CONNECTIONS);
+        LowLimit {
+            database: (!is_role).then(|| name.to_owned()),
+            message: format!(
+                "{} {name} has a connection limit of {size}, but {work} needs {least} connections",
+                owner.as_str()
+            ),
+            remedy: format!("to raise the limit, run: {statement}"),
+        }
+    });
+    Ok(limits.collect())
+}
+
+/// Checks that the session's role may have the `least` connections of some `work`.
+///
+/// # Errors
+/// `FailedPrecondition` if not.
+pub async fn check_role_limit(session: &Session, work: &str, least: i64) -> Result<(), Fault> {
+    match list_low_limits(session, &[], work, least).await?.pop() {
+        Some(limit) => Err(Fault::precondition(limit.message).hint(limit.remedy)),
+        None => Ok(()),
+    }
 }
 
 /// Checks that the server has spare connections for its application.

@@ -83,6 +83,8 @@ pub struct Dsn {
     /// A file with the password, which is read for each new connection.
     pub password_file: Option<String>,
     pub database: String,
+    /// Whether the address named no database, so that it is the one with the role's name.
+    pub is_database_implied: bool,
     /// The level of TLS protection.
     pub tls: TlsMode,
     /// The root certificates: a PEM file, the PEM text itself, or `system`.
@@ -108,6 +110,7 @@ impl Dsn {
     pub fn with_database(&self, database: &str) -> Self {
         Self {
             database: database.to_owned(),
+            is_database_implied: self.is_database_implied && database == self.database,
             ..self.clone()
         }
     }
@@ -176,6 +179,7 @@ impl Dsn {
                 ));
             }
         };
+        let database = take("dbname");
         let dsn = Self {
             host: if host.starts_with('/') {
                 Host::Local(host.trim_end_matches('/').to_owned())
@@ -186,7 +190,8 @@ impl Dsn {
             port,
             password: take("password").map(Secret::new),
             password_file: take("password_file"),
-            database: take("dbname").unwrap_or_else(|| user.clone()),
+            is_database_implied: database.is_none(),
+            database: database.unwrap_or_else(|| user.clone()),
             user,
             tls,
             root_certificates,

@@ -116,6 +116,9 @@ impl Session {
             let dsn = &dsn.with_fresh_password(env).await?;
             let opened = tokio::time::timeout(dsn.connect_timeout, Self::start(env, dsn, purpose));
             match opened.await {
+                Ok(Err(fault)) if fault.code == ErrorCode::NotFound && dsn.is_database_implied => {
+                    Err(fault.hint("the address names no database, so the server has looked for one with the role's name; for a whole server, end the address with /postgres"))
+                }
                 Ok(session) => session,
                 Err(_) => Err(Fault::unavailable(format!(
                     "{dsn} did not respond within {:?}",

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::sync::{MutexGuard, Semaphore, SemaphorePermit};
 
 pub use crate::connections::{
-    BACKUP_CONNECTIONS, ConnectionLimit, Connections, OpenSession, OpenSessions, SPARE_CONNECTIONS,
-    check_connection_limits, check_spare_connections,
+    BACKUP_CONNECTIONS, ConnectionLimit, Connections, LowLimit, OpenSession, OpenSessions,
+    SPARE_CONNECTIONS, check_role_limit, check_spare_connections, list_low_limits,
 };
 use crate::session::Session;
 

@@ -11,6 +11,7 @@ use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::lock_capacity::LockCapacity;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
+use holdfast_postgres_server::throttle::LowLimit;
 use holdfast_types::{Fault, TableName, Target, TargetIndex};
 use std::collections::BTreeSet;
 
@@ -22,6 +23,7 @@ pub(super) async fn check_database(
     env: &Env,
     dsn: &Dsn,
     database: &Database,
+    low_limit: Option<&LowLimit>,
     request: &Request,
     reuse: &(dyn Fn(Session) + Sync),
 ) -> Result<DatabaseReport, Fault> {
@@ -36,6 +38,11 @@ pub(super) async fn check_database(
     if let Some(closure) = database.find_closure(&dsn.user) {
         let finding = Finding::new(Severity::Blocks, about, closure.reason);
         report.findings.push(finding.with_remedy(closure.remedy));
+        return Ok(report);
+    }
+    if let Some(limit) = low_limit {
+        let finding = Finding::new(Severity::Blocks, about, &limit.message);
+        report.findings.push(finding.with_remedy(&limit.remedy));
         return Ok(report);
     }
     if database.encoding == "SQL_ASCII" {

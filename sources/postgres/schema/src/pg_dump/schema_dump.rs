@@ -115,7 +115,15 @@ async fn dump_once(tool: &DumpTool, dsn: &Dsn, options: &DumpOptions) -> Result<
     program
         .output(MAX_ARCHIVE_BYTES)
         .await
-        .map_err(|fault| fault.context("cannot dump the schema"))
+        .map_err(|fault| add_remedy(fault).context("cannot dump the schema"))
+}
+
+/// Adds the remedy for a limit of the server. Every translation of its message names the setting.
+fn add_remedy(fault: Fault) -> Fault {
+    if fault.message.contains("temp_file_limit") {
+        return fault.hint("raise temp_file_limit for the role");
+    }
+    fault
 }
 
 /// Checks that pg_dump can connect to the server. It uses libpq, which has its own rules for
