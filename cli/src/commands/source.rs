@@ -3,8 +3,8 @@
 mod upgrade;
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::server_address::{SettingOrigin, is_same_login};
-use holdfast_types::{ErrorCode, Fault, name_server};
+use holdfast_postgres_local::server_address::{SettingOrigin, connection_string, is_same_login};
+use holdfast_types::{ErrorCode, Fault, SourceKind, name_server};
 use serde::Serialize;
 
 use crate::args::{LimitArgs, MemberAddress, RawAddress, ReplicaChoice, SourceArgs, SourceCommand};
@@ -56,6 +56,7 @@ pub(super) async fn run(context: &Context, command: SourceCommand) -> Result<Exi
             } else {
                 keep_passwords(context, &api, &source.name, &mut members).await?
             }
+            keep_databases(&api, &source.name, &mut members).await?;
             let mut request = request(source, &members)?;
             for member in &mut request.members {
                 member.clear_password = clear_passwords;
@@ -153,13 +154,7 @@ async fn keep_passwords(
     if !members.iter().any(is_from_file) {
         return Ok(());
     }
-    let sources = api.list_sources().await?.sources;
-    let known = sources
-        .into_iter()
-        .find(|registered| registered.name == source);
-    let known = known
-        .map(|registered| registered.members)
-        .unwrap_or_default();
+    let known = list_registered_members(api, source).await?;
     for member in members {
         let has_one = known.iter().any(|registered| {
             registered.name == member.name.as_str()
@@ -175,6 +170,39 @@ async fn keep_passwords(
         }
     }
     Ok(())
+}
+
+/// Keeps the database of a member's stored address, if the new address has none. The server would
+/// otherwise look for a database that is named after the role.
+async fn keep_databases(
+    api: &dyn ControlApi,
+    source: &str,
+    members: &mut [MemberAddress],
+) -> Result<(), Fault> {
+    for registered in list_registered_members(api, source).await? {
+        let mut named = members.iter_mut();
+        if let Some(member) = named.find(|member| member.name.as_str() == registered.name)
+            && member.server.kind == SourceKind::Postgres
+            && find_database(&member.server.address).is_none()
+            && let Some(database) = find_database(&registered.address)
+        {
+            member.server = member.server.with_database(&database);
+        }
+    }
+    Ok(())
+}
+
+fn find_database(address: &str) -> Option<String> {
+    connection_string::parse(address).ok()?.remove("dbname")
+}
+
+async fn list_registered_members(
+    api: &dyn ControlApi,
+    source: &str,
+) -> Result<Vec<v1::Member>, Fault> {
+    let mut sources = api.list_sources().await?.sources.into_iter();
+    let found = sources.find(|registered| registered.name == source);
+    Ok(found.map(|found| found.members).unwrap_or_default())
 }
 
 /// Reports the settings of registered members that came from this machine but matter elsewhere.

@@ -67,6 +67,12 @@ async fn protection_comes_back_after_each_mishap_and_is_not_claimed_before() {
     run_remedy(&machine, &remedy);
     wait_until_well(&machine).await;
 
+    // An address without a database keeps the stored one, so the next backups work.
+    let server = format!("postgres://postgres@127.0.0.1:{}", shop.server.port());
+    let update = format!("holdfast source update shop {server}");
+    machine.types(&update).assert_ok();
+    machine.expect("holdfast source list", 0, &format!("{server}/shop"));
+
     // The second loss of the slots comes before the new chain has an incremental.
     for _ in 0..2 {
         let chains = machine.list_chains().len();
