@@ -65,10 +65,16 @@ async fn list_open_jobs(api: &dyn ControlApi, source: &str) -> Result<Vec<v1::Jo
 
 /// Waits until a followed source's collections have every commit so far. Returns what they lack.
 async fn store_last_commits(api: &dyn ControlApi, source: &str) -> Result<Vec<String>, Fault> {
-    let jobs = list_open_jobs(api, source).await?;
-    let follows =
-        |job: &v1::Job| job.kind() == Some(JobKind::Follow) && job.is_in(JobState::Running);
-    if !jobs.iter().any(follows) {
+    let mut followers = list_open_jobs(api, source).await?;
+    followers.retain(|job| job.kind() == Some(JobKind::Follow));
+    if let Some(paused) = followers.iter().find(|job| job.is_in(JobState::Paused)) {
+        let id = paused.id;
+        let message =
+            format!("job {id} is paused, so the last commits of {source} cannot be stored");
+        return Err(Fault::precondition(message).hint(format!("holdfast job resume {id}")));
+    }
+    let may_collect = |job: &v1::Job| job.is_in(JobState::Running) || job.is_in(JobState::Pending);
+    if !followers.iter().any(may_collect) {
         return Ok(Vec::new());
     }
     let request = v1::CreatePointRequest {
