@@ -22,6 +22,7 @@ use crate::losses::watch::LossAlarms;
 use crate::notes::Notes;
 use crate::open_exports::Exports;
 use crate::plan::{Score, may_run};
+use crate::run_attempts::RunAttempts;
 use crate::server_clocks::ServerClocks;
 use crate::sessions::Sessions;
 use crate::spec_cache::SpecCache;
@@ -65,6 +66,7 @@ pub(crate) struct LeaderTerm {
     /// How current the schedules' second collections are.
     pub(crate) copies: CopyStatuses,
     pub(crate) losses: LossAlarms,
+    pub(crate) run_attempts: RunAttempts,
     pub(crate) server_clocks: ServerClocks,
     pub(crate) exports: Exports,
     /// The workers in backoff, whose tasks should go to others.
@@ -88,6 +90,7 @@ impl LeaderTerm {
             hold_statuses: HoldStatuses::default(),
             copies: CopyStatuses::default(),
             losses: LossAlarms::default(),
+            run_attempts: RunAttempts::default(),
             server_clocks: ServerClocks::default(),
             exports: Exports::default(),
             worker_backoffs: WorkerBackoffs::default(),

@@ -53,6 +53,7 @@ mod plaintext;
 pub mod plan;
 mod read_keys;
 mod replica;
+mod run_attempts;
 mod schedule;
 mod server;
 mod server_clocks;

@@ -275,7 +275,7 @@ impl LossCheck<'_> {
         if !has_log {
             return Ok(describe(&backup_end));
         }
-        if !loss.is_replacement {
+        if !loss.is_replacement && !loss.is_drop {
             return Ok(format!(
                 "find the transaction with `holdfast changes SOURCE --largest --since {backup_end}`, and restore --as-of before:TRANSACTION; \
                  or lose the commits since the backup with --subdir {full} --as-of {backup_end}"

@@ -23,6 +23,6 @@ pub(crate) use control::control;
 pub(crate) use create::{create, is_there};
 pub(crate) use keys::{former_rings, open_keys};
 pub(crate) use last_incremental::take_last_incremental;
-pub(crate) use overdue::{has_missed_interval, is_failing};
+pub(crate) use overdue::{awaits_first_backup, has_missed_interval, is_failing};
 pub(crate) use rewind::{ClockWatch, find_unused_time};
 pub(crate) use view::list;

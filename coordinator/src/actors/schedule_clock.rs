@@ -23,8 +23,6 @@ use holdfast_types::{
     ErrorCode, Fault, JobId, Millis, RequestKey, RunResult, ScheduleId, ScheduleVerb,
     ScheduledLayer, Timestamp, fail_point,
 };
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +30,7 @@ use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::backup::submit_scheduled;
 use crate::leader_term::LeaderTerm;
+use crate::run_attempts::RunAttempts;
 use crate::schedule::{
     ChainEnds, ClockWatch, additions_of, ends_chain, find_unused_time, make_request,
 };
@@ -42,46 +41,17 @@ const SCHEDULE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RUN_RETRY_PERIOD: Millis = Millis(600_000);
 /// The maximum number of runs that are submitted at once.
 const AT_ONCE: usize = 8;
-/// The backoff between two attempts.
-const RUN_RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Starts the schedule clock of a leader term.
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
-    let tries = Arc::new(RunAttempts::default());
-    TermLoop::start("schedule clock", core, term, move |core, _| {
-        let tries = Arc::clone(&tries);
-        async move {
-            let mut clock_watch = ClockWatch::default();
-            loop {
-                clock_watch.rewind_schedules(&core).await;
-                run_due_schedules(Arc::clone(&core), Arc::clone(&tries)).await;
-                tokio::time::sleep(SCHEDULE_POLL_INTERVAL).await;
-            }
+    TermLoop::start("schedule clock", core, term, |core, term| async move {
+        let mut clock_watch = ClockWatch::default();
+        loop {
+            clock_watch.rewind_schedules(&core).await;
+            run_due_schedules(Arc::clone(&core), Arc::clone(&term)).await;
+            tokio::time::sleep(SCHEDULE_POLL_INTERVAL).await;
         }
     })
-}
-
-/// The monotonic time of the last attempt, for each run that could not be submitted.
-#[derive(Debug, Default)]
-struct RunAttempts(Mutex<BTreeMap<ScheduleId, Duration>>);
-
-impl RunAttempts {
-    fn backs_off(&self, schedule: ScheduleId, now: Duration) -> bool {
-        let tries = self.0.lock();
-        let last = tries.get(&schedule);
-        last.is_some_and(|last| now.saturating_sub(*last) < RUN_RETRY_BACKOFF)
-    }
-
-    /// Records a failed attempt, and returns whether it is the first.
-    fn note(&self, schedule: ScheduleId, now: Duration) -> bool {
-        let mut tries = self.0.lock();
-        tries.insert(schedule, now).is_none()
-    }
-
-    fn forget(&self, schedule: ScheduleId) {
-        let mut tries = self.0.lock();
-        tries.remove(&schedule);
-    }
 }
 
 /// The next action for a schedule.
@@ -108,7 +78,8 @@ struct DueRun {
     is_renewed: bool,
 }
 
-async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
+async fn run_due_schedules(core: Arc<Core>, term: Arc<LeaderTerm>) {
+    let tries = &term.run_attempts;
     let now = core.env.clock.now();
     let all: Vec<ScheduleAction> = core.replica.read(|ledger| {
         let ends = ChainEnds::of(ledger);
@@ -134,7 +105,6 @@ async fn run_due_schedules(core: Arc<Core>, tries: Arc<RunAttempts>) {
     });
     let perform = |due| {
         let core = &core;
-        let tries = &tries;
         async move {
             let (id, action, ended) = match due {
                 ScheduleAction::Next(id, cron) => {
@@ -201,7 +171,7 @@ impl DueRun {
                 }
                 Err(fault) if self.is_renewed && ends_chain(None, &fault) => RunResult::Skipped,
                 Err(fault) if self.may_try_again(&fault, core.env.clock.now()) => {
-                    if tries.note(id, monotonic) {
+                    if tries.note(id, monotonic, fault.clone()) {
                         tracing::info!(schedule = %id, %fault, "cannot submit a scheduled run yet, retrying");
                     }
                     return None;

@@ -14,7 +14,7 @@ use super::follow_view::{followed, seconds};
 use super::promises::{Promise, list_promises};
 use super::protection::{damaged_chains, find_complete_until};
 use super::view_context::ViewContext;
-use crate::schedule::has_missed_interval;
+use crate::schedule::{awaits_first_backup, has_missed_interval};
 use crate::server_clocks::ServerClock;
 
 /// The time beyond the recovery point after which an alert is sent. It covers a change of leader or
@@ -137,13 +137,18 @@ impl PromiseJudge<'_> {
         };
         // The follower of each database reports all new databases of its server.
         let mut created = BTreeMap::new();
-        for database in followed(follower, self.context) {
-            for new in database.new_databases {
+        let known = followed(follower, self.context);
+        for database in &known {
+            for new in &database.new_databases {
                 let since = new.since.parse::<Timestamp>().unwrap_or_default();
                 created
-                    .entry((database.member.clone(), new.name))
+                    .entry((database.member.clone(), new.name.clone()))
                     .or_insert(since);
             }
+        }
+        // A follower may not have read the layer yet that has added one.
+        for database in known {
+            created.remove(&(database.member, database.database));
         }
         let mut databases = Vec::new();
         for ((member, database), since) in created {
@@ -221,10 +226,10 @@ impl PromiseJudge<'_> {
         };
         if has_missed_interval(self.ledger, schedule, self.is_backing_up(), self.context) {
             ProtectionState::Unprotected
-        } else if self.promise.newest_layer.is_some() {
-            ProtectionState::Protected
-        } else {
+        } else if awaits_first_backup(self.ledger, schedule, self.context.now) {
             ProtectionState::Behind
+        } else {
+            ProtectionState::Protected
         }
     }
 

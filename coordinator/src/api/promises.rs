@@ -27,9 +27,14 @@ pub(super) type PromiseKey<'a> = (&'a str, String);
 type PromisesBySource<'a> = BTreeMap<&'a SourceName, BTreeMap<PromiseKey<'a>, Promise<'a>>>;
 
 impl<'a> Promise<'a> {
+    /// Whether a schedule or a job renews its backups.
+    fn is_renewed(&self) -> bool {
+        !self.schedules.is_empty() || self.follower.is_some()
+    }
+
     /// Whether somebody relies on new backups.
     fn is_binding(&self) -> bool {
-        !self.schedules.is_empty() || self.follower.is_some() || self.find_lost_follower().is_some()
+        self.is_renewed() || self.find_lost_follower().is_some()
     }
 
     /// Returns the follow job that a fault has ended, if there is no backup since. Nobody has asked
@@ -109,13 +114,21 @@ pub(super) fn list_promises(ledger: &Ledger) -> PromisesBySource<'_> {
         }
     }
     for promises in all.values_mut() {
-        let binding = promises.iter().filter(|(_, promise)| promise.is_binding());
-        let renewed: Vec<String> = binding.map(|((_, target), _)| target.clone()).collect();
-        promises.retain(|(_, target), promise| {
-            promise.is_binding() || promise.newest_layer.is_some() && !renewed.contains(target)
-        });
+        drop_superseded(promises, Promise::is_renewed);
+        drop_superseded(promises, Promise::is_binding);
+        promises.retain(|_, promise| promise.is_binding() || promise.newest_layer.is_some());
     }
     all
+}
+
+/// Keeps only the preferred promises of each target that has any.
+fn drop_superseded<'a>(
+    promises: &mut BTreeMap<PromiseKey<'a>, Promise<'a>>,
+    is_preferred: fn(&Promise<'a>) -> bool,
+) {
+    let preferred = promises.iter().filter(|(_, promise)| is_preferred(promise));
+    let targets: Vec<String> = preferred.map(|((_, target), _)| target.clone()).collect();
+    promises.retain(|(_, target), promise| is_preferred(promise) || !targets.contains(target));
 }
 
 fn has_found_end(backup: &Job) -> bool {

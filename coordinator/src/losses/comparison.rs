@@ -10,6 +10,8 @@ pub(super) struct Loss {
     pub(super) databases: Vec<String>,
     /// Whether the server or database has been replaced.
     pub(super) is_replacement: bool,
+    /// Whether the databases were dropped. The rows are then those of the whole server.
+    pub(super) is_drop: bool,
     rows_before: Option<u64>,
     rows_after: Option<u64>,
 }
@@ -22,7 +24,13 @@ impl Loss {
             (None, 1) => "a database".to_owned(),
             (None, count) => count_of(count, "database"),
         };
-        format!("{subject} had {}", describe_rows(self.rows_before))
+        let rows = describe_rows(self.rows_before);
+        if self.is_drop {
+            return format!(
+                "the backups no longer have {subject}, as after DROP DATABASE; the server had {rows}"
+            );
+        }
+        format!("{subject} had {rows}")
     }
 
     pub(super) fn describe_after(&self) -> String {
@@ -78,6 +86,7 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
         return Some(Loss {
             databases,
             is_replacement: true,
+            is_drop: false,
             rows_before,
             rows_after,
         });
@@ -101,8 +110,10 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
     }
     if pairs.is_empty() {
         let dropped = before.databases.iter().filter(|old| !has_id(after, old.id));
-        return has_shrunk(rows_before, rows_after).then(|| Loss {
-            databases: dropped.map(|database| database.tag.clone()).collect(),
+        let databases: Vec<_> = dropped.map(|database| database.tag.clone()).collect();
+        return has_shrunk(rows_before, rows_after).then_some(Loss {
+            is_drop: !databases.is_empty(),
+            databases,
             is_replacement: false,
             rows_before,
             rows_after,
@@ -111,6 +122,7 @@ pub(super) fn find_loss(before: &MemberCensus, after: &MemberCensus) -> Option<L
     Some(Loss {
         databases: pairs.iter().map(|(old, _)| old.tag.clone()).collect(),
         is_replacement,
+        is_drop: false,
         rows_before: sum_rows(pairs.iter().map(|(old, _)| *old)),
         rows_after: sum_rows(pairs.iter().map(|(_, new)| *new)),
     })
@@ -191,6 +203,17 @@ mod tests {
             find(&census("b", 17, &[("shop", 7, 50_000), ("wiki", 8, 3000)])),
             None,
             "an upgrade"
+        );
+    }
+
+    #[test]
+    fn a_dropped_database_is_called_so() {
+        let before = census("a", 16, &[("shop", 1, 50_000), ("wiki", 2, 3000)]);
+        let loss = find_loss(&before, &census("a", 16, &[("wiki", 2, 3000)])).expect("a loss");
+        let text = loss.describe_before(None);
+        assert!(
+            text.starts_with("the backups no longer have a database"),
+            "{text}"
         );
     }
 

@@ -124,9 +124,19 @@ async fn read_collection(core: &Core, term: &LeaderTerm, template: &BackupTempla
         let store = open_collection(core, template).await?;
         term.losses.refresh(collection, &store).await
     };
+    let is_unused = core.replica.read(|ledger| {
+        ledger
+            .catalogue()
+            .of_collection(collection)
+            .next()
+            .is_none()
+    });
     match core.bounded("reading the pins", Box::pin(reading)).await {
         Ok(()) => {}
-        Err(fault) if fault.code == ErrorCode::NotFound => term.losses.note_absence(collection),
+        // A collection that has had backups may only be unmounted.
+        Err(fault) if fault.code == ErrorCode::NotFound && is_unused => {
+            term.losses.note_absence(collection)
+        }
         Err(fault) => {
             tracing::debug!(%fault, "the unconfirmed losses are not known yet");
             term.losses.note_attempt(collection);

@@ -40,6 +40,27 @@ pub(crate) fn has_missed_interval(
     since(record, dates.max(), is_running, limit_time(record, context)).is_some()
 }
 
+/// Returns whether a schedule has no backup yet, or only one that was already too old when the schedule
+/// was created. Such a schedule is not overdue before its first run.
+pub(crate) fn awaits_first_backup(
+    ledger: &Ledger,
+    record: &ScheduleRecord,
+    now: Timestamp,
+) -> bool {
+    let mut layers = list_layers(ledger, record).peekable();
+    if layers.peek().is_none() {
+        return true;
+    }
+    let newest = layers.filter_map(|layer| date(ledger, layer, now)).max();
+    newest.is_some_and(|newest| was_outdated_at_creation(record, newest))
+}
+
+fn was_outdated_at_creation(record: &ScheduleRecord, backup: Timestamp) -> bool {
+    let cron = Cron::read(&record.cron).ok();
+    let due = cron.and_then(|cron| cron.next_after(backup));
+    due.is_some_and(|due| due.plus(GRACE) <= record.created_at)
+}
+
 /// Returns the time of the newest layer of the kind that a schedule writes.
 pub(crate) fn newest(
     ledger: &Ledger,
@@ -179,6 +200,17 @@ mod tests {
             owner: holdfast_ledger::Principal::Anonymous,
             upgrade_since: None,
         }
+    }
+
+    #[test]
+    fn a_backup_from_before_the_schedule_counts_only_within_its_interval() {
+        let record = ScheduleRecord {
+            created_at: at("03T08:00"),
+            ..nightly()
+        };
+        assert!(was_outdated_at_creation(&record, at("02T23:00")));
+        assert!(!was_outdated_at_creation(&record, at("03T07:00")));
+        assert!(!was_outdated_at_creation(&record, at("04T00:05")));
     }
 
     #[test]

@@ -226,6 +226,17 @@ impl<'a> Viewer<'a> {
                 _ => String::new(),
             },
         };
+        if state.is_empty()
+            && is_due
+            && let Some(leader) = self.core.current_term.handle()
+            && let Some(fault) = leader.term.run_attempts.find_fault(record.id)
+        {
+            return (
+                format!("the run cannot be submitted yet: {fault}"),
+                None,
+                true,
+            );
+        }
         (state, None, false)
     }
 

@@ -291,3 +291,44 @@ fn retention_changes_exactly_when_an_alteration_succeeds() {
         scene.handle.shutdown().await;
     });
 }
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the directory is lost behind the store's back"
+)]
+fn a_schedule_says_why_its_run_cannot_be_submitted() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+        let mount = scene.directory.path().join("mount");
+        let request = v1::CreateScheduleRequest {
+            source: "bank".into(),
+            into: format!("file://{}", mount.display()),
+            recurring: "@monthly".into(),
+            full_backup: "@yearly".into(),
+            first_run: "now".into(),
+            ..v1::CreateScheduleRequest::default()
+        };
+        scene.api.create_schedule(request).await.expect("made");
+        until("there is a full", || async {
+            (half(&scene, "INCREMENTAL").await.status == "ACTIVE").then_some(())
+        })
+        .await;
+        std::fs::remove_dir_all(&mount).expect("the collection is gone");
+        run(&scene, "INCREMENTAL").await;
+        let schedule = until("the cause is shown", || async {
+            Some(half(&scene, "INCREMENTAL").await).filter(|schedule| !schedule.state.is_empty())
+        })
+        .await;
+        assert!(
+            schedule.state.contains("cannot be submitted yet"),
+            "{schedule:?}"
+        );
+        assert!(
+            schedule.waiting,
+            "it needs no attention before it is overdue"
+        );
+        scene.handle.shutdown().await;
+    });
+}

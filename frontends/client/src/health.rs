@@ -361,11 +361,14 @@ impl Health {
             };
             if !schedule.overdue_since.is_empty() {
                 let source = &schedule.source;
+                let wait = self.describe_running_wait(&schedule.running);
                 found.add(
                     Level::Critical,
                     match schedule.state.as_str() {
-                        "" => format!("{name}: backups of source {source} are overdue"),
-                        state => format!("{name}: {state}; backups of source {source} are overdue"),
+                        "" => format!("{name}: backups of source {source} are overdue{wait}"),
+                        state => {
+                            format!("{name}: {state}; backups of source {source} are overdue{wait}")
+                        }
                     },
                     &schedule.overdue_since,
                     format!("holdfast job list --all --schedule {id}"),
@@ -392,6 +395,20 @@ impl Health {
                 );
                 found.alert_state(schedule);
             }
+        }
+    }
+
+    /// Returns a clause that says what the first of these backups waits for, if it waits.
+    fn describe_running_wait(&self, running: &[u64]) -> String {
+        let mut jobs = self.jobs.iter().flatten();
+        let backup = jobs.find(|job| running.first() == Some(&job.id));
+        match backup.and_then(|backup| backup.waits.first()) {
+            Some(wait) => format!(
+                "; the backup waits{}: {}",
+                for_whom(wait),
+                describe_error(wait)
+            ),
+            None => String::new(),
         }
     }
 

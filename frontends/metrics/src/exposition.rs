@@ -256,6 +256,12 @@ impl ScrapeData {
                 }
             }
         }
+        // Schedules of different tables give a database several states. The last one counts.
+        promised.sort_by_key(|(_, database)| match database.state() {
+            ProtectionState::Protected => 0,
+            ProtectionState::Unprotected => 2,
+            _ => 1,
+        });
         page.figures(
             "holdfast_database_protected",
             "Whether a database is proved to be within its recovery point, or else its schedule's interval",
@@ -564,6 +570,30 @@ mod tests {
             manual.contains(&format!("{table}\n")),
             "docs/reference/ALERTS.md must have this table:\n\n{table}"
         );
+    }
+
+    #[test]
+    fn the_worst_state_of_a_database_is_shown() {
+        let states = [ProtectionState::Unprotected, ProtectionState::Protected];
+        let databases = states.map(|state| v1::DatabaseProtection {
+            state: state.as_str().to_owned(),
+            ..v1::DatabaseProtection::default()
+        });
+        let source = v1::Source {
+            databases: databases.to_vec(),
+            ..v1::Source::default()
+        };
+        let snapshot = ScrapeData {
+            health: Health {
+                sources: vec![source],
+                ..Health::default()
+            },
+            now: Timestamp::default(),
+        };
+        let text = snapshot.text().expect("text");
+        let labels = r#"{source="",collection="",member="",database=""}"#;
+        let line = format!("holdfast_database_unprotected{labels} 1.0");
+        assert!(text.contains(&line), "{text}");
     }
 
     #[test]

@@ -82,6 +82,7 @@ impl Health {
                     "try again in a moment",
                 );
             }
+            self.check_first_runs(source, found);
             let unprotected = list_in_state(source, ProtectionState::Unprotected);
             let mut alerts = found.alerts.iter();
             let is_reported = alerts
@@ -100,6 +101,44 @@ impl Health {
                 );
                 found.alert_unprotected(name, "");
             }
+        }
+    }
+
+    /// Reports the new schedules of a source whose other backups are too old, or are of other databases.
+    fn check_first_runs(&self, source: &v1::Source, found: &mut Problems) {
+        // A source without any backup has a problem of its own.
+        if source.protection.is_empty() {
+            return;
+        }
+        let has_databases = |schedule: &v1::Schedule, state| {
+            let mut databases = list_in_state(source, state).into_iter();
+            databases.any(|database| {
+                let awaits_follower =
+                    state == ProtectionState::Behind && database.recovery_point_seconds > 0.0;
+                database.schedule == schedule.id && !awaits_follower
+            })
+        };
+        for schedule in &self.schedules {
+            let mut others = self.schedules.iter();
+            let is_covered = others.any(|other| {
+                other.target == schedule.target && has_databases(other, ProtectionState::Protected)
+            });
+            if !has_databases(schedule, ProtectionState::Behind) || is_covered {
+                continue;
+            }
+            let remedy = match schedule.running.first() {
+                Some(job) => format!("wait for it: holdfast job show {job}"),
+                None => format!("holdfast schedule run {}", schedule.id),
+            };
+            found.warning(
+                format!(
+                    "schedule {} ({}) of source {} has not taken its first backup, and no other is recent enough",
+                    schedule.id,
+                    printable(&schedule.label),
+                    source.name
+                ),
+                remedy,
+            );
         }
     }
 
@@ -126,5 +165,36 @@ impl Health {
                 "correct the clock that is wrong: schedules run by the coordinator's, and restores go by the server's",
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{NOW, healthy};
+    use super::*;
+
+    #[test]
+    fn a_schedule_without_a_recent_backup_is_a_warning_unless_another_has_one() {
+        let judge = |schedule, state: ProtectionState| v1::DatabaseProtection {
+            schedule,
+            state: state.as_str().to_owned(),
+            ..v1::DatabaseProtection::default()
+        };
+        let list_remedies = |health: &Health| {
+            let problems = health.problems(NOW.parse().expect("a time"), None);
+            let remedies = problems.into_iter().map(|problem| problem.remedy);
+            remedies.collect::<Vec<_>>()
+        };
+        let mut health = healthy();
+        health.sources[0].databases = vec![judge(7, ProtectionState::Behind)];
+        assert_eq!(list_remedies(&health), ["holdfast schedule run 7"]);
+
+        health.schedules.push(v1::Schedule {
+            id: 8,
+            ..health.schedules[0].clone()
+        });
+        let databases = &mut health.sources[0].databases;
+        databases.push(judge(8, ProtectionState::Protected));
+        assert!(list_remedies(&health).is_empty());
     }
 }

@@ -136,21 +136,27 @@ fn describe_gaps(job: &v1::Job, databases: &[&v1::FollowedDatabase]) -> Option<L
         "*" => gap.object.clone(),
         name => LogGap::locate(&gap.object, name),
     };
-    let cause = match database.hindrance.as_str() {
-        "" => "the next complete point or backup closes the gap".to_owned(),
-        why => format!(
-            "{}; until that is mended, only a backup protects the newest changes",
-            printable(why)
-        ),
-    };
-    Some(LagReport {
-        what: format!(
-            "the collected log of source {} cannot restore {} ({}){others}",
-            job.source,
-            printable(&object),
-            printable(&gap.reason)
-        ),
-        remedy: format!("{cause}; see holdfast job show {}", job.id),
+    let what = format!(
+        "the collected log of source {} cannot restore {} ({}){others}",
+        job.source,
+        printable(&object),
+        printable(&gap.reason)
+    );
+    let command = format!("holdfast job show {}", job.id);
+    Some(match database.hindrance.as_str() {
+        "" => LagReport {
+            what,
+            remedy: format!("the next complete point or backup closes the gap; see {command}"),
+        },
+        why => LagReport {
+            what: format!(
+                "complete points are held up ({}), and {what}",
+                printable(why)
+            ),
+            remedy: format!(
+                "until that is mended, only a backup protects the newest changes; see {command}"
+            ),
+        },
     })
 }
 
@@ -199,13 +205,25 @@ impl Health {
             "show"
         };
         let command = format!("holdfast job {verb} {id}");
+        let resuming = advise_resuming(&self.list_pair(group.slowest.schedule));
         Some(LagReport {
             what: format!("{}, so {}{error}", cause.summary, group.describe_exposure()),
-            remedy: match cause.remedy {
-                Some(remedy) => format!("{remedy}; see {command}"),
-                None => command,
+            remedy: match (cause.remedy, resuming) {
+                (Some(remedy), _) => format!("{remedy}; see {command}"),
+                (None, Some(resuming)) if !cause.error.is_empty() => format!(
+                    "see {command}; a paused schedule starts no new chain, so run: {resuming}"
+                ),
+                (None, _) => command,
             },
         })
+    }
+
+    /// Lists a schedule and its partner.
+    fn list_pair(&self, id: u64) -> Vec<v1::Schedule> {
+        let schedules = self.schedules.iter();
+        let pair =
+            schedules.filter(|schedule| id != 0 && [schedule.id, schedule.partner].contains(&id));
+        pair.cloned().collect()
     }
 
     /// Returns why some databases of a follow job lag.
@@ -248,11 +266,7 @@ impl Health {
     /// Returns `None` if the schedule is paused, and has a problem of its own until the grace ends.
     fn describe_missing_follower(&self, group: &FollowedGroup<'_>) -> Option<LagReport> {
         let slowest = group.slowest;
-        let schedules = self.schedules.iter();
-        let pair: Vec<v1::Schedule> = schedules
-            .filter(|schedule| [schedule.id, schedule.partner].contains(&slowest.schedule))
-            .cloned()
-            .collect();
+        let pair = self.list_pair(slowest.schedule);
         let mut what = format!(
             "source {} has a recovery point, but no job follows its log",
             group.source.name
@@ -275,25 +289,25 @@ impl Health {
         }
         let remedy = match pair.iter().find_map(|schedule| schedule.running.first()) {
             Some(job) => {
-                let mut jobs = self.jobs.iter().flatten();
-                let backup = jobs.find(|backup| backup.id == *job);
-                if let Some(wait) = backup.and_then(|backup| backup.waits.first()) {
-                    what += &format!(
-                        "; the backup waits{}: {}",
-                        for_whom(wait),
-                        describe_error(wait)
-                    );
-                }
+                what += &self.describe_running_wait(&[*job]);
                 format!("the running backup starts that job: holdfast job show {job}")
             }
-            None if next.is_paused() => format!("holdfast schedule resume {}", next.id),
-            None => format!(
-                "the next backup starts that job: holdfast schedule run {}",
-                next.id
-            ),
+            None => advise_resuming(&pair).unwrap_or_else(|| {
+                format!(
+                    "the next backup starts that job: holdfast schedule run {}",
+                    next.id
+                )
+            }),
         };
         Some(LagReport { what, remedy })
     }
+}
+
+/// Returns the commands that resume a pair of schedules, unless neither is paused.
+fn advise_resuming(pair: &[v1::Schedule]) -> Option<String> {
+    let paused = pair.iter().filter(|schedule| schedule.is_paused());
+    let commands = paused.map(|schedule| format!("holdfast schedule resume {}", schedule.id));
+    commands.reduce(|first, second| format!("{first} && {second}"))
 }
 
 fn has_unreadable_table(database: &v1::FollowedDatabase) -> bool {
@@ -446,6 +460,28 @@ mod tests {
             assert_eq!(alert.key, "log_lag/source/bank");
             assert!(alert.problem.what.contains(what), "{alert:?}");
             assert!(alert.problem.remedy.contains(remedy), "{alert:?}");
+        }
+    }
+
+    #[test]
+    fn the_remedy_resumes_both_schedules_of_a_paused_pair() {
+        let failing: fn(&mut Health) = |health| follower(health).followed[1].error = "gone".into();
+        for cause in [lose_follower, failing] {
+            let mut health = lagging(99.0, ProtectionState::Unprotected);
+            cause(&mut health);
+            health.schedules[0].status = "PAUSED".to_owned();
+            health.schedules.push(v1::Schedule {
+                id: 8,
+                partner: 7,
+                ..health.schedules[0].clone()
+            });
+            let (_, alerts) = evaluate(&health);
+            let lag = alerts
+                .iter()
+                .find(|alert| alert.key == "log_lag/source/bank");
+            let remedy = &lag.expect("an alert").problem.remedy;
+            let both = "holdfast schedule resume 7 && holdfast schedule resume 8";
+            assert!(remedy.ends_with(both), "{remedy}");
         }
     }
 
