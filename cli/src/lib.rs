@@ -75,11 +75,8 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
     };
     let log = command_log::CommandLog::begin(&arguments);
     let output = Output::new(cli.globals.json);
-    if cfg!(debug_assertions)
-        && let Ok(name) = std::env::var(fail_point::VARIABLE)
-    {
-        output.warning(&format!("the deliberate bug {name} is switched on"));
-        fail_point::activate(&name);
+    if cfg!(debug_assertions) {
+        activate_fail_points(&output);
     }
     // actix requires one thread and one LocalSet. Blocking work runs on tokio's pool.
     let exit = actix_rt::System::new().block_on(async move {
@@ -108,4 +105,20 @@ fn run_command(run: impl AsyncFnOnce(&Context, Command) -> Result<Exit, Fault>) 
         log.end(exit);
     }
     exit.into()
+}
+
+/// Switches on what tests ask for through the environment.
+fn activate_fail_points(output: &Output) {
+    let mut names = Vec::new();
+    if let Ok(name) = std::env::var(fail_point::VARIABLE) {
+        output.warning(&format!("the deliberate bug {name} is switched on"));
+        names.push(name);
+    }
+    // This one prints no warning, because tests compare the output with the manual's.
+    if std::env::var_os("HOLDFAST_WEAK_KEYS_FOR_TESTS").is_some() {
+        names.push("weak-keys".to_owned());
+    }
+    if !names.is_empty() {
+        fail_point::activate(&names.join(","));
+    }
 }

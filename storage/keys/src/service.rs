@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_format::{DataKey, Kdf, KeyInfo, KeyWrap, WrapKind};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{ErrorCode, Fault, Secret, fail_point};
 use object_store::client::HttpClient;
 use std::fmt;
 use tokio::sync::Semaphore;
@@ -206,7 +206,7 @@ impl KeyService {
         if let Some(passphrase) = &given.passphrase {
             let mut salt = [0; 16];
             self.env.entropy.fill(&mut salt);
-            let kdf = given.kdf.unwrap_or(Kdf::ARGON2ID);
+            let kdf = given.kdf.unwrap_or_else(choose_default_kdf);
             let passphrase = normalised(passphrase);
             let key = key.clone();
             let work = move || passphrase::wrap(&passphrase, kdf, salt, &key);
@@ -348,6 +348,18 @@ fn combined(failures: Vec<Fault>) -> Fault {
         first.message = format!("{}; {}", first.message, other.message);
     }
     first
+}
+
+/// Tests run thousands of commands, each of which derives a key.
+fn choose_default_kdf() -> Kdf {
+    if !fail_point::is_active("weak-keys") {
+        return Kdf::ARGON2ID;
+    }
+    Kdf::Argon2id {
+        memory_kib: 64,
+        passes: 1,
+        lanes: 1,
+    }
 }
 
 #[cfg(test)]

@@ -8,12 +8,10 @@ cluster=$!
 wait_until holdfast source list
 holdfast source add shop postgres://admin@db1.example/shop
 backups=(shop INTO /backups/shop --database shop --passphrase-file holdfast-shop.passphrase)
-# The default derivation of a key is slow in a test build, and each command derives the key.
-quick_key=--kdf=pbkdf2-sha256
 holdfast schedule add "${backups[@]}" --label shop --recurring @weekly --full-backup ALWAYS \
-  --first-run 2099-01-01T00:00:00Z "$quick_key"
+  --first-run 2099-01-01T00:00:00Z
 
-take_full() { holdfast backup "${backups[@]}" "$quick_key"; }
+take_full() { holdfast backup "${backups[@]}"; }
 take_incremental() { holdfast backup "${backups[@]}" --append --revision-history; }
 expect_orders() { says shop "SELECT count(*) FROM orders" "$1"; }
 expect_prices() { says shop "SELECT sum(price) FROM $1" "$2"; }
@@ -77,7 +75,7 @@ lose_cluster() {
   # From here on, the command line takes the backups by itself, in a new collection.
   rm -r ~/backups/shop
   backups=(postgres://admin@db1.example/shop INTO /backups/shop --passphrase-file holdfast-shop.passphrase)
-  holdfast backup "${backups[@]}" --start-chain "$quick_key"
+  holdfast backup "${backups[@]}" --start-chain
 }
 
 leave_slot() {
