@@ -118,7 +118,6 @@ fn a_copy_needs_no_keys_and_passes_no_damage_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     let cluster = Cluster::start(Shape {
         coordinators: 1,

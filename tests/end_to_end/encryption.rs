@@ -263,7 +263,6 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
 
 /// Without a cluster, resuming a killed PostgreSQL backup does not require the passphrase.
 #[test]
-#[ignore = "long"]
 fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let (server, bank) = server_with_bank(10);
     let place = tempfile::tempdir().expect("a directory");

@@ -2,12 +2,8 @@
 //! documentation. The directory name contains a space.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Output, Process, left_behind, make_bank, type_line};
+use holdfast_tests::{Output, Process, STEP_TIMEOUT, left_behind, make_bank, type_line};
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-/// A generous timeout for a command's output or effect.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Starts a server with these databases, each with a table that contains its name.
 fn server_with(databases: &[&str]) -> Server {
@@ -327,18 +323,8 @@ fn start_backup(shell: &Shell, address: &str, name: &str, more: &[&str]) -> Proc
     let words = words.iter().chain(&["--streams", "1"]).chain(more);
     let words = words.map(|word| (*word).to_owned()).collect();
     let process = Process::start(name, shell.0.path(), words);
-    wait_for_output(&process, "transferring");
+    process.wait_for_output("transferring");
     process
-}
-
-/// Waits until a command's output contains `words`.
-fn wait_for_output(process: &Process, words: &str) {
-    let begun = Instant::now();
-    while !process.log().contains(words) {
-        let log = process.log_tail();
-        assert!(begun.elapsed() < PATIENCE, "\"{words}\" is not in: {log}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn press_ctrl_c(process: &Process) {
@@ -358,24 +344,24 @@ fn a_server_that_goes_away_is_waited_for_as_long_as_one_likes() {
 
     let mut whole = start_backup(&shell, &address, "whole", &[]);
     server.kill();
-    wait_for_output(&whole, "waiting: the server since 20");
+    whole.wait_for_output("waiting: the server since 20");
     server.launch();
-    assert_eq!(whole.wait(PATIENCE), 0, "{}", whole.log_tail());
+    assert_eq!(whole.wait(STEP_TIMEOUT), 0, "{}", whole.log_tail());
 
     let limit = ["--give-up-after", "1s"];
     let mut limited = start_backup(&shell, &address, "limited", &limit);
     server.kill();
-    wait_for_output(&limited, "(waited for the server since 20");
+    limited.wait_for_output("(waited for the server since 20");
     server.launch();
-    assert_eq!(limited.wait(PATIENCE), 1, "{}", limited.log_tail());
+    assert_eq!(limited.wait(STEP_TIMEOUT), 1, "{}", limited.log_tail());
 
     let mut ended = start_backup(&shell, &address, "ended", &[]);
     server.kill();
-    wait_for_output(&ended, "waiting: the server since 20");
+    ended.wait_for_output("waiting: the server since 20");
     press_ctrl_c(&ended);
-    wait_for_output(&ended, "waiting for the server to release");
+    ended.wait_for_output("waiting for the server to release");
     press_ctrl_c(&ended);
-    assert_eq!(ended.wait(PATIENCE), 130, "{}", ended.log_tail());
+    assert_eq!(ended.wait(STEP_TIMEOUT), 130, "{}", ended.log_tail());
 
     // Until a job exists, the command fails instead of waiting.
     let line = format!("holdfast backup '{address}' INTO ./late");

@@ -7,7 +7,7 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
     Output, Process, ShopServer, SmallDisk, TestDirectory, assert_ends, eventually,
-    holdfast_binary, type_line, within,
+    holdfast_binary, type_line, wait_until, within,
 };
 use std::time::Duration;
 
@@ -59,11 +59,9 @@ impl Fleet {
 
     fn wait_for_coordinators(&self) {
         for address in &self.addresses {
-            let mut attempts = 0..1200;
-            while std::net::TcpStream::connect(address).is_err() {
-                attempts.next().expect("a coordinator listens");
-                std::thread::sleep(Duration::from_millis(100));
-            }
+            wait_until("a coordinator listens", || {
+                std::net::TcpStream::connect(address).is_ok()
+            });
         }
     }
 

@@ -32,6 +32,7 @@ mod ordinary;
 mod ordinary_team;
 mod postgres;
 mod protect;
+mod release_costs;
 mod restore_test;
 mod retention;
 mod scenarios;

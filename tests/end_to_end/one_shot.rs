@@ -93,15 +93,7 @@ fn a_full_disk_is_waited_for_and_a_second_command_is_told_by_whom() {
     let line = backup_line(&dsn, &into, &state, &[]);
     let words = line.iter().map(ToString::to_string).collect();
     let mut process = Process::start("backup", place.root(), words);
-    let begun = std::time::Instant::now();
-    while !process.log().contains("waiting: store file://") {
-        assert!(
-            begun.elapsed() < Duration::from_secs(60),
-            "{}",
-            process.log()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    process.wait_for_output("waiting: store file://");
     assert!(
         process.log().contains("the store is full"),
         "{}",

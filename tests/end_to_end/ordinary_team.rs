@@ -10,7 +10,7 @@ mod replicas;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_application::{Application, require_passwords};
 use holdfast_tests::{
-    Output, Process, STEP_TIMEOUT, TestDirectory, assert_ends, eventually, type_line,
+    Output, Process, STEP_TIMEOUT, TestDirectory, assert_ends, eventually, type_line, wait_for_sql,
 };
 use std::time::Duration;
 
@@ -55,14 +55,6 @@ impl Terminal {
         .await;
         follower
     }
-}
-
-async fn wait_for(server: &Server, database: &str, condition: &str) {
-    eventually(condition, || async {
-        let holds = server.try_psql(database, &format!("SELECT {condition}"));
-        (holds.as_deref() == Ok("t")).then_some(())
-    })
-    .await;
 }
 
 #[test]
@@ -118,7 +110,7 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
     let promote = format!("standby promote {standby}");
     assert_ends(&terminal.run(&promote), 1, "no standby shop");
     let mut keeper = terminal.start("keeper", &format!("standby add {standby}"));
-    wait_for(&spare, "shop", "count(*) > 100 FROM shop.orders").await;
+    wait_for_sql(&spare, "shop", "count(*) > 100 FROM shop.orders").await;
 
     application.deploy();
     let acknowledged = application.acknowledged();

@@ -28,7 +28,6 @@ impl Drop for Background<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn it_moves_to_another_address_and_grows_to_three_without_losing_anything() {
     let server = Server::start(Options::default());
     let place = TestDirectory::create();

@@ -234,7 +234,6 @@ async fn a_standby_follows_and_is_promoted_without_its_source() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_delayed_standby_stops_before_the_accident() {
     let shop = StandbyPair::new().await;
     let _keeper = shop.keep(&["--delay", "1h"]);
@@ -344,7 +343,6 @@ async fn a_source_that_was_set_back_does_not_mix_two_histories() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn an_interrupted_promotion_is_completed_only_with_its_own_state() {
     let shop = StandbyPair::new().await;
     // The view's refresh waits for the test.

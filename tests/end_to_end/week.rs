@@ -37,7 +37,7 @@ impl Log {
 
 /// `HOLDFAST_WEEK_MINUTES` sets the duration, and `HOLDFAST_WEEK_SEED` selects the events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "long"]
+#[ignore = "long: 5 min"]
 async fn a_fleet_is_well_after_a_week_of_outages_and_every_promise_is_kept() {
     let number = |name: &str| -> Option<u64> {
         let text = std::env::var(name).ok()?;

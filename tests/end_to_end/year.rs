@@ -47,7 +47,7 @@ fn health_and_alerts_are_true_through_a_few_events() {
 
 /// `HOLDFAST_YEAR_SEED` selects the events, and `HOLDFAST_YEAR_EVENTS` names them instead.
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 30 min"]
 fn health_and_alerts_are_true_through_a_year() {
     let seed = match std::env::var("HOLDFAST_YEAR_SEED") {
         Ok(text) => text.parse().expect("a number"),

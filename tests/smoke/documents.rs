@@ -10,7 +10,6 @@ use holdfast_postgres_testing::Server;
 use self::stage::{Stage, start_shop};
 
 #[test]
-#[ignore = "long"]
 fn the_readme_runs() {
     Stage::start().check_page("README.md");
 }

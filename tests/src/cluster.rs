@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::binary::holdfast_binary;
 use crate::process::{Output, Process, run};
 use crate::scrape::scrape;
+use crate::waiting::{eventually, within};
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy)]
@@ -58,8 +59,6 @@ pub struct Cluster {
     directory: TempDir,
 }
 
-/// A generous timeout for any step of these tests.
-pub const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// A generous timeout for a whole job.
 const JOB_TIMEOUT: Duration = Duration::from_secs(400);
 
@@ -539,35 +538,4 @@ impl Cluster {
             .job
             .unwrap_or_default())
     }
-}
-
-/// Retries `attempt` until it returns a value.
-///
-/// # Panics
-/// If it times out.
-pub async fn eventually<T, F, A>(what: &str, attempt: A) -> T
-where
-    A: FnMut() -> F,
-    F: Future<Output = Option<T>>,
-{
-    within(STEP_TIMEOUT, what, attempt).await
-}
-
-/// Retries `attempt` until it returns a value, with a custom timeout for slow operations.
-///
-/// # Panics
-/// If it times out.
-pub async fn within<T, F, A>(limit: Duration, what: &str, mut attempt: A) -> T
-where
-    A: FnMut() -> F,
-    F: Future<Output = Option<T>>,
-{
-    let deadline = Instant::now() + limit;
-    while Instant::now() < deadline {
-        if let Some(answer) = attempt().await {
-            return answer;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("not in time: {what}");
 }

@@ -13,9 +13,10 @@ mod scrape;
 mod servers;
 mod shop_server;
 mod small_disk;
+mod waiting;
 
 pub use binary::{holdfast_binary, search_path, workspace_path};
-pub use cluster::{Cluster, STEP_TIMEOUT, Shape, eventually, within};
+pub use cluster::{Cluster, Shape};
 pub use data::{Accounts, Writers, create_database, databases};
 pub use files::{find_files, list_files};
 pub use one_shot::{TestDirectory, backup_line};
@@ -27,3 +28,4 @@ pub use servers::{
 };
 pub use shop_server::{SMALL, ShopServer};
 pub use small_disk::SmallDisk;
+pub use waiting::{STEP_TIMEOUT, eventually, wait_for_replay, wait_for_sql, wait_until, within};

@@ -9,6 +9,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::binary::{holdfast_binary, search_path};
+use crate::waiting::wait_until;
 
 /// The result of a completed command.
 #[derive(Debug)]
@@ -296,6 +297,16 @@ impl Process {
             self.name,
             self.log_tail()
         );
+    }
+
+    /// Waits until the log has a text.
+    ///
+    /// # Panics
+    /// If it does not come in time.
+    #[track_caller]
+    pub fn wait_for_output(&self, text: &str) {
+        let what = format!("{} prints: {text}", self.name);
+        wait_until(&what, || self.log().contains(text));
     }
 
     /// Returns the complete log.

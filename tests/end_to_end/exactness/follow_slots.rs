@@ -1,7 +1,7 @@
 //! Following with the slot features of PostgreSQL 17 and 18: failover, and the idle timeout.
 
 use holdfast_postgres_testing::{Options, Proxy, Server, Version, client_tools_18};
-use holdfast_tests::{Process, eventually, run};
+use holdfast_tests::{Process, eventually, run, wait_for_replay, wait_for_sql};
 use std::cell::RefCell;
 use tempfile::TempDir;
 
@@ -35,24 +35,18 @@ fn tools() -> String {
     format!("--pg-tools={}", client_tools_18().display())
 }
 
-async fn until_true(what: &str, server: &Server, sql: &str) {
-    let is_true = || async { (server.psql("postgres", sql) == "t").then_some(()) };
-    eventually(what, is_true).await;
-}
-
 /// Waits until the collection covers the current time.
 async fn catch_up(server: &Server) {
     // A round reads the clock before the position, so only the second one is surely later.
     for _ in 0..2 {
         let sql = "SELECT pg_logical_emit_message(true, 'test', '')";
         let end = server.psql("postgres", sql);
-        let is_released = format!("SELECT ({SLOT})::pg_lsn > '{end}'");
-        until_true("the slot moves on", server, &is_released).await;
+        let is_released = format!("({SLOT})::pg_lsn > '{end}'");
+        wait_for_sql(server, "postgres", &is_released).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     let primary = Server::start_alike(Options::of(Version::V17));
     let database = primary.create_database("shop");
@@ -93,9 +87,7 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     // The standby has this commit, and the collection does not.
     command.process.freeze(true);
     insert(&primary, 2);
-    let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    let has_commit = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
-    until_true("the standby has the commit", &standby, &has_commit).await;
+    wait_for_replay(&primary, &standby).await;
     primary.kill();
     address.lead_to(standby.port());
     command.process.freeze(false);
@@ -110,6 +102,12 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
 
     let from = command.directory.path().join("backups");
     let from = from.display().to_string();
+    let chains = run(&["backups", "list", &from, "--json"]).json();
+    assert_eq!(
+        chains["chains"].as_array().map(Vec::len),
+        Some(1),
+        "{chains}"
+    );
     let to = standby.dsn("postgres");
     let restore = ["restore", "FROM", &from, "--as-of", "latest", "--to", &to];
     let names = ["--database", &database, "--new-db-name", "copy", &tools()];

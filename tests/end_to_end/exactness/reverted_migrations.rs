@@ -116,7 +116,6 @@ async fn the_next_follower_knows_of_a_reverted_migration() {
 /// Release 0.5.0 has stored such points, and the fail point does so too.
 #[cfg(debug_assertions)]
 #[tokio::test]
-#[ignore = "long"]
 async fn latest_goes_back_before_points_that_cannot_be_restored() {
     use holdfast_tests::{Process, ShopServer, assert_ends, holdfast_binary};
 

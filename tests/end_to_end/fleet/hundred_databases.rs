@@ -48,7 +48,7 @@ async fn wait_for_followers(fleet: &Fleet) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 15 min"]
 async fn every_acknowledged_commit_outlasts_new_passwords_a_cut_off_worker_and_the_cluster() {
     let mut fleet = Fleet::start(3);
     let mut entries = String::new();

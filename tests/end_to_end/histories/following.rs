@@ -79,7 +79,6 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn only_a_new_database_waits_for_an_open_transaction() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();

@@ -1,7 +1,7 @@
 //! After a failover or a restore to an earlier time, `health` says which commits only the collection has.
 
 use holdfast_postgres_testing::{ColdCopy, Options, Proxy, Server, Version};
-use holdfast_tests::{ShopServer, TestDirectory, eventually};
+use holdfast_tests::{ShopServer, TestDirectory, eventually, wait_for_replay};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -14,15 +14,6 @@ const LOST: &str = "has lost commits";
 fn insert(server: &Server, id: u32) -> String {
     let sql = format!("WITH new AS (INSERT INTO orders VALUES ({id})) SELECT txid_current()");
     server.psql("shop", &sql)
-}
-
-async fn wait_for_replay(primary: &Server, standby: &Server) {
-    let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    let has_all = format!("SELECT pg_last_wal_replay_lsn() >= '{end}'");
-    eventually("the standby has every commit", || async {
-        (standby.psql("postgres", &has_all) == "t").then_some(())
-    })
-    .await;
 }
 
 fn promote(standby: &Server, address: &Proxy) {

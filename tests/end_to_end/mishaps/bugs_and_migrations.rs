@@ -5,7 +5,6 @@ use holdfast_tests::{ShopServer, assert_ends, eventually};
 use super::undos::Accident;
 
 #[test]
-#[ignore = "long"]
 fn filters_neither_take_nor_lose_what_good_transactions_did() {
     let shop = ShopServer::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int, note text); INSERT INTO t VALUES (1, 1), (2, 2), (3, 0);

@@ -25,7 +25,6 @@ fn read_user(shop: &ShopServer, id: u32) -> String {
 }
 
 #[test]
-#[ignore = "long"]
 fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
     let accident = Accident::stage(USERS, ACCIDENT);
     let shop = &accident.shop;

@@ -1,18 +1,15 @@
 //! A new slot of PostgreSQL overlooks DDL that commits during the slot's first wait for a transaction.
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{ShopServer, eventually};
+use holdfast_tests::{ShopServer, wait_for_sql};
 
 /// Waits until the creation of a slot waits for the session with this `application_name`.
 async fn wait_for_slot_behind(shop: &ShopServer, session: &str) {
     let is_waiting = format!(
-        "SELECT EXISTS (SELECT FROM pg_replication_slots s, pg_stat_activity a
+        "EXISTS (SELECT FROM pg_replication_slots s, pg_stat_activity a
          WHERE a.application_name = '{session}' AND a.pid = ANY (pg_blocking_pids(s.active_pid)))"
     );
-    eventually("the slot waits", || async {
-        (shop.sql(&is_waiting) == "t").then_some(())
-    })
-    .await;
+    wait_for_sql(&shop.server, "shop", &is_waiting).await;
 }
 
 /// Takes a full whose slot overlooks `ddl`, and must then decode `write`.

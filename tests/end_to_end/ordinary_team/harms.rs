@@ -6,9 +6,11 @@ use holdfast_env::Env;
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Pooler, Server, connect};
 use holdfast_test_application::Application;
-use holdfast_tests::{Cluster, Process, SMALL, STEP_TIMEOUT, Shape, assert_ends, eventually};
+use holdfast_tests::{
+    Cluster, Process, SMALL, STEP_TIMEOUT, Shape, assert_ends, eventually, wait_for_sql,
+};
 
-use super::{Terminal, start_server, wait_for};
+use super::{Terminal, start_server};
 
 /// Rows that take long to read at 1 MiB a second. They share one page, so one statement reads them all.
 pub(super) const LARGE_TABLE: &str = "CREATE TABLE archive (id int PRIMARY KEY, body text);
@@ -38,7 +40,7 @@ pub(super) async fn start_slow_backup(cluster: &Cluster, server: &Server) -> u64
     };
     let submitted = cluster.client().submit_backup(request).await;
     let job = submitted.expect("a backup job").job;
-    wait_for(server, "shop", IS_COPYING).await;
+    wait_for_sql(server, "shop", IS_COPYING).await;
     job
 }
 
@@ -81,7 +83,7 @@ async fn a_concurrent_index_build_does_not_wait_for_the_follower() {
     let is_guarding = "count(*) > 0 FROM pg_stat_activity a JOIN pg_locks l USING (pid)
         WHERE l.classid = 'pg_database'::regclass AND a.state = 'idle in transaction'
           AND a.state_change > a.xact_start + '0.9 s' AND clock_timestamp() < a.xact_start + '5 s'";
-    wait_for(&server, "shop", is_guarding).await;
+    wait_for_sql(&server, "shop", is_guarding).await;
     application.deploy();
     drop(follower);
     application.assert_unharmed();
@@ -142,7 +144,7 @@ async fn a_restore_into_the_live_database_gives_way_to_an_index_build() {
     let line = format!("restore ./c --table shop.shop.invoices --to {address}");
     let mut restore = terminal.start("restore", &line);
     let is_loading = "count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
-    wait_for(&server, "shop", is_loading).await;
+    wait_for_sql(&server, "shop", is_loading).await;
     application.migrate("CREATE INDEX CONCURRENTLY ON tags (name)");
     gate.batch_execute("SELECT pg_advisory_unlock(1)")
         .await
@@ -177,7 +179,7 @@ async fn an_undo_gives_way_to_a_deploy() {
     let words = words.split(' ').map(str::to_owned).collect();
     let mut undo = Process::start("undo", terminal.0.root(), words);
     let is_writing = "count(*) > 0 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
-    wait_for(&server, "shop", is_writing).await;
+    wait_for_sql(&server, "shop", is_writing).await;
     application.deploy();
     gate.batch_execute("SELECT pg_advisory_unlock(1)")
         .await

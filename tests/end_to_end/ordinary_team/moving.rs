@@ -2,10 +2,12 @@
 
 use holdfast_postgres_testing::{Options, Provider, Release, Server, run_psql};
 use holdfast_test_application::{Application, READER, WRITER, require_passwords};
-use holdfast_tests::{Output, Process, TestDirectory, assert_ends, eventually, type_line};
+use holdfast_tests::{
+    Output, Process, TestDirectory, assert_ends, eventually, type_line, wait_for_sql,
+};
 
 use super::providers::{SUPABASE_PROJECT, create_logins};
-use super::{Terminal, start_server, wait_for};
+use super::{Terminal, start_server};
 use crate::ordinary::compare::differences;
 use crate::protect::Machine;
 
@@ -46,7 +48,7 @@ impl<'a> MovingTeam<'a> {
             log.contains("as of").then_some(())
         })
         .await;
-        wait_for(new, name, "count(*) > 0 FROM holdfast_standby.marks").await;
+        wait_for_sql(new, name, "count(*) > 0 FROM holdfast_standby.marks").await;
         Self {
             line: format!(
                 "standby cutover {standby} --old {} --yes",
@@ -134,7 +136,6 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_cutover_that_is_killed_at_each_step_only_makes_the_application_wait() {
     let old = start_server();
     let new = start_server();
@@ -187,7 +188,6 @@ async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_sour
 }
 
 #[test]
-#[ignore = "long"]
 fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
     let old = start_server();
     let new = start_server();

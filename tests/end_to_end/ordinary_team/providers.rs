@@ -32,7 +32,8 @@ const SUPABASE_SIGN_UP: &str = "BEGIN;
         (SELECT count(*) FROM pg_policies WHERE policyname = 'own'), (SELECT relacl::text ~ 'anon' FROM pg_class WHERE relname = 'profiles')";
 
 /// Protects the application, undoes an accident, and restores it onto a new server of each target.
-fn come_back(provider: Provider, targets: [Provider; 2]) {
+/// Each provider is a source in one test, and a target in another.
+fn come_back(provider: Provider, targets: &[Provider]) {
     let server = Server::at_provider(provider);
     let mut application = Application::start(&server);
     let database = application.database().to_owned();
@@ -63,7 +64,7 @@ fn come_back(provider: Provider, targets: [Provider; 2]) {
     application.assert_unharmed();
     application.stop();
 
-    for target in targets {
+    for &target in targets {
         let spare = Server::at_provider(target);
         let name = spare.provided_database().expect("a database");
         // No restore can carry a password whose hash the source hides, or the target refuses.
@@ -103,32 +104,41 @@ pub(super) fn create_logins(server: &Server, database: &str) {
 
 #[test]
 fn the_application_comes_back_from_supabase() {
-    come_back(Provider::Supabase, [Provider::Supabase, Provider::Rds]);
+    come_back(Provider::Supabase, &[Provider::Supabase, Provider::Rds]);
 }
 
 #[test]
-#[ignore = "long"]
 fn the_application_comes_back_from_rds() {
-    come_back(Provider::Rds, [Provider::Rds, Provider::CloudSql]);
+    come_back(Provider::Rds, &[Provider::CloudSql]);
 }
 
 #[test]
-#[ignore = "long"]
 fn the_application_comes_back_from_cloud_sql() {
-    come_back(Provider::CloudSql, [Provider::CloudSql, Provider::Azure]);
+    come_back(Provider::CloudSql, &[Provider::Azure]);
 }
 
 #[test]
-#[ignore = "long"]
 fn the_application_comes_back_from_azure() {
-    come_back(Provider::Azure, [Provider::Azure, Provider::Neon]);
+    come_back(Provider::Azure, &[Provider::Neon]);
 }
 
 /// Only here must the undo disable triggers, and does a target refuse hashes.
 #[test]
-#[ignore = "long"]
 fn the_application_comes_back_from_neon() {
-    come_back(Provider::Neon, [Provider::Neon, Provider::Supabase]);
+    come_back(Provider::Neon, &[Provider::Supabase]);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_application_comes_back_to_its_own_provider() {
+    for provider in [
+        Provider::Rds,
+        Provider::CloudSql,
+        Provider::Azure,
+        Provider::Neon,
+    ] {
+        come_back(provider, &[provider]);
+    }
 }
 
 /// Aurora has no logical replication unless its customer switches that on.

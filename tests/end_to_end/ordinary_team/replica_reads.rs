@@ -3,10 +3,12 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Release, Server, connect};
 use holdfast_test_application::Application;
-use holdfast_tests::{Cluster, SMALL, TestDirectory, assert_ends, eventually};
+use holdfast_tests::{
+    Cluster, SMALL, TestDirectory, assert_ends, eventually, wait_for_replay, wait_for_sql,
+};
 
-use super::replicas::{begin_import, describe_primary, wait_for_replay};
-use super::{Terminal, wait_for};
+use super::Terminal;
+use super::replicas::{begin_import, describe_primary};
 use crate::protect::Machine;
 
 /// Large tables with equal rows.
@@ -100,13 +102,12 @@ async fn tables_without_a_key_are_exact_while_they_gain_and_lose_rows() {
     );
     let writer = connect(&primary, "shop").await;
     let _writing = tokio::spawn(async move { writer.batch_execute(WRITES).await });
-    wait_for(&primary, "shop", "count(*) < 30000 FROM keyed").await;
+    wait_for_sql(&primary, "shop", "count(*) < 30000 FROM keyed").await;
     back_up_and_restore(&primary, &replica, "succeeded");
     assert_eq!(primary.psql("copy", DIFFERENCES), "0|0");
 }
 
 #[test]
-#[ignore = "long"]
 fn a_replica_that_cannot_serve_is_told_and_survived() {
     let (primary, replica) = start_pair();
     let check = |reason: &str| {
@@ -163,7 +164,7 @@ async fn a_registered_replica_is_checked_and_its_reader_gives_way_to_replay() {
         .await
         .expect("a job")
         .job;
-    wait_for(&replica, "shop", IS_COPYING).await;
+    wait_for_sql(&replica, "shop", IS_COPYING).await;
     run(&format!("source update {source} --max-rate-mib 0")).assert_ok();
     primary.psql("shop", "ALTER TABLE keyed ADD note text");
     wait_for_replay(&primary, &replica).await;
@@ -171,7 +172,7 @@ async fn a_registered_replica_is_checked_and_its_reader_gives_way_to_replay() {
     assert_ends(&run(&format!("job show {job}")), 0, "the read gave way");
 
     configure(&replica, "hot_standby_feedback = off");
-    wait_for(
+    wait_for_sql(
         &replica,
         "shop",
         "current_setting('hot_standby_feedback') = 'off'",
@@ -216,7 +217,6 @@ fn a_replica_that_keeps_no_chain_says_why() {
 
 /// This release damages a replica that imports its own snapshot while the import is open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_replica_alone_is_followed_through_a_deploy_and_beside_an_open_import() {
     // A primary does this by itself only every 15 s.
     const LIST_TRANSACTIONS: &str = "DO $$ BEGIN LOOP PERFORM pg_log_standby_snapshot(), pg_sleep(0.2); COMMIT; END LOOP; END $$";

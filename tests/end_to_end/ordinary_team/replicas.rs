@@ -2,11 +2,11 @@
 
 use holdfast_postgres_testing::{Options, Release, Server, connect};
 use holdfast_test_application::{Application, require_passwords};
-use holdfast_tests::{Cluster, SMALL, assert_ends};
+use holdfast_tests::{Cluster, SMALL, assert_ends, wait_for_replay, wait_for_sql};
 use tokio_postgres::Client;
 
 use super::harms::{LARGE_TABLE, start_slow_backup, wait_for_yield};
-use super::{Terminal, start_server, wait_for};
+use super::{Terminal, start_server};
 use crate::exactness::followed_database::FrozenBackend;
 
 /// An import job: one transaction, with a savepoint for each row.
@@ -18,12 +18,6 @@ const COUNT: &str = "SELECT count(*) FROM shop.products";
 
 pub(super) fn describe_primary(options: Options) -> Options {
     require_passwords(options).set("hot_standby_feedback", "on")
-}
-
-pub(super) async fn wait_for_replay(primary: &Server, replica: &Server) {
-    let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    let has_replayed = format!("pg_last_wal_replay_lsn() >= '{end}'");
-    wait_for(replica, "postgres", &has_replayed).await;
 }
 
 /// Begins the import, and leaves it open until the replica knows of it and of a later commit.
@@ -107,7 +101,7 @@ async fn a_backup_of_a_replica_that_lags_states_the_time_of_its_rows() {
     )
     .await;
     let is_behind = "pg_last_xact_replay_timestamp() < now() - interval '2 s'";
-    wait_for(&replica, "postgres", is_behind).await;
+    wait_for_sql(&replica, "postgres", is_behind).await;
     let replayed = replica.psql(
         "postgres",
         r#"SELECT to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD"T"HH24:MI:SS')"#,

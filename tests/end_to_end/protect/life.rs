@@ -2,10 +2,10 @@
 
 use holdfast_postgres_testing::{Options, Server, local_binaries};
 use holdfast_test_application::Application;
-use holdfast_tests::TestDirectory;
+use holdfast_tests::{TestDirectory, wait_until};
 use std::process::{Child, Command, Stdio};
 
-use super::machine::{Machine, wait_until};
+use super::machine::Machine;
 use crate::notifications::receivers::Webhook;
 
 const ROLES: &str =

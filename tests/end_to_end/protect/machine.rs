@@ -2,13 +2,11 @@
 
 use holdfast_postgres_testing::Server;
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Output, TestDirectory, type_line};
+use holdfast_tests::{Output, TestDirectory, type_line, wait_until};
 use serde_json::Value;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Background;
-
-const PATIENCE: Duration = Duration::from_secs(180);
 
 /// A machine that runs Holdfast. The collection is on none of them.
 pub(crate) struct Machine<'a> {
@@ -91,14 +89,5 @@ impl<'a> Machine<'a> {
         wait_until("there is a new chain", || {
             self.list_chains().pop() != before
         });
-    }
-}
-
-#[track_caller]
-pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "it never held that {what}");
-        std::thread::sleep(Duration::from_millis(200));
     }
 }

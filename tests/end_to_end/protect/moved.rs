@@ -2,11 +2,10 @@
 
 use holdfast_postgres::server::moved::add_mark;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::TestDirectory;
+use holdfast_tests::{TestDirectory, wait_until};
 use serde_json::Value;
 
 use super::Machine;
-use super::machine::wait_until;
 
 /// Enough rows that their disappearance would count as a loss.
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(1, 20000); ANALYZE";

@@ -1,10 +1,9 @@
 //! The limits of `holdfast protect`, and the samples that it tests of a large database.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::TestDirectory;
+use holdfast_tests::{TestDirectory, wait_until};
 
 use super::Machine;
-use super::machine::wait_until;
 
 const SHOP: &str = "CREATE TABLE orders (id int PRIMARY KEY, note text) PARTITION BY RANGE (id);
     CREATE TABLE all_orders PARTITION OF orders DEFAULT;

@@ -1,12 +1,11 @@
 //! A standby that its server loses is built again. One that somebody drops is not.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Process, ShopServer, TestDirectory, type_line};
+use holdfast_tests::{Process, ShopServer, TestDirectory, type_line, wait_until};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Machine;
-use super::machine::wait_until;
 
 /// Replaces a server's data with that of a new one, which gets these statements first.
 fn empty(directory: &TestDirectory, server: &Server, sql: &str) {

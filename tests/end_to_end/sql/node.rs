@@ -1,14 +1,10 @@
 //! A single-process cluster that listens for SQL, with helpers for running `psql`.
 
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Output, Process, run, run_with};
+use holdfast_tests::{Output, Process, run, run_with, wait_until};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
-
-/// The timeout for any step.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) struct SqlNode {
     directory: TempDir,
@@ -57,11 +53,9 @@ impl SqlNode {
         let arguments = arguments.map(ToOwned::to_owned).to_vec();
         let more = ["--sql-addr", "127.0.0.1:0", "--sql-trust-loopback"];
         let place = Self::launch(directory, arguments, &more);
-        let deadline = Instant::now() + PATIENCE;
-        while place.holdfast(&["init"]).code != 0 {
-            assert!(Instant::now() < deadline, "the cluster takes no identity");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        wait_until("the cluster takes its identity", || {
+            place.holdfast(&["init"]).code == 0
+        });
         place
     }
 
@@ -85,15 +79,10 @@ impl SqlNode {
 
     /// Waits for a log line that begins with `words`, and returns the rest of it.
     fn log_address(&self, words: &str) -> String {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let log = self.process.log();
-            if let Some(line) = log.lines().find_map(|line| line.strip_prefix(words)) {
-                return line.trim().to_owned();
-            }
-            assert!(Instant::now() < deadline, "\"{words}\" is not said:\n{log}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        self.process.wait_for_output(words);
+        let log = self.process.log();
+        let rest = log.lines().find_map(|line| line.strip_prefix(words));
+        rest.expect("a line begins so").trim().to_owned()
     }
 
     /// The collection's URI.
@@ -161,15 +150,6 @@ impl SqlNode {
         self.process.restart();
     }
 
-    /// Waits until a client is served again.
-    pub(crate) fn until_psql(&self, attempt: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !attempt() {
-            assert!(Instant::now() < deadline, "{}", self.process.log());
-            std::thread::sleep(Duration::from_millis(100));
-        }
-    }
-
     /// Returns the process's log.
     pub(crate) fn log(&self) -> String {
         self.process.log()
@@ -182,15 +162,8 @@ impl SqlNode {
 
     /// Waits until a statement returns `expected`.
     pub(crate) fn until(&self, statement: &str, expected: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let text = self.ask(statement);
-            if text == expected {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{statement}: {text}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let what = format!("{statement} gives {expected}");
+        wait_until(&what, || self.ask(statement) == expected);
     }
 
     pub(crate) fn sql_port(&self) -> &str {

@@ -2,7 +2,7 @@
 
 use super::node::SqlNode;
 use holdfast_test_ports::free_port;
-use holdfast_tests::run;
+use holdfast_tests::{run, wait_until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::io::Write;
 use std::path::Path;
@@ -164,7 +164,9 @@ fn users_log_in_over_tls_and_leave_no_password_behind() {
     assert!(said.contains("password authentication failed"), "{said}");
 
     place.restart();
-    place.until_psql(|| psql(&place, "bob", bob_next, &full, current) == "bob");
+    wait_until("bob is served again", || {
+        psql(&place, "bob", bob_next, &full, current) == "bob"
+    });
     assert_eq!(psql(&place, "ann", ann, &full, current), "ann");
     let users = psql(
         &place,

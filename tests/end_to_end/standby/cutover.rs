@@ -1,7 +1,7 @@
 //! Moves a live database to its standby.
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{Process, assert_ends, eventually};
+use holdfast_tests::{Process, assert_ends, wait_for_sql};
 use std::process::{Command, Stdio};
 
 use super::{PATIENCE, StandbyPair};
@@ -37,11 +37,8 @@ impl StandbyPair {
 
     /// It looks from another database, because a superuser's session in the old one stops a cutover.
     async fn wait_for_session(&self, condition: &str) {
-        let sql = format!("SELECT count(*) FROM pg_stat_activity WHERE {condition}");
-        eventually(condition, || async {
-            (self.source.server.psql("postgres", &sql) == "1").then_some(())
-        })
-        .await;
+        let has_one = format!("count(*) = 1 FROM pg_stat_activity WHERE {condition}");
+        wait_for_sql(&self.source.server, "postgres", &has_one).await;
     }
 }
 

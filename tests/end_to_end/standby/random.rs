@@ -355,7 +355,6 @@ impl Drop for StopWriters {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn every_step_is_a_state_of_the_source_whatever_is_killed() {
     for seed in seeds() {
         follow_events(seed).await;

@@ -46,7 +46,6 @@ impl StandbyPair {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_promotion_brings_the_jobs_and_the_launcher_outlasts_all_changes() {
     let shop = StandbyPair::with_jobs("shop").await;
     let keeper = shop.keep(&[]);

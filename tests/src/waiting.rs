@@ -1,0 +1,61 @@
+//! Waits for states. Each function panics if its state does not come in time.
+
+use holdfast_postgres_testing::Server;
+use std::time::{Duration, Instant};
+
+/// A generous timeout for any step of these tests.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Retries `attempt` until it returns a value.
+pub async fn eventually<T, F, A>(what: &str, attempt: A) -> T
+where
+    A: FnMut() -> F,
+    F: Future<Output = Option<T>>,
+{
+    within(STEP_TIMEOUT, what, attempt).await
+}
+
+/// Like [`eventually`], with another timeout.
+pub async fn within<T, F, A>(limit: Duration, what: &str, mut attempt: A) -> T
+where
+    A: FnMut() -> F,
+    F: Future<Output = Option<T>>,
+{
+    let deadline = Instant::now() + limit;
+    while Instant::now() < deadline {
+        if let Some(answer) = attempt().await {
+            return answer;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    panic!("not in time: {what}");
+}
+
+/// Blocks the thread until a condition holds.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Waits until `SELECT <condition>` is true. Until then, the database or a table may be missing.
+pub async fn wait_for_sql(server: &Server, database: &str, condition: &str) {
+    let query = format!("SELECT {condition}");
+    eventually(condition, || async {
+        (server.try_psql(database, &query).as_deref() == Ok("t")).then_some(())
+    })
+    .await;
+}
+
+/// Waits until a replica has every commit so far.
+pub async fn wait_for_replay(primary: &Server, replica: &Server) {
+    let end = primary.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
+    let has_replayed = format!("pg_last_wal_replay_lsn() >= '{end}'");
+    wait_for_sql(replica, "postgres", &has_replayed).await;
+}
