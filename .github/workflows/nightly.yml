@@ -1,4 +1,4 @@
-# The long checks. They end with a hunt for faults, with new seeds.
+# The long checks, in parts that run side by side, and a hunt for faults with new seeds.
 name: Nightly
 
 on:
@@ -12,7 +12,20 @@ permissions:
 jobs:
   long:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        task:
+          - ci --long --part 1/8
+          - ci --long --part 2/8
+          - ci --long --part 3/8
+          - ci --long --part 4/8
+          - ci --long --part 5/8
+          - ci --long --part 6/8
+          - ci --long --part 7/8
+          - ci --long --part 8/8
+          - hunt --minutes 20
     container:
       # The checks install the packages of Debian 12.
       image: rust:1.95-bookworm
@@ -20,6 +33,9 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+        with:
+          # One part builds the last release.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
         with:
@@ -29,10 +45,10 @@ jobs:
         with:
           init-shell: none
       - run: cargo xtask servers
-      - run: cargo xtask ci --long
+      - run: cargo xtask ${{ matrix.task }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: findings
+          name: findings-${{ strategy.job-index }}
           path: target/hunt/
           if-no-files-found: ignore

@@ -2,14 +2,17 @@
 //! servers, and then the simulator and the end-to-end tests, all from one build. It stops at the
 //! first failing step, and finally prints each step's duration.
 //!
-//! It must take less than 70 minutes from a clean clone on two slow cores. `--long` runs the checks
-//! that do not fit.
+//! It must take less than 70 minutes from a clean clone on two slow cores. `--long` runs the
+//! [checks that do not fit](crate::long_checks).
 
-use crate::package::{output, run_command};
-use crate::step::{Steps, execute, execute_built, succeeds};
-use crate::suites::{self, END_TO_END, Length};
+use crate::long_checks::{self, Part};
+use crate::package::output;
+use crate::step::{Steps, execute, succeeds};
+use crate::suites::{self, Choice, END_TO_END};
 use crate::tree::{self, Tree};
-use crate::{Result, command_coverage, exactness, ledger_fuzz, package, servers, test, tidy};
+use crate::{
+    Result, clippy, command_coverage, hunt, ledger_fuzz, servers, sim, test, test_times, tidy,
+};
 use cargo_metadata::Message;
 use clap::Args;
 use std::path::Path;
@@ -24,6 +27,15 @@ pub(crate) struct CiArguments {
     /// Run only the long checks that CI leaves out
     #[arg(long, conflicts_with = "quick")]
     long: bool,
+    /// Run one of several equal parts of the long checks, such as 2/8
+    #[arg(long, requires = "long", value_name = "K/N")]
+    part: Option<Part>,
+    /// Run only the long checks of the crates that differ from this commit
+    #[arg(long, requires = "long", value_name = "COMMIT")]
+    changed: Option<String>,
+    /// Only print the chosen long checks
+    #[arg(long, requires = "long")]
+    list: bool,
     /// Skip `cargo xtask test`, which has just passed
     #[arg(long)]
     tested: bool,
@@ -31,14 +43,10 @@ pub(crate) struct CiArguments {
 
 /// The simulator seeds that a change must pass, in addition to those in `sim/tests/seeds.rs`.
 const SEEDS: &str = "45..=46";
-/// The simulator seeds of the long checks.
-const LONG_SEEDS: &str = "47..=100";
 /// The number of the ledger fuzzer's steps.
 const FUZZ_STEPS: u64 = 100_000;
-/// The number of the ledger fuzzer's steps in the long checks.
-const LONG_FUZZ_STEPS: u64 = 1_500_000;
 /// The number of seeds that run in parallel, one per core of a small machine.
-const JOBS: u32 = 2;
+pub(crate) const JOBS: u32 = 2;
 /// The seed that is run twice and compared line by line.
 const META_SEED: u32 = 1;
 /// The hunt's seeds that a change must pass. They have no follower and no race.
@@ -50,21 +58,23 @@ const HUNT_SCRIPTS: [&str; 4] = [
     "rules-of-incrementals",
     "undo-of-every-kind-of-write",
 ];
-/// How long the long checks hunt with new seeds.
-const HUNT_MINUTES: u32 = 20;
-/// The seconds that a statement may wait for the test build, which is slow.
-const HUNT_MAX_WAIT: u32 = 60;
 
 /// Runs all CI steps.
 pub(crate) fn run(arguments: &CiArguments) -> Result<()> {
     let root = tree::root();
     let mut steps = Steps::default();
     let result = if arguments.long {
-        run_long_checks(&mut steps, &root)
+        let tree = Tree::read()?;
+        let checks = long_checks::choose(&tree, arguments.changed.as_deref(), arguments.part)?;
+        if arguments.list {
+            print!("{}", long_checks::describe(&checks));
+            return Ok(());
+        }
+        long_checks::run(&mut steps, &root, &checks)
     } else {
         run_gate(&mut steps, &root, arguments)
     };
-    println!("\n{}", steps.table());
+    println!("\n{}\n{}", test_times::describe_costliest(), steps.table());
     result?;
     let is_root = succeeds(&root, "test -w /");
     if !is_root && !arguments.quick && !arguments.long {
@@ -92,7 +102,7 @@ fn run_gate(steps: &mut Steps, root: &Path, arguments: &CiArguments) -> Result<(
     lint(steps, root, &suites)?;
     steps.run("servers", || servers::install(root))?;
     let of_crates = suites::select(suites.into_iter().filter(|name| *name != END_TO_END));
-    steps.run("suites", || suites::run(root, &of_crates, Length::Short))?;
+    steps.run("suites", || suites::run(root, &of_crates, Choice::Gate))?;
     if arguments.quick {
         return Ok(());
     }
@@ -106,68 +116,38 @@ fn lint(steps: &mut Steps, root: &Path, suites: &[&str]) -> Result<()> {
     if succeeds(root, "cargo deny --version") {
         steps.command("deny", root, "cargo deny --locked check")?;
     }
-    // `--all-targets` omits the suites, and cannot be combined with their names.
     let suites = suites::select(suites.iter().copied());
-    steps.run("clippy", || {
-        ["--all-targets", &suites].iter().try_for_each(|targets| {
-            execute(
-                root,
-                &format!("cargo clippy --locked {targets} -- -D warnings"),
-            )
-        })
-    })
-}
-
-/// Runs the simulator from the test build. The `sim` profile is faster, but would require another
-/// full build.
-fn simulate(steps: &mut Steps, root: &Path, name: &str, arguments: &str) -> Result<()> {
-    steps.run(name, || {
-        execute_built(root, "holdfast", &format!("sim {arguments}"))
-    })
-}
-
-/// Runs the hunt on the test build.
-fn hunt(steps: &mut Steps, root: &Path, name: &str, arguments: &str) -> Result<()> {
-    let binary = tree::target_directory().join("debug/holdfast");
-    let mut command = Command::new(binary.with_file_name("holdfast-hunt"));
-    command
-        .args(arguments.split(' '))
-        .env("HOLDFAST_BIN", binary);
-    command.arg(format!("--max-wait={HUNT_MAX_WAIT}"));
-    steps.run(name, || run_command(command.current_dir(root)))
-}
-
-fn fuzz_ledger(steps: &mut Steps, count: u64) -> Result<()> {
-    let fuzz = || ledger_fuzz::run_for_ci(count, u64::from(JOBS));
-    steps.run("ledger fuzz", fuzz)
+    steps.run("clippy", || clippy::run(root, &suites))
 }
 
 fn check_whole_system(steps: &mut Steps, root: &Path) -> Result<()> {
-    fuzz_ledger(steps, FUZZ_STEPS)?;
-    // Check determinism first, because seeds are meaningless without it.
-    simulate(steps, root, "sim meta", &format!("meta --seed {META_SEED}"))?;
-    let seeds = format!("run --seeds {SEEDS} --jobs {JOBS}");
-    simulate(steps, root, "sim seeds", &seeds)?;
-    simulate(
-        steps,
-        root,
-        "sim lone followers",
-        "run --seeds 1..=1 --scenario lone-followers",
-    )?;
+    steps.run("ledger fuzz", || {
+        ledger_fuzz::run_for_ci(FUZZ_STEPS, u64::from(JOBS))
+    })?;
+    for (name, arguments) in [
+        // Check determinism first, because seeds are meaningless without it.
+        ("sim meta", format!("meta --seed {META_SEED}")),
+        ("sim seeds", format!("run --seeds {SEEDS} --jobs {JOBS}")),
+        ("sim regressions", format!("regressions --jobs {JOBS}")),
+        (
+            "sim lone followers",
+            "run --seeds 1..=1 --scenario lone-followers".to_owned(),
+        ),
+    ] {
+        steps.run(name, || sim::run_for_ci(&arguments))?;
+    }
     let end_to_end = suites::select([END_TO_END]);
     steps.run("end to end", || {
-        suites::run(root, &end_to_end, Length::Short)
+        suites::run(root, &end_to_end, Choice::Gate)
     })?;
     let scripts = HUNT_SCRIPTS.map(|name| format!("tests/hunt/closed/{name}.hunt"));
-    hunt(
-        steps,
-        root,
-        "hunt scripts",
-        &format!("replay {}", scripts.join(" ")),
-    )?;
+    let replay = format!("replay {}", scripts.join(" "));
+    steps.run("hunt scripts", || hunt::run_for_ci(&replay))?;
     for seed in HUNT_SEEDS {
         let arguments = format!("--seed {seed} --local --groups 20 --no-shrink");
-        hunt(steps, root, &format!("hunt seed {seed}"), &arguments)?;
+        steps.run(&format!("hunt seed {seed}"), || {
+            hunt::run_for_ci(&arguments)
+        })?;
     }
     steps.run("demo", || {
         check_shared_build(root)?;
@@ -201,38 +181,4 @@ fn check_shared_build(root: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn run_long_checks(steps: &mut Steps, root: &Path) -> Result<()> {
-    steps.command("build", root, "cargo test --locked --no-run --test *")?;
-    steps.run("packages", package::run_for_ci)?;
-    steps.run("servers", || servers::install(root))?;
-    steps.run("long tests", || suites::run(root, "--test *", Length::Long))?;
-    fuzz_ledger(steps, LONG_FUZZ_STEPS)?;
-    let regressions = format!("regressions --jobs {JOBS}");
-    simulate(steps, root, "sim regressions", &regressions)?;
-    let scenarios = format!("scenarios --jobs {JOBS}");
-    simulate(steps, root, "sim scenarios", &scenarios)?;
-    let seeds = format!("run --seeds {LONG_SEEDS} --jobs {JOBS}");
-    simulate(steps, root, "sim seeds", &seeds)?;
-    simulate(
-        steps,
-        root,
-        "sim mutants",
-        &format!("mutants --jobs {JOBS}"),
-    )?;
-    steps.run("exactness", exactness::run_for_ci)?;
-    hunt(steps, root, "hunt scripts", "replay")?;
-    hunt(
-        steps,
-        root,
-        "hunt with a standby",
-        "--standby --groups 40 --seeds 6",
-    )?;
-    hunt(steps, root, "hunt mutants", "mutants --local --groups 40")?;
-    steps.command(
-        "hunt",
-        root,
-        &format!("cargo xtask hunt --minutes {HUNT_MINUTES}"),
-    )
 }

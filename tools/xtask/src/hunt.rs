@@ -4,8 +4,11 @@
 use clap::Args;
 use std::process::{Command, ExitCode};
 
-use crate::step::execute;
+use crate::step::{execute, execute_command};
 use crate::{Result, postgres, tree};
+
+/// The seconds that a statement may wait for the test build, which is slow.
+const MAX_WAIT_IN_CI: u32 = 60;
 
 /// Arguments of the hunt.
 #[derive(Debug, Args)]
@@ -63,6 +66,17 @@ pub(crate) fn run(arguments: &HuntArguments) -> Result<ExitCode> {
     let status = hunt.args(&arguments.arguments).status()?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
+}
+
+/// Runs the hunt on the test build. `arguments` is split at spaces.
+pub(crate) fn run_for_ci(arguments: &str) -> Result<()> {
+    let binary = tree::target_directory().join("debug/holdfast");
+    let mut command = Command::new(binary.with_file_name("holdfast-hunt"));
+    command
+        .args(arguments.split(' '))
+        .arg(format!("--max-wait={MAX_WAIT_IN_CI}"))
+        .env("HOLDFAST_BIN", binary);
+    execute_command(&tree::root(), &mut command)
 }
 
 #[cfg(test)]

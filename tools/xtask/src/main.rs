@@ -3,20 +3,25 @@
 
 mod applications;
 mod ci;
+mod clippy;
 mod command_coverage;
 mod end_to_end;
 mod exactness;
 mod fixtures;
 mod hunt;
 mod ledger_fuzz;
+mod long_checks;
 mod package;
 mod postgres;
+mod processor_time;
 mod servers;
 mod sim;
 mod site;
 mod step;
 mod suites;
 mod test;
+mod test_functions;
+mod test_times;
 mod tidy;
 mod tree;
 mod upgrade;
@@ -65,6 +70,9 @@ enum Task {
     Site,
     /// Write any missing fixtures of the current format versions into tests/compat
     Fixtures,
+    /// Run one test, and record its times
+    #[command(hide = true)]
+    TimeTest(test_times::TimeTestArguments),
 }
 
 /// The result of a task.
@@ -89,6 +97,10 @@ fn main() -> ExitCode {
         Task::Package(arguments) => package::run(&arguments),
         Task::Site => site::run(),
         Task::Fixtures => fixtures::run(),
+        Task::TimeTest(arguments) => match test_times::run_timed(&arguments) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

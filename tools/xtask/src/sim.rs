@@ -3,7 +3,8 @@
 use clap::Args;
 use std::process::{Command, ExitCode};
 
-use crate::tree;
+use crate::step::execute_built;
+use crate::{Result, tree};
 
 /// Arguments of the simulator.
 #[derive(Debug, Args)]
@@ -41,4 +42,10 @@ pub(crate) fn run(arguments: &SimArguments) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Runs the simulator from the test build. The `sim` profile is faster, but would require another
+/// full build.
+pub(crate) fn run_for_ci(arguments: &str) -> Result<()> {
+    execute_built(&tree::root(), "holdfast", &format!("sim {arguments}"))
 }

@@ -1,14 +1,22 @@
 //! Runs and times the steps of CI.
 
-use crate::{Result, command_coverage, tree};
+use crate::package::run_command;
+use crate::{Result, command_coverage, processor_time, test_times, tree};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Runs commands in sequence, stops at the first failure, and records each duration.
+/// Runs steps in sequence, and records their times.
 #[derive(Debug, Default)]
 pub(crate) struct Steps {
-    done: Vec<(String, Duration)>,
+    done: Vec<StepTime>,
+}
+
+#[derive(Debug)]
+struct StepTime {
+    name: String,
+    wall: Duration,
+    processor: Duration,
 }
 
 impl Steps {
@@ -16,8 +24,13 @@ impl Steps {
     pub(crate) fn run(&mut self, name: &str, step: impl FnOnce() -> Result<()>) -> Result<()> {
         println!("\n━━ {name}");
         let started = Instant::now();
+        let used = processor_time::measure_children();
         let result = step();
-        self.done.push((name.to_owned(), started.elapsed()));
+        self.done.push(StepTime {
+            name: name.to_owned(),
+            wall: started.elapsed(),
+            processor: processor_time::measure_children().saturating_sub(used),
+        });
         result.map_err(|error| format!("{name}: {error}").into())
     }
 
@@ -26,21 +39,25 @@ impl Steps {
         self.run(name, || execute(root, line))
     }
 
-    /// Returns the table of durations.
+    /// Returns the table of times.
     pub(crate) fn table(&self) -> String {
-        let width = self
-            .done
-            .iter()
-            .map(|(name, _)| name.len())
-            .max()
-            .unwrap_or(0);
-        let mut table = String::new();
-        let mut total = Duration::ZERO;
-        for (name, took) in &self.done {
-            total += *took;
-            table += &format!("  {name:width$}  {:>7.1} s\n", took.as_secs_f64());
+        let total = StepTime {
+            name: "total".to_owned(),
+            wall: self.done.iter().map(|step| step.wall).sum(),
+            processor: self.done.iter().map(|step| step.processor).sum(),
+        };
+        let rows = self.done.iter().chain([&total]);
+        let width = rows.clone().map(|step| step.name.len()).max().unwrap_or(0);
+        let mut table = format!("  {:width$}  processor       wall", "");
+        for step in rows {
+            table += &format!(
+                "\n  {:width$}  {:>7.1} s  {:>7.1} s",
+                step.name,
+                step.processor.as_secs_f64(),
+                step.wall.as_secs_f64()
+            );
         }
-        table + &format!("  {:width$}  {:>7.1} s", "total", total.as_secs_f64())
+        table
     }
 }
 
@@ -67,22 +84,23 @@ pub(crate) fn execute_built(root: &Path, name: &str, arguments: &str) -> Result<
 }
 
 fn execute_program(root: &Path, program: &Path, arguments: &str) -> Result<()> {
-    let line = format!("{} {arguments}", program.display());
-    let line = line.trim_end();
-    println!("$ {line}");
-    let status = Command::new(program)
-        .args(arguments.split_whitespace())
-        .current_dir(root)
-        .env("CARGO_TARGET_DIR", tree::target_directory())
-        .env(command_coverage::VARIABLE, command_coverage::log_path())
-        .env("PROPTEST_RNG_SEED", PROPERTY_SEED)
-        .status()
-        .map_err(|error| format!("cannot run {}: {error}", program.display()))?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("`{line}` ended with {status}").into())
-    }
+    execute_command(
+        root,
+        Command::new(program).args(arguments.split_whitespace()),
+    )
+}
+
+/// Runs a command in the workspace root, with the variables that all steps get.
+pub(crate) fn execute_command(root: &Path, command: &mut Command) -> Result<()> {
+    run_command(
+        command
+            .current_dir(root)
+            .env("CARGO_TARGET_DIR", tree::target_directory())
+            .env(command_coverage::VARIABLE, command_coverage::log_path())
+            .env(test_times::VARIABLE, test_times::log_path())
+            .env("HOLDFAST_WEAK_KEYS_FOR_TESTS", "1")
+            .env("PROPTEST_RNG_SEED", PROPERTY_SEED),
+    )
 }
 
 /// Runs a command silently, and returns whether it succeeded.

@@ -7,12 +7,10 @@
 
 use cargo_metadata::{Metadata, Target};
 use std::path::Path;
+use std::process::Command;
 
-use crate::Result;
-use crate::step::{execute, succeeds};
-
-/// The beginning of the attribute that marks a long test.
-pub(crate) const LONG: &str = "#[ignore = \"long";
+use crate::step::{execute_command, succeeds};
+use crate::{Result, test_times};
 
 /// The suite with real `holdfast` processes.
 pub(crate) const END_TO_END: &str = "end_to_end";
@@ -32,18 +30,21 @@ const NEEDY_TESTS: [(&str, &str, &str); 2] = [
     ),
 ];
 
-/// Returns the tests that the long checks skip here.
-fn find_skipped() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+/// Returns the modules of the tests whose needs are met here.
+pub(crate) fn list_satisfied_modules() -> impl Iterator<Item = &'static str> {
     let tests = NEEDY_TESTS.into_iter();
-    tests.filter(|(_, variable, _)| std::env::var_os(variable).is_none())
+    let tests = tests.filter(|(_, variable, _)| std::env::var_os(variable).is_some());
+    tests.map(|(module, ..)| module)
 }
 
 /// Returns a line for each test that the long checks skip here.
 pub(crate) fn describe_skipped() -> String {
+    let tests = NEEDY_TESTS.into_iter();
+    let skipped = tests.filter(|(_, variable, _)| std::env::var_os(variable).is_none());
     let describe = |(module, variable, remedy)| {
         format!("Skipped: {module}, because {variable} is not set: {remedy}.\n")
     };
-    find_skipped().map(describe).collect()
+    skipped.map(describe).collect()
 }
 
 /// Returns the suites of the workspace.
@@ -64,11 +65,11 @@ pub(crate) fn select<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 
 /// Which tests of a program run.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Length {
-    /// Those that are not marked.
-    Short,
-    /// Only the long ones.
-    Long,
+pub(crate) enum Choice<'a> {
+    /// Those that are not ignored.
+    Gate,
+    /// The ignored ones whose names contain one of these texts.
+    Ignored(&'a [&'a str]),
 }
 
 pub(crate) fn has_nextest(root: &Path) -> bool {
@@ -76,23 +77,21 @@ pub(crate) fn has_nextest(root: &Path) -> bool {
 }
 
 /// Runs tests of the selected `targets`. nextest is used if it is installed, because it ends a test
-/// that hangs.
-pub(crate) fn run(root: &Path, targets: &str, length: Length) -> Result<()> {
+/// that hangs, and lets each test be timed.
+pub(crate) fn run(root: &Path, targets: &str, choice: Choice<'_>) -> Result<()> {
     // Tests spend much time waiting for servers and timers.
     let threads = std::thread::available_parallelism().map_or(2, usize::from) + 1;
-    let line = if has_nextest(root) {
-        format!("cargo nextest run --locked {targets} --test-threads {threads} --")
+    let mut command = Command::new("cargo");
+    if has_nextest(root) {
+        let line = format!("nextest run --locked {targets} --test-threads {threads} --config");
+        command.args(line.split_whitespace());
+        command.args([&test_times::make_runner_setting()?, "--"]);
     } else {
-        format!("cargo test --locked --no-fail-fast {targets} -- --test-threads {threads}")
-    };
-    match length {
-        Length::Short => execute(root, &line),
-        Length::Long => {
-            let skips = find_skipped().map(|(module, ..)| format!(" --skip {module}"));
-            execute(
-                root,
-                &format!("{line} --ignored{}", skips.collect::<String>()),
-            )
-        }
+        let line = format!("test --locked --no-fail-fast {targets} -- --test-threads {threads}");
+        command.args(line.split_whitespace());
     }
+    if let Choice::Ignored(names) = choice {
+        command.arg("--ignored").args(names);
+    }
+    execute_command(root, &mut command)
 }

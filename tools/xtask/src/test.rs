@@ -2,9 +2,10 @@
 //! no place for: PostgreSQL is found or fetched before the build, and the end says what was left out.
 
 use crate::step::{Steps, execute};
-use crate::suites::{self, LONG, Length};
+use crate::suites::{self, Choice};
+use crate::test_functions::{TestKind, list_tests};
 use crate::tree::{self, Tree};
-use crate::{Result, command_coverage, postgres};
+use crate::{Result, command_coverage, postgres, test_times};
 
 /// Runs the tests, and prints what they leave out.
 pub(crate) fn run() -> Result<()> {
@@ -20,6 +21,7 @@ pub(crate) fn run() -> Result<()> {
 pub(crate) fn run_steps(steps: &mut Steps) -> Result<()> {
     let root = tree::root();
     command_coverage::clear_log()?;
+    test_times::clear_log()?;
     steps.run("PostgreSQL", || postgres::provide(&root))?;
     steps.command("build", &root, "cargo test --locked --no-run")?;
     steps.run("tests", || {
@@ -27,7 +29,7 @@ pub(crate) fn run_steps(steps: &mut Steps) -> Result<()> {
             return execute(&root, "cargo test --locked --no-fail-fast -- --quiet");
         }
         // cargo runs one test program after the other, and each leaves cores idle at its end.
-        suites::run(&root, "--status-level slow", Length::Short)?;
+        suites::run(&root, "--status-level slow", Choice::Gate)?;
         execute(&root, "cargo test --locked --doc -- --quiet")
     })
 }
@@ -40,8 +42,10 @@ fn describe_left_out(tree: &Tree) -> String {
             suite.name
         );
     }
-    let lines = tree.files.iter().flat_map(|file| file.text.lines());
-    let long = lines.filter(|line| line.trim().starts_with(LONG)).count();
+    let tests = tree.files.iter().flat_map(list_tests);
+    let long = tests
+        .filter(|test| matches!(test.kind, TestKind::Long { .. }))
+        .count();
     text += &format!(
         "  {:<44} cargo xtask ci --long\n",
         format!("{long} long tests")

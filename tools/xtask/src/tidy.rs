@@ -11,6 +11,7 @@ mod machine_paths;
 mod markers;
 mod names;
 mod plain_rust;
+mod promises;
 mod roles;
 mod tests_named;
 mod unsafe_code;
@@ -99,7 +100,7 @@ impl fmt::Display for Finding {
 
 type Rule = fn(&Tree) -> Result<Vec<Finding>>;
 
-const RULES: [(&str, Rule); 13] = [
+const RULES: [(&str, Rule); 14] = [
     ("crates", crates::check),
     ("dependencies", dependencies::check),
     ("documents", documents::check),
@@ -109,6 +110,7 @@ const RULES: [(&str, Rule); 13] = [
     ("markers", markers::check),
     ("names", names::check),
     ("plain-rust", plain_rust::check),
+    ("promises", promises::check),
     ("roles", roles::check),
     ("tests-named", tests_named::check),
     ("unsafe-code", unsafe_code::check),

@@ -1,5 +1,5 @@
 //! `cargo xtask upgrade` upgrades a cluster from each release to the current build while jobs run.
-//! CI runs the same test with only the current binary.
+//! The gate runs the same test with only the current binary, and the long checks with the last release.
 
 use clap::Args;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,16 @@ use crate::step::succeeds;
 use crate::{Result, end_to_end, tree};
 
 /// The releases, with their commits.
-const RELEASES: [(&str, &str); 4] = [
+const RELEASES: [(&str, &str); 5] = [
     ("0.1.0", "312a2e43981dd02cef01fb171495a829dbbb2f80"),
     ("0.2.0", "bc069faef6c73fea5141ce6e6800397a1d3e8bc7"),
     ("0.3.0", "48679ba1c1bd504d560174c35dc8f2d2e590ffe7"),
     ("0.4.0", "bd908db1e6419d5b651cc30e1e6fbb7d3466da72"),
+    ("0.5.0", "2a6a1be976501c78ed935cebfac8246e0932b609"),
 ];
+
+/// The variable that gives the tests a release's binary.
+const RELEASED_BINARY: &str = "HOLDFAST_RELEASED_BIN";
 
 /// Selects the version to upgrade from.
 #[derive(Debug, Args)]
@@ -37,9 +41,23 @@ pub(crate) fn run(arguments: &UpgradeArguments) -> Result<()> {
     };
     for commit in commits {
         let binary = build(&tree::root(), commit)?.display().to_string();
-        end_to_end::run("upgrade", &[("HOLDFAST_RELEASED_BIN", binary)])?;
+        end_to_end::run("upgrade", &[(RELEASED_BINARY, binary)])?;
     }
     Ok(())
+}
+
+/// Upgrades a running cluster from the last release, and compares the processor time of both. The
+/// release is built, unless [`RELEASED_BINARY`] names a development build of it.
+pub(crate) fn judge_against_last_release() -> Result<()> {
+    let [.., (_, commit)] = RELEASES;
+    let binary = match std::env::var_os(RELEASED_BINARY) {
+        Some(path) => std::path::absolute(path)?,
+        None => build(&tree::root(), commit)?,
+    };
+    let variables = [(RELEASED_BINARY, binary.display().to_string())];
+    let upgraded = end_to_end::run("upgrade", &variables);
+    let compared = end_to_end::run("release_costs", &variables);
+    upgraded.and(compared)
 }
 
 /// Builds a commit in its own worktree, and returns the binary.

@@ -1,10 +1,10 @@
-//! Checks that the tests cited in documents exist. `rules.rs: a_test` must be a test function in a
-//! file of that name, and must not be ignored, except as a long test.
+//! Checks that the tests cited in documents exist and run. `rules.rs: a_test` must be a test function in
+//! a file of that name, and must not be ignored, except as a long test.
 
 use super::Finding;
 use super::documents::{code_spans, documents};
 use crate::Result;
-use crate::suites::LONG;
+use crate::test_functions::{TestKind, list_tests};
 use crate::tree::{TextFile, Tree};
 
 pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
@@ -14,12 +14,9 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
             let Some((path, function)) = named(&span) else {
                 continue;
             };
-            let files = tree.files.iter().filter(|file| is_named(file, path));
-            let mut tests = files.map(|file| find(&file.text, function));
-            let message = match tests.find(Option::is_some).flatten() {
-                Some(FunctionKind::Test) => continue,
-                Some(FunctionKind::Ignored) => format!("`{function}` in {path} is ignored"),
-                Some(FunctionKind::Function) => format!("`{function}` in {path} is not a test"),
+            let message = match find_test(&tree.files, path, function) {
+                Some(TestKind::Gate | TestKind::Long { .. }) => continue,
+                Some(TestKind::Ignored) => format!("`{function}` in {path} is ignored"),
                 None => format!("there is no test `{function}` in any {path}"),
             };
             findings.push(Finding::line(&document.path, line, message));
@@ -28,8 +25,17 @@ pub(super) fn check(tree: &Tree) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
+/// Finds a test in the files whose paths end with `path`.
+pub(super) fn find_test(files: &[TextFile], path: &str, function: &str) -> Option<TestKind> {
+    let files = files.iter().filter(|file| is_named(file, path));
+    let test = files
+        .flat_map(list_tests)
+        .find(|test| test.name == function);
+    test.map(|test| test.kind)
+}
+
 /// Splits `rules.rs: a_test` into file and function.
-fn named(span: &str) -> Option<(&str, &str)> {
+pub(super) fn named(span: &str) -> Option<(&str, &str)> {
     let (path, function) = span.split_once(".rs: ")?;
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let is_path = |c: char| is_name(c) || c == '/' || c == '-';
@@ -40,37 +46,6 @@ fn named(span: &str) -> Option<(&str, &str)> {
 fn is_named(file: &TextFile, path: &str) -> bool {
     let before = file.path.strip_suffix(path);
     before.is_some_and(|before| before.is_empty() || before.ends_with('/'))
-}
-
-/// Whether a function is a test, an ignored test, or neither.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FunctionKind {
-    Test,
-    Ignored,
-    Function,
-}
-
-/// Finds a function by name, and classifies it by its attributes.
-fn find(text: &str, function: &str) -> Option<FunctionKind> {
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let head = format!("fn {function}(");
-    let is_head = |line: &&str| {
-        line.split_once(&head)
-            .is_some_and(|(before, _)| matches!(before, "" | "async "))
-    };
-    let place = lines.iter().position(is_head)?;
-    let attributes: Vec<_> = lines[..place]
-        .iter()
-        .rev()
-        .take_while(|line| line.starts_with("#[") || line.starts_with("//"))
-        .collect();
-    let has = |what: &str| attributes.iter().any(|line| line.contains(what));
-    let is_ignored = has("#[ignore") && !has(LONG);
-    Some(match (is_ignored, has("test]") || has("::test(")) {
-        (true, _) => FunctionKind::Ignored,
-        (false, true) => FunctionKind::Test,
-        (false, false) => FunctionKind::Function,
-    })
 }
 
 #[cfg(test)]
@@ -92,15 +67,5 @@ mod tests {
         assert!(is_named(&file("x/tests/rules.rs"), "rules.rs"));
         assert!(is_named(&file("x/tests/rules.rs"), "tests/rules.rs"));
         assert!(!is_named(&file("x/tests/other_rules.rs"), "rules.rs"));
-    }
-
-    #[test]
-    fn only_what_runs_is_a_test() {
-        let text = "#[tokio::test(flavor = \"multi_thread\")]\nasync fn one() {\n}\n#[test]\n#[ignore = \"slow\"]\nfn two() {}\n\nfn three() {}\n/// Four.\n#[test]\n#[ignore = \"long\"]\nfn four() {}\n";
-        assert_eq!(find(text, "one"), Some(FunctionKind::Test));
-        assert_eq!(find(text, "two"), Some(FunctionKind::Ignored));
-        assert_eq!(find(text, "three"), Some(FunctionKind::Function));
-        assert_eq!(find(text, "four"), Some(FunctionKind::Test));
-        assert_eq!(find(text, "fou"), None);
     }
 }
