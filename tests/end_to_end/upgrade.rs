@@ -295,6 +295,9 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     if is_upgrade {
         let allows_plaintext = !system.refuses_plaintext(0).await;
         assert_eq!(allows_plaintext, is_from_first_release);
+    }
+    // A build has the number of the last release until the next one is made.
+    if read_version(&before) != read_version(&today) {
         eventually(
             "it is told that the workers are of another release",
             || async {

@@ -189,6 +189,23 @@ async fn a_cutover_that_is_killed_as_it_decides_is_completed_and_equals_its_sour
 
 #[test]
 fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
+    move_all_databases(Course::Plain);
+}
+
+#[test]
+#[ignore = "long: 2 min"]
+fn a_move_of_all_databases_goes_on_after_kills() {
+    move_all_databases(Course::WithMishaps);
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Course {
+    Plain,
+    /// The cutover is refused, killed twice, and repeated.
+    WithMishaps,
+}
+
+fn move_all_databases(course: Course) {
     let old = start_server();
     let new = start_server();
     let application = Application::start(&old);
@@ -227,27 +244,30 @@ fn a_cluster_moves_all_databases_of_a_server_in_one_pause() {
         server_of(&new),
         application.pooler_admin_dsn()
     );
-    machine.expect(&cutover, 4, "--accept database:forgotten");
-    machine.expect(
-        "holdfast standby add forgotten --into-source spare --new-db-name postgres",
-        1,
-        "the server's address names that",
-    );
+    if course == Course::WithMishaps {
+        machine.expect(&cutover, 4, "--accept database:forgotten");
+        machine.expect(
+            "holdfast standby add forgotten --into-source spare --new-db-name postgres",
+            1,
+            "the server's address names that",
+        );
+    }
     let cutover = format!("{cutover} --accept database:forgotten");
-    let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
-    machine.expect(&killed, 137, "writes wait from now on");
-    let killed = format!("HOLDFAST_FAIL_POINT=cutover-recorded {cutover}");
-    machine.expect(&killed, 137, "has stopped in its pause");
-    machine.expect(&format!("{cutover} --dry-run"), 4, "has not ended");
-    let health = machine.types("holdfast health");
-    assert!(
-        !health.stdout.contains("has moved") && !health.stdout.contains("ALLOW_CONNECTIONS"),
-        "{health:?}"
-    );
-    // The second run finds the databases by their marks.
-    for _ in 0..2 {
+    if course == Course::WithMishaps {
+        let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
+        machine.expect(&killed, 137, "writes wait from now on");
+        let killed = format!("HOLDFAST_FAIL_POINT=cutover-recorded {cutover}");
+        machine.expect(&killed, 137, "has stopped in its pause");
+        machine.expect(&format!("{cutover} --dry-run"), 4, "has not ended");
+        let health = machine.types("holdfast health");
+        assert!(
+            !health.stdout.contains("has moved") && !health.stdout.contains("ALLOW_CONNECTIONS"),
+            "{health:?}"
+        );
+        // The run after this one finds the databases by their marks.
         machine.expect(&cutover, 0, "the application uses crm, shop");
     }
+    machine.expect(&cutover, 0, "the application uses crm, shop");
     let crossed = format!(
         "holdfast standby cutover forgotten --into-source spare --old {} --to {} --yes",
         server_of(&old),

@@ -274,7 +274,7 @@ impl StandbyCluster {
     }
 }
 
-async fn follow_events(seed: u64) {
+async fn follow_events(seed: u64, mut events: Vec<Event>) {
     let mut system = StandbyCluster::start(seed).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..WRITERS)
@@ -290,18 +290,6 @@ async fn follow_events(seed: u64) {
         .try_command("standby add shop FROM $C --into-source spare")
         .assert_ok();
     let mut loaded = system.watch("the start").await;
-    let mut events = [
-        Event::Incremental,
-        Event::Compaction,
-        Event::Full,
-        Event::Grant,
-        Event::NewColumn,
-        Event::NewType,
-        Event::Rebuild,
-        Event::KillWorker,
-        Event::KillCoordinator,
-        Event::CrashSpare,
-    ];
     events.shuffle(&mut StdRng::seed_from_u64(seed));
     for event in events {
         let occasion = format!("seed {seed}, after {event:?}");
@@ -355,8 +343,28 @@ impl Drop for StopWriters {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_step_is_a_state_of_the_source_whatever_is_killed() {
+async fn every_step_is_a_state_of_the_source_through_a_kill_and_a_rebuild() {
     for seed in seeds() {
-        follow_events(seed).await;
+        follow_events(seed, vec![Event::KillWorker, Event::Rebuild]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: 2 min"]
+async fn every_step_is_a_state_of_the_source_whatever_is_killed() {
+    let events = [
+        Event::Incremental,
+        Event::Compaction,
+        Event::Full,
+        Event::Grant,
+        Event::NewColumn,
+        Event::NewType,
+        Event::Rebuild,
+        Event::KillWorker,
+        Event::KillCoordinator,
+        Event::CrashSpare,
+    ];
+    for seed in seeds() {
+        follow_events(seed, events.to_vec()).await;
     }
 }

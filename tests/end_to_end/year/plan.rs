@@ -36,11 +36,20 @@ impl Episode {
 
 /// Parses episodes such as `reboot,store-hangs+failover`.
 pub(super) fn parse_episodes(text: &str) -> Vec<Episode> {
-    let parse = |names: &str| Episode {
-        events: names.split('+').map(Event::parse).collect(),
-        pause: Duration::ZERO,
-        length: NAMED_LENGTH,
-        is_repetition: false,
+    let parse = |episode: &str| {
+        let (names, length) = match episode.split_once(':') {
+            Some((names, seconds)) => (
+                names,
+                Duration::from_secs(seconds.parse().expect("seconds")),
+            ),
+            None => (episode, NAMED_LENGTH),
+        };
+        Episode {
+            events: names.split('+').map(Event::parse).collect(),
+            pause: Duration::ZERO,
+            length,
+            is_repetition: false,
+        }
     };
     text.split(',').map(parse).collect()
 }

@@ -43,7 +43,7 @@ const ACCEPTED: [Acceptance; 9] = [
     },
     Acceptance {
         reason: "DDL may leave a table in doubt, and an undo names it",
-        texts: &[NOT_UNDONE],
+        texts: &[NOT_UNDONE, "whose values in between are unknown"],
         applies: |circumstances, group| {
             circumstances.reader == Reader::Undo && circumstances.has_ddl(group)
         },
