@@ -20,7 +20,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 9] = [
+const ACCEPTED: [Acceptance; 10] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -40,6 +40,11 @@ const ACCEPTED: [Acceptance; 9] = [
             "was added at about that time",
         ],
         applies: |check, group| check.needs_log && check.has_ddl(group),
+    },
+    Acceptance {
+        reason: "a server that ends before the follower's first round leaves no log",
+        texts: &["so only its end is restorable"],
+        applies: |check, _| check.needs_log && check.has_general_change,
     },
     Acceptance {
         reason: "DDL may leave a table in doubt, and an undo names it",

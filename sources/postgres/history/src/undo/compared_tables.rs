@@ -180,7 +180,7 @@ fn describe_losses(changes: &TableChanges<'_>, table: &UndoTable) -> Option<Stri
     if table.doubt.is_some() {
         return table.doubt.clone();
     }
-    let is_unchanged = table.difference.counts.weight() == 0;
+    let is_unchanged = table.difference.counts.weight() == 0 && !changes.has_shared_rows();
     (is_unchanged && !table.columns.dropped.is_empty() && changes.may_have_updates()).then(|| {
         format!(
             "only columns of {} that it no longer has can have changed: {}; restore it beside the live table to see them",

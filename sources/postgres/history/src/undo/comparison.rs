@@ -186,6 +186,14 @@ impl TableChanges<'_> {
         }
     }
 
+    /// Whether some of the rows are left out, because other transactions changed them too.
+    pub(super) fn has_shared_rows(&self) -> bool {
+        let Self::States(pair) = self else {
+            return false;
+        };
+        pair.own_keys.as_ref().is_some_and(|keys| keys.shared > 0)
+    }
+
     pub(super) fn may_have_updates(&self) -> bool {
         self.expected().is_none_or(|counts| counts.updated > 0)
     }
