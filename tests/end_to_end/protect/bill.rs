@@ -141,19 +141,19 @@ async fn check_bill(changing: u32, quiet: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn an_idle_server_costs_what_the_plan_says() {
     check_bill(0, 6).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn a_busy_database_costs_what_the_plan_says() {
     check_bill(1, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn quiet_databases_beside_a_busy_one_cost_what_the_plan_says() {
     check_bill(1, 2).await;
 }
