@@ -11,6 +11,7 @@ mod logged;
 mod members;
 mod nodes;
 mod passwords;
+mod protection;
 mod scene;
 mod schedules;
 mod troubles;

@@ -5,6 +5,7 @@ use crate::scene::{Scene, WorkerBehaviour, play, until};
 use holdfast_client::ControlApi;
 use holdfast_proto::v1;
 use holdfast_types::{ErrorCode, HoldId, Millis, Timestamp};
+use std::path::PathBuf;
 
 const EU: &str = "region=eu";
 const VAULT: &str = "memory://vault";
@@ -292,6 +293,25 @@ fn retention_changes_exactly_when_an_alteration_succeeds() {
     });
 }
 
+/// Creates a schedule whose collection is a directory, and returns that once it has a full.
+async fn schedule_into_directory(scene: &Scene) -> PathBuf {
+    let mount = scene.directory.path().join("mount");
+    let request = v1::CreateScheduleRequest {
+        source: "bank".into(),
+        into: format!("file://{}", mount.display()),
+        recurring: "@monthly".into(),
+        full_backup: "@yearly".into(),
+        first_run: "now".into(),
+        ..v1::CreateScheduleRequest::default()
+    };
+    scene.api.create_schedule(request).await.expect("made");
+    until("there is a full", || async {
+        (half(scene, "INCREMENTAL").await.status == "ACTIVE").then_some(())
+    })
+    .await;
+    mount
+}
+
 #[test]
 #[expect(
     clippy::disallowed_methods,
@@ -301,20 +321,7 @@ fn a_schedule_says_why_its_run_cannot_be_submitted() {
     play(async {
         let scene = Scene::start(&[EU]).await;
         let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
-        let mount = scene.directory.path().join("mount");
-        let request = v1::CreateScheduleRequest {
-            source: "bank".into(),
-            into: format!("file://{}", mount.display()),
-            recurring: "@monthly".into(),
-            full_backup: "@yearly".into(),
-            first_run: "now".into(),
-            ..v1::CreateScheduleRequest::default()
-        };
-        scene.api.create_schedule(request).await.expect("made");
-        until("there is a full", || async {
-            (half(&scene, "INCREMENTAL").await.status == "ACTIVE").then_some(())
-        })
-        .await;
+        let mount = schedule_into_directory(&scene).await;
         std::fs::remove_dir_all(&mount).expect("the collection is gone");
         run(&scene, "INCREMENTAL").await;
         let schedule = until("the cause is shown", || async {
@@ -329,6 +336,26 @@ fn a_schedule_says_why_its_run_cannot_be_submitted() {
             schedule.waiting,
             "it needs no attention before it is overdue"
         );
+        scene.handle.shutdown().await;
+    });
+}
+
+#[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the directory is lost behind the store's back"
+)]
+fn an_unmounted_collection_is_not_taken_to_be_free_of_losses() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let _worker = scene.worker("w", EU, WorkerBehaviour::Diligent(1)).await;
+        let mount = schedule_into_directory(&scene).await;
+        assert!(!half(&scene, "FULL").await.losses_unknown);
+        std::fs::rename(&mount, mount.with_file_name("away")).expect("the collection is gone");
+        // A dangling link keeps a late sweep from creating the directory again.
+        std::os::unix::fs::symlink("nowhere", &mount).expect("a link");
+        let scene = scene.restart().await;
+        assert!(half(&scene, "FULL").await.losses_unknown);
         scene.handle.shutdown().await;
     });
 }

@@ -385,6 +385,11 @@ impl TaskRunner {
             | WorkerBehaviour::Deaf(spans)
             | WorkerBehaviour::Clumsy(spans) => spans,
         };
+        // A follower's task never ends, and the test sends its reports.
+        if matches!(grant.spec, JobSpec::Follow(_)) {
+            self.seen.borrow_mut().held.insert(lease, grant);
+            return;
+        }
         let body = match (&grant.work, self.behaviour) {
             (Work::Plan { member, .. }, _) => match &grant.spec {
                 JobSpec::Backup(spec) if self.finds_no_log(spec) => LeaseReportBody::Failed {

@@ -464,6 +464,28 @@ mod tests {
     }
 
     #[test]
+    fn the_alert_of_a_gap_starts_with_what_holds_up_complete_points() {
+        let mut health = lagging(99.0, ProtectionState::Unprotected);
+        for database in &mut health.sources[0].databases {
+            database.lacks_point = true;
+        }
+        let shop = &mut follower(&mut health).followed[1];
+        shop.hindrance = "s.old is locked".to_owned();
+        shop.gaps = vec![v1::LogGap {
+            object: "s.old".to_owned(),
+            reason: "no key".to_owned(),
+            ..v1::LogGap::default()
+        }];
+        let (_, alerts) = evaluate(&health);
+        let lag = alerts
+            .iter()
+            .find(|alert| alert.key == "log_lag/source/bank");
+        let what = &lag.expect("an alert").problem.what;
+        let start = "complete points are held up (s.old is locked), and the collected log";
+        assert!(what.starts_with(start), "{what}");
+    }
+
+    #[test]
     fn the_remedy_resumes_both_schedules_of_a_paused_pair() {
         let failing: fn(&mut Health) = |health| follower(health).followed[1].error = "gone".into();
         for cause in [lose_follower, failing] {
