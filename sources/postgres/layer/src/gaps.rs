@@ -420,3 +420,50 @@ impl GapReport {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_types::{HoldId, JobOptions, LogReport};
+    use std::time::Duration;
+
+    #[test]
+    fn other_gaps_cannot_push_a_new_database_out_of_a_report() {
+        let kept = include_bytes!("../../../../tests/compat/postgres-catalog-v4.json");
+        let mut catalog = DatabaseCatalog::decode(kept).expect("a catalog");
+        catalog.definitions = Some(DefinitionState {
+            taken_at: Timestamp::default(),
+            snapshot: String::new(),
+            objects: BTreeMap::new(),
+            excluded: BTreeSet::new(),
+        });
+        catalog.relations = vec![catalog.relations[0].clone(); LogReport::MAX_GAPS];
+        // All tables have been dropped.
+        let now = Description {
+            system_id: catalog.system_id,
+            timeline: catalog.timeline,
+            databases: BTreeMap::from([(Oid(30_000), "extra".to_owned())]),
+            ..Description::default()
+        };
+        let request = LoggedFollow {
+            hold: HoldId(2),
+            target: Target::Source,
+            job_options: JobOptions::default(),
+            database: catalog.relation_id(Oid(0)),
+            start: 0,
+            idle_after: Duration::ZERO,
+        };
+        let base = BaseState {
+            env: Env::system(),
+            databases: BTreeSet::from([catalog.database]),
+            catalog,
+            globals: Globals::default(),
+            sequences: Vec::new(),
+            missing: BTreeMap::new(),
+        };
+        let report = GapReport::of(&base, &now, &request).expect("a report");
+        assert_eq!(report.objects.len(), LogReport::MAX_GAPS + 1);
+        let new_database = (LogGap::name_database("extra"), NEW.to_owned());
+        assert_eq!(report.objects[0], new_database);
+    }
+}

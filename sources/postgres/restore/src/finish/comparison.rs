@@ -162,8 +162,7 @@ async fn compare_one(
     let sent = loaded.stored.rows.0;
     let held = if is_summed(session, layout, target, &loaded.stored) {
         let held = sum_table(session, layout, &target.schema, &target.table).await?;
-        // The sums of rows that an earlier release has loaded are not padded.
-        if held.padded() == loaded.padded() || held.canonical() == loaded.canonical() {
+        if has_same_rows(&held, loaded) {
             return Ok(None);
         }
         Some(held.stored.rows.0)
@@ -183,6 +182,11 @@ async fn compare_one(
     );
     let hint = "if something else wrote to the target, stop it and restore the table again";
     Ok(Some(Fault::corrupted(message).hint(hint)))
+}
+
+fn has_same_rows(held: &TableSum, loaded: &TableSum) -> bool {
+    // The sums of rows that an earlier release has loaded are not padded.
+    held.padded() == loaded.padded() || held.canonical() == loaded.canonical()
 }
 
 /// Whether the table's checksum is cheap to compute and must equal that of the loaded rows.
@@ -243,4 +247,31 @@ pub(super) async fn sum_kept(
         total.merge(&fingerprint(&session, &relation.layout, &target.schema, &target.table).await?);
     }
     Ok(total)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the recorded sum of one row, which may have a padded form.
+    fn sum(row: &str, padded: Option<&str>) -> TableSum {
+        let write = |row: &str| {
+            let mut sum = RowSum::default();
+            sum.add(&[], row.as_bytes());
+            serde_json::to_value(sum).expect("JSON")
+        };
+        let mut json = write(row);
+        if let Some(padded) = padded {
+            json["padded"] = write(padded);
+        }
+        serde_json::from_str(&json.to_string()).expect("a sum")
+    }
+
+    #[test]
+    fn the_unpadded_sum_of_an_earlier_release_matches_only_its_own_rows() {
+        let held = sum("a", Some("a  "));
+        assert_ne!(held.padded(), held.canonical());
+        assert!(has_same_rows(&held, &sum("a", None)));
+        assert!(!has_same_rows(&held, &sum("b", None)));
+    }
 }

@@ -239,6 +239,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_dump_that_exceeds_the_limit_on_temporary_files_is_told_to_raise_it() {
+        let hint = |message: &str| add_remedy(Fault::precondition(message)).hint;
+        for message in [
+            "ERROR:  temporary file size exceeds temp_file_limit (1kB)",
+            "FEHLER:  Größe der temporären Datei überschreitet temp_file_limit (1kB)",
+        ] {
+            let remedy = Some("raise temp_file_limit for the role");
+            assert_eq!(hint(message).as_deref(), remedy, "{message}");
+        }
+        assert_eq!(hint("ERROR:  out of memory"), None);
+    }
+
+    #[test]
     fn libpq_gets_the_files_of_the_connection_string_and_no_others() {
         let files = |settings: &str| {
             let dsn = format!("postgres://a@h?{settings}")

@@ -251,6 +251,23 @@ async fn a_local_socket_and_errors_of_the_way_there() {
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
 }
 
+#[tokio::test]
+async fn only_an_address_without_a_database_is_told_to_name_one() {
+    let server = Server::of_test();
+    server.psql("postgres", "CREATE ROLE homeless LOGIN");
+    for (path, is_told) in [("", true), ("/homeless", false)] {
+        let address: Dsn = format!("postgres://homeless@127.0.0.1:{}{path}", server.port())
+            .parse()
+            .expect("a connection string");
+        let fault = Session::connect(&env(), &address, Purpose::Control)
+            .await
+            .expect_err("no database");
+        assert_eq!(fault.code, ErrorCode::NotFound, "{fault}");
+        let hint = fault.hint.as_deref().unwrap_or_default();
+        assert_eq!(hint.contains("names no database"), is_told, "{fault:?}");
+    }
+}
+
 /// The options in the DSN take effect, except for settings that sessions pin themselves.
 #[tokio::test]
 async fn options_of_the_address_reach_the_server() {
