@@ -17,7 +17,8 @@ struct MovingTeam<'a> {
     application: Application<'a>,
     /// The cutover's command, without its pooler.
     line: String,
-    _processes: [Process; 2],
+    follower: Process,
+    _keeper: Process,
 }
 
 impl<'a> MovingTeam<'a> {
@@ -56,7 +57,8 @@ impl<'a> MovingTeam<'a> {
             ),
             terminal,
             application,
-            _processes: [follower, keeper],
+            follower,
+            _keeper: keeper,
         }
     }
 
@@ -72,6 +74,23 @@ impl<'a> MovingTeam<'a> {
             self.line
         );
         type_line(self.terminal.0.root(), &line)
+    }
+
+    /// Runs a cutover whose follower is frozen in the pause, so that the last commit never reaches the standby.
+    /// Returns its `--max-pause` in seconds too.
+    fn run_with_frozen_follower(&self) -> (u64, Output) {
+        let pid = self.follower.pid();
+        let commands =
+            format!("--pause-command 'kill -STOP {pid}' --resume-command 'kill -CONT {pid}'");
+        let mut seconds = 4;
+        loop {
+            let output = self.run(&format!("{commands} --max-pause {seconds}s"));
+            // On a busy machine, the rehearsal may refuse a short limit before the pause begins.
+            if output.stderr.contains("writes wait from now on") || seconds > 60 {
+                return (seconds, output);
+            }
+            seconds *= 2;
+        }
     }
 }
 
@@ -136,7 +155,7 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
 }
 
 #[tokio::test]
-async fn a_cutover_that_is_killed_at_each_step_only_makes_the_application_wait() {
+async fn a_cutover_that_gives_up_or_is_killed_at_each_step_only_makes_the_application_wait() {
     let old = start_server();
     let new = start_server();
     let team = MovingTeam::prepare(&old, Application::start(&old), &new, "shop").await;
@@ -145,6 +164,12 @@ async fn a_cutover_that_is_killed_at_each_step_only_makes_the_application_wait()
             .try_psql("shop", "SET ROLE shop_app; TABLE shop.tags")
             .is_ok()
     };
+    let (seconds, overrun) = team.run_with_frozen_follower();
+    assert_ends(&overrun, 4, &format!("the last commit within {seconds} s"));
+    // This waits for one more commit, which only the old database can take.
+    let _ = team.application.acknowledged();
+    assert_eq!([&old, &new].map(is_open), [true, false]);
+
     for (step, expected, open) in [
         ("paused", "RESUME shop;", [true, false]),
         ("closed", "has stopped in its pause", [false, false]),
