@@ -1,7 +1,7 @@
 //! "All is well" is proved by a recent restorable time, and protection comes back by itself.
 
-use holdfast_postgres_testing::Options;
-use holdfast_tests::{ShopServer, TestDirectory, assert_ends, eventually};
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{ShopServer, TestDirectory, assert_ends, eventually, wait_for_sql};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -144,6 +144,63 @@ async fn a_new_chain_starts_when_the_servers_clock_is_set_back() {
     machine.types(restore).assert_ok();
     let rows = shop.server.psql("copy", "SELECT count(*) FROM orders");
     assert_eq!(rows, "2001");
+}
+
+#[tokio::test]
+async fn a_standby_that_lags_is_a_warning_until_it_has_caught_up() {
+    // The source and the cluster share a clock, so that minutes can pass at once.
+    let home = TestDirectory::create();
+    let clock = FakeClock::create(home.root().join("clock"));
+    let server_options = Options {
+        environment: clock.list_variables(),
+        ..Options::default()
+    };
+    let shop = ShopServer::with(server_options, ORDERS);
+    let spare = Server::start(Options::default());
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    machine.set_variables(&clock.list_variables());
+    let options = format!(
+        "--recovery-point 2s --no-encryption --prove never --standby {}",
+        spare.dsn("shop")
+    );
+    let protect = machine.protect_at(&shop.server.dsn("shop"), &options);
+    machine.types(&protect).assert_ok();
+    shop.sql("INSERT INTO orders VALUES (1)");
+    wait_for_sql(&spare, "shop", "max(id) = 1 FROM orders").await;
+
+    let follower = "$(holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }')";
+    let pause = format!("holdfast job pause {follower}");
+    machine.types(&pause).assert_ok();
+    eventually("the follower is paused", || async {
+        let jobs = machine.types("holdfast job list").stdout;
+        jobs.contains("paused").then_some(())
+    })
+    .await;
+    clock.set_offset(Duration::from_secs(300));
+    shop.sql("INSERT INTO orders VALUES (2)");
+    let is_behind = || {
+        let health = machine.types("holdfast health --json");
+        let view: Value = serde_json::from_str(&health.stdout).ok()?;
+        let mut problems = view["problems"].as_array().into_iter().flatten();
+        Some(problems.any(|problem| {
+            let what = problem["what"].to_string();
+            what.contains("standby shop on source shop_standby is ") && what.contains(" s behind")
+        }))
+    };
+    eventually("the lag is reported", || async {
+        is_behind()?.then_some(())
+    })
+    .await;
+
+    let resume = format!("holdfast job resume {follower}");
+    machine.types(&resume).assert_ok();
+    wait_for_sql(&spare, "shop", "max(id) = 2 FROM orders").await;
+    eventually("the warning has ended", || async {
+        shop.sql("UPDATE orders SET id = id WHERE id = 2");
+        (!is_behind()?).then_some(())
+    })
+    .await;
 }
 
 #[test]

@@ -28,6 +28,16 @@ impl<'a> Machine<'a> {
         }
     }
 
+    /// Gives the cluster's process these environment variables. Call it before `protect`.
+    pub(crate) fn set_variables(&self, variables: &[(String, String)]) {
+        let lines: Vec<_> = variables
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        std::fs::create_dir(self.home.path("one")).expect("a directory");
+        std::fs::write(self.home.path("one/environment"), lines.join("\n")).expect("a file");
+    }
+
     pub(crate) fn types(&self, line: &str) -> Output {
         let variables = format!(
             "export HOLDFAST_COORDINATOR={} C={}",
