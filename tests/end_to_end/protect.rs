@@ -4,6 +4,7 @@ mod bill;
 mod life;
 mod machine;
 mod moved;
+mod service;
 mod sizing;
 mod vanished_standby;
 

@@ -6,6 +6,7 @@ use holdfast_tests::{TestDirectory, wait_until};
 use std::process::{Child, Command, Stdio};
 
 use super::machine::Machine;
+use super::service::install_service;
 use crate::notifications::receivers::Webhook;
 
 const ROLES: &str =
@@ -218,7 +219,7 @@ fn a_new_machine_takes_up_the_backups_only_with_their_passphrase() {
 }
 
 #[test]
-fn the_cluster_restores_the_dropped_database_that_its_address_names() {
+fn the_cluster_becomes_a_service_and_restores_the_dropped_database_that_its_address_names() {
     let [store, home] = [(); 2].map(|()| TestDirectory::create());
     let collection = store.path("shop");
     let server = start_shop();
@@ -232,6 +233,7 @@ fn the_cluster_restores_the_dropped_database_that_its_address_names() {
     wait_until("no slot retains WAL", || {
         server.psql("shop", LEFTOVERS).is_empty()
     });
+    install_service(&machine);
     wait_until("the database is dropped", || {
         server.try_psql("postgres", "DROP DATABASE shop").is_ok()
     });
