@@ -32,6 +32,7 @@ mod ordinary;
 mod ordinary_team;
 mod postgres;
 mod protect;
+mod purge;
 mod release_costs;
 mod restore_test;
 mod retention;
