@@ -360,6 +360,22 @@ async fn the_log_goes_on_with_a_new_password_and_without_coordinators_and_a_new_
         "{}",
         refused.stderr
     );
+
+    // Somebody changes the password, and forgets to apply it. Open connections would hide that for a minute.
+    fleet.set_password("shop", &server, "third");
+    server.psql(
+        "shop",
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'backup'",
+    );
+    let is_refused = || {
+        fleet
+            .types("holdfast health")
+            .stdout
+            .contains("refuses the login")
+    };
+    wait_until("the changed password is reported", is_refused);
+    fleet.apply(&shop, "--yes").assert_ok();
+    wait_until("the warning has ended", || !is_refused());
 }
 
 #[tokio::test]
