@@ -254,7 +254,6 @@ async fn a_member_that_cannot_be_reached_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_job_waits_for_a_worker_in_the_locality_and_goes_on_when_one_comes() {
     let shape = Shape {
         coordinators: 1,

@@ -6,7 +6,7 @@ mod settings;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{
-    Accounts, Cluster, Shape, databases, eventually, list_files, register_servers,
+    Accounts, Cluster, Shape, assert_ends, databases, eventually, list_files, register_servers,
 };
 use std::path::{Path, PathBuf};
 
@@ -93,6 +93,20 @@ async fn prove(cluster: &Cluster, label: &str) -> v1::RestoreTestResult {
     let before = restore_test(cluster, label).await.last;
     holdfast(cluster, &format!("schedule prove {label}"));
     next_result(cluster, label, before.as_ref()).await
+}
+
+/// Names a point of the source `shop`.
+async fn add_point(cluster: &Cluster, name: &str) {
+    let request = v1::CreatePointRequest {
+        name: name.to_owned(),
+        source: "shop".to_owned(),
+        ..v1::CreatePointRequest::default()
+    };
+    cluster
+        .client()
+        .create_point(request)
+        .await
+        .expect("a point");
 }
 
 /// Waits until a restore test of `shop` stands at the gate, and returns its job.
@@ -261,7 +275,8 @@ async fn the_embedded_store_is_tested_with_former_keys_and_never_on_an_older_bac
 async fn a_test_of_a_followed_chain_restores_its_newest_complete_point() {
     let server = Server::start(Options::default());
     server.psql("postgres", "CREATE DATABASE shop");
-    let schema = "CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE notes (line text)";
+    let schema = "CREATE DOMAIN given AS int NOT NULL;
+        CREATE TABLE orders (id int PRIMARY KEY, amount given DEFAULT 1); CREATE TABLE notes (line text)";
     server.psql("shop", schema);
     let cluster = cluster(1).await;
     register_servers(&cluster, "shop", &[("m0", &server, 0)]).await;
@@ -270,18 +285,20 @@ async fn a_test_of_a_followed_chain_restores_its_newest_complete_point() {
         "shop",
         "INSERT INTO orders VALUES (1), (2); INSERT INTO notes VALUES ('x')",
     );
-    let request = v1::CreatePointRequest {
-        name: "filled".to_owned(),
-        source: "shop".to_owned(),
-        ..v1::CreatePointRequest::default()
-    };
-    cluster
-        .client()
-        .create_point(request)
-        .await
-        .expect("a point");
+    add_point(&cluster, "filled").await;
 
     let result = prove(&cluster, "shop").await;
     assert!(result.passed, "{result:?}");
     assert_eq!(result.rows, 3);
+
+    // A subquery without rows gets a null past the domain's `NOT NULL`. No restore can load that row.
+    server.psql(
+        "shop",
+        "INSERT INTO orders VALUES (3, (SELECT amount FROM orders WHERE false))",
+    );
+    add_point(&cluster, "spoilt").await;
+    let failed = prove(&cluster, "shop").await;
+    assert!(!failed.passed && failed.job != 0, "{failed:?}");
+    let problem = "the restore test of source shop failed";
+    assert_ends(&cluster.command(&["health"]), 8, problem);
 }
