@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::backup::support::Job;
+use crate::restore::{renamed, restorer};
 
 const TABLES: &str = "
 CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL, big text);
@@ -156,6 +157,63 @@ async fn layers_under_load_are_exact_at_their_ends() {
     job.member.release(job.hold).await.expect("released twice");
     let left = "SELECT count(*) FROM pg_replication_slots WHERE starts_with(slot_name, 'holdfast_test_1_')";
     assert_eq!(server.psql(&database, left), "0");
+}
+
+/// Each commit is a numbered turn, which changes all these tables. A backup reads them in different ways.
+const TURNS: &str = "
+CREATE TABLE keyed (turn int PRIMARY KEY); INSERT INTO keyed SELECT generate_series(-1999, 0);
+CREATE TABLE appended (turn int); INSERT INTO appended VALUES (0);
+CREATE TABLE updated (turn int); INSERT INTO updated VALUES (0);
+CREATE UNLOGGED TABLE unlogged (turn int PRIMARY KEY); INSERT INTO unlogged VALUES (0)";
+
+async fn take_turns(server: &'static Server, database: String, is_over: Arc<AtomicBool>) {
+    let client = connect(server, &database).await;
+    let mut turn = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        turn += 1;
+        let sql = format!(
+            "BEGIN; DELETE FROM keyed WHERE turn = {turn} - 2000; INSERT INTO keyed VALUES ({turn});
+             INSERT INTO appended VALUES ({turn}); UPDATE updated SET turn = {turn};
+             UPDATE unlogged SET turn = {turn}; COMMIT"
+        );
+        client.batch_execute(&sql).await.expect("a commit");
+        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_and_an_incremental_under_a_writer_each_restore_one_moment() {
+    let server = Server::of_test();
+    let database = server.create_database("turns");
+    server.psql(&database, TURNS);
+    let is_over = Arc::new(AtomicBool::new(false));
+    let writer = tokio::spawn(take_turns(server, database.clone(), Arc::clone(&is_over)));
+    let read_turn = |name: &str| -> i64 {
+        let turn = server.psql(name, "TABLE updated");
+        turn.parse().expect("one number")
+    };
+    let mut job = Job::new(server, &database, 770);
+    for number in [77_001, 77_002] {
+        let before = read_turn(&database);
+        job.run(false).await.expect("a backup");
+        let copy = format!("{database}_{number}");
+        job.chain
+            .restore(&restorer(server), &renamed(number, &database, &copy, None))
+            .await
+            .expect("restored");
+        let turn = read_turn(&copy);
+        assert!(turn >= before, "{copy} has turn {turn}, and lacks {before}");
+        for (table, first) in [("keyed", turn - 1999), ("appended", 0), ("unlogged", turn)] {
+            let sql =
+                format!("SELECT min(turn), max(turn), count(*), count(DISTINCT turn) FROM {table}");
+            let rows = turn - first + 1;
+            let expected = format!("{first}|{turn}|{rows}|{rows}");
+            assert_eq!(server.psql(&copy, &sql), expected, "{table} in {copy}");
+        }
+    }
+    is_over.store(true, Ordering::Relaxed);
+    writer.await.expect("no panic");
+    job.member.release(job.hold).await.expect("released");
 }
 
 #[tokio::test]
