@@ -288,18 +288,14 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let words = with_key.iter().map(|word| (*word).to_owned()).collect();
     let mut process = Process::start("backup", place.path(), words);
     let begun = Instant::now();
-    let parts = || {
-        let all = list_files(place.path());
-        let parts = all
-            .iter()
-            .filter(|path| path.extension().is_some_and(|end| end == "hft"));
-        parts.count()
-    };
-    while parts() < 2 {
+    let parts = || holdfast_tests::find_files(path("backups"), ".hft");
+    // Two tasks run at once, so the third part begins only when an earlier one is committed.
+    while parts().len() < 3 {
         assert!(begun.elapsed() < Duration::from_secs(60), "no part came");
         std::thread::sleep(Duration::from_millis(5));
     }
     process.kill();
+    let early_parts = parts();
     let output = run(&line);
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(
@@ -321,4 +317,19 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let output = run(&[&restore[..], &["--passphrase-file", &pass]].concat());
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert_eq!(content(&other, &bank), content(&server, &bank));
+
+    // A backup that had read everything again would not miss the parts from before the kill.
+    for part in early_parts.iter().filter(|part| part.exists()) {
+        std::fs::remove_file(part).expect("removed");
+    }
+    let output = run(&[
+        "verify",
+        "--local",
+        "--from",
+        &into,
+        "--passphrase-file",
+        &pass,
+    ]);
+    assert_ne!(output.code, 0, "no part was reused: {output:?}");
+    assert!(format!("{output:?}").contains(".hft"), "{output:?}");
 }
