@@ -114,6 +114,18 @@ fn the_guide_to_protect_runs() {
     Stage::start().check_page("docs/guides/PROTECT.md");
 }
 
+/// Lists what a command could have created or altered on a server.
+const SERVER_STATE: &str = "
+SELECT slot_name FROM pg_replication_slots ORDER BY 1;
+SELECT pubname FROM pg_publication ORDER BY 1;
+SELECT * FROM pg_authid ORDER BY oid;
+SELECT roleid, member FROM pg_auth_members ORDER BY 1, 2;
+SELECT sourcefile, name, setting FROM pg_file_settings ORDER BY seqno;
+SELECT * FROM pg_db_role_setting ORDER BY 1, 2;
+SELECT datname, datacl FROM pg_database ORDER BY 1;
+SELECT nspname, nspacl FROM pg_namespace WHERE nspname !~ '^pg_' ORDER BY 1;
+SELECT relname, relacl, relreplident FROM pg_class WHERE oid >= 16384 ORDER BY oid";
+
 #[test]
 fn the_statements_that_protect_prints_give_a_server_all_that_it_lacks() {
     let stage = Stage::start();
@@ -126,10 +138,17 @@ fn the_statements_that_protect_prints_give_a_server_all_that_it_lacks() {
     };
     restart_after("ALTER SYSTEM SET wal_level = replica");
     let protect = "holdfast protect postgres://backup@localhost/shop INTO /backups/shop";
+    let before = server.psql("shop", SERVER_STATE);
+    // Unlike `backup`, a superuser could make the changes itself.
+    stage.run_script(
+        "status=0; holdfast protect postgres://postgres@localhost/shop INTO /backups/shop || status=$?
+         test $status = 4",
+    );
     let outputs = stage.run_script(&format!(
         "{protect} >$OUTPUTS/missing || test $? = 4
          test ! -e .local && test ! -e holdfast-shop.passphrase"
     ));
+    assert_eq!(server.psql("shop", SERVER_STATE), before);
     let missing = std::fs::read_to_string(outputs.path().join("missing")).expect("the output");
     let statements: Vec<&str> = missing
         .lines()
@@ -139,5 +158,8 @@ fn the_statements_that_protect_prints_give_a_server_all_that_it_lacks() {
     for statement in statements {
         restart_after(statement);
     }
+    let rights = "SELECT rolreplication, rolcreatedb, has_table_privilege(oid, 'orders', 'SELECT'),
+        current_setting('wal_level') FROM pg_roles WHERE rolname = 'backup'";
+    assert_eq!(server.psql("shop", rights), "t|t|t|logical");
     stage.run_script(&format!("{protect} --dry-run"));
 }
