@@ -156,6 +156,32 @@ fn spooled_until(error: &str) -> Option<Timestamp> {
     time.trim_end_matches(':').parse().ok()
 }
 
+/// The spool dies with its worker, so the server must keep a commit until the store has it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_slot_keeps_a_commit_that_the_store_lacks() {
+    let store = Seaweed::shared();
+    let network = Proxy::start(store.port()).await;
+    let endpoint = format!("http://127.0.0.1:{}", network.port());
+    let mut shop = FollowedServer::prepare(Options::default(), 1).await;
+    shop.collection = store.uri_at(&endpoint, &store.bucket(), "");
+    let shop = shop.follow().await;
+    let server = &shop.server;
+
+    network.lead_nowhere();
+    let before = server.psql("postgres", "SELECT pg_current_wal_insert_lsn()");
+    server.psql(
+        &shop.databases[0],
+        "INSERT INTO notes VALUES (1, 'new', 'a')",
+    );
+    let time = clock(server);
+    let has_spooled =
+        |database: &v1::FollowedDatabase| spooled_until(&database.error) >= Some(time);
+    let is_spooled = |job: &v1::Job| job.followed.iter().any(has_spooled);
+    shop.cluster.until(shop.job, "it spools", is_spooled).await;
+    let is_behind = format!("SELECT ({SLOT})::pg_lsn <= '{before}'");
+    assert_eq!(server.psql("postgres", &is_behind), "t");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
 async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
