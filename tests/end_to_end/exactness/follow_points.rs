@@ -5,6 +5,7 @@ use holdfast_format::{CatalogFile, Segment};
 use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_tests::{eventually, run};
 use holdfast_types::{Millis, Timestamp};
+use std::time::Duration;
 
 use crate::exactness::cluster::SOURCE;
 use crate::exactness::follow::{clock, segments_in, take_full};
@@ -237,6 +238,15 @@ async fn a_named_point_has_what_preceded_its_request() {
     let mut shop = FollowedDatabase::new(NOTES).await;
     let server = shop.server;
     let collection = shop.followed.system.cluster.collection();
+    // The follower is frozen, so at the time of the request its newest point lacks the row.
+    shop.followed.reach_point(clock(server)).await;
+    let workers = &shop.followed.system.cluster.workers;
+    let freeze = |is_frozen: bool| {
+        for worker in workers {
+            worker.freeze(is_frozen);
+        }
+    };
+    freeze(true);
     server.psql(&shop.database, "INSERT INTO notes VALUES ('c')");
     let request = v1::CreatePointRequest {
         name: "Before-Deploy".to_owned(),
@@ -244,8 +254,12 @@ async fn a_named_point_has_what_preceded_its_request() {
         ..v1::CreatePointRequest::default()
     };
     let client = shop.followed.system.cluster.client();
-    let named = client.create_point(request).await.expect("a point");
-    assert_eq!(named.points[0].name, "before-deploy");
+    let thawing = async {
+        tokio::time::sleep(Duration::from_millis(700)).await;
+        freeze(false);
+    };
+    let (named, ()) = tokio::join!(client.create_point(request), thawing);
+    assert_eq!(named.expect("a point").points[0].name, "before-deploy");
 
     // Another process needs only the collection.
     server.psql(
