@@ -51,6 +51,18 @@ fn each_cause_is_one_problem_with_its_remedy() {
     );
     let read = run_psql(&spare.dsn_as("app", "second"), "SELECT count(*) FROM t26");
     assert_eq!(read.as_deref(), Ok("0"));
+
+    // No restore can repeat a grant whose grantor may no longer use the schema.
+    spare.psql("postgres", "CREATE ROLE manager");
+    shop.sql(
+        "CREATE ROLE manager; GRANT USAGE ON SCHEMA shop TO manager;
+         GRANT SELECT ON shop.t2 TO manager WITH GRANT OPTION;
+         SET ROLE manager; GRANT SELECT ON shop.t2 TO report; RESET ROLE;
+         REVOKE USAGE ON SCHEMA shop FROM manager",
+    );
+    back_up(&shop, "");
+    let lost = "role report cannot read 1 table, because a grant is missing";
+    assert_ends(&restore("third"), 8, lost);
 }
 
 /// Starts a server of a provider that Holdfast does not know, whose customer has the role `admin`.
