@@ -87,6 +87,7 @@ fn a_protected_application_gets_its_rows_back_and_outlives_its_server() {
     machine.expect("holdfast unprotect shop", 4, "nothing was changed");
     machine.expect("holdfast unprotect shop --yes", 0, "What is left");
     application.assert_unharmed();
+    assert_eq!(server.psql("postgres", "TABLE pg_replication_slots"), "");
 
     let spare = start_server();
     let restore = format!(
@@ -113,6 +114,10 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
     wait_for_sql(&spare, "shop", "count(*) > 100 FROM shop.orders").await;
 
     application.deploy();
+    // The promotion would apply the deploy too, so the standby must show it before.
+    let has_deploy = "(SELECT score_1 = 1 FROM shop.customers WHERE id = 1)
+        AND NOT EXISTS (TABLE shop.feature_1)";
+    wait_for_sql(&spare, "shop", has_deploy).await;
     let acknowledged = application.acknowledged();
     // A later commit could reach the log without a complete point, and the promotion would report its loss.
     application.stop();
