@@ -2,8 +2,8 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{
-    Accounts, Cluster, Pgbench, Shape, content, create_database, eventually, list_files, record,
-    register_servers, server_with_bank,
+    Accounts, Cluster, Pgbench, Process, Shape, content, create_database, eventually, list_files,
+    record, server_with_bank,
 };
 use std::time::{Duration, Instant};
 
@@ -308,6 +308,62 @@ async fn a_followed_store_is_restored_exactly_although_its_workers_are_killed() 
     .await;
 }
 
+/// Registers a server as the source `shop`, with a limit on the rate. The limit makes parts small,
+/// so that a span has several checkpoints.
+async fn register_slow_shop(cluster: &Cluster, address: String) {
+    let request = v1::RegisterSourceRequest {
+        name: "shop".to_owned(),
+        kind: "postgres".to_owned(),
+        members: vec![v1::Member {
+            name: "m0".to_owned(),
+            locality: "zone=z0".to_owned(),
+            address,
+            bytes_per_second: Some(16 << 20),
+            ..v1::Member::default()
+        }],
+    };
+    let registered = cluster.client().register_source(request).await;
+    registered.expect("a new source");
+}
+
+/// Starts a backup of pgbench's tables, and kills the worker that reads the accounts after a
+/// checkpoint in the middle of their span. Returns the job and the worker's index.
+///
+/// The accounts are a single span, because they exceed a quarter of `shared_buffers`. On a loaded
+/// machine the span can end before the kill, and then another backup is started.
+async fn kill_inside_a_span(
+    cluster: &mut Cluster,
+    request: &v1::SubmitBackupRequest,
+) -> (u64, usize) {
+    let client = cluster.client().clone();
+    let spans_done = |job: &v1::Job| job.members.first().map(|member| member.tasks_done);
+    for _ in 0..5 {
+        let submitted = client.submit_backup(request.clone()).await;
+        let job = submitted.expect("a full backup").job;
+        // The other tables are far too small for this fraction.
+        let before = eventually("the accounts have a checkpoint", || async {
+            let now = client.get_job(job).await.ok()?;
+            assert_ne!(now.state, "failed", "{now:?}");
+            (now.fraction_completed >= 0.05).then_some(now)
+        })
+        .await;
+        let mut running = before.members.iter().flat_map(|member| &member.running);
+        if let Some(task) = running.find(|task| task.relation.contains("pgbench_accounts")) {
+            let mut names = cluster.workers.iter().map(Process::name);
+            let reader = names.position(|name| name == task.worker);
+            let reader = reader.expect("a worker of the cluster");
+            cluster.workers[reader].kill();
+            let after = cluster.until(job, "any state", |_| true).await;
+            if spans_done(&after) == spans_done(&before) {
+                return (job, reader);
+            }
+            cluster.workers[reader].restart();
+        }
+        cluster.succeeded(job).await;
+    }
+    panic!("no worker was killed in the middle of a span");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_busy_postgres_database_comes_back_although_a_worker_and_the_leader_are_killed() {
     let (server, bank) = server_with_bank(4);
@@ -318,7 +374,7 @@ async fn a_busy_postgres_database_comes_back_although_a_worker_and_the_leader_ar
     };
     let mut cluster = Cluster::start(shape).await;
     cluster.small_parts(PART, SPAN).await;
-    register_servers(&cluster, "shop", &[("m0", &server, 0)]).await;
+    register_slow_shop(&cluster, server.dsn("postgres")).await;
     let target = Some(v1::Target {
         databases: vec![bank.clone()],
         tables: Vec::new(),
@@ -330,15 +386,13 @@ async fn a_busy_postgres_database_comes_back_although_a_worker_and_the_leader_ar
     };
 
     let writers = Pgbench::start(&server, &bank);
-    let submitted = cluster.client().submit_backup(backup(&cluster, false));
-    let job = submitted.await.expect("a full backup").job;
-    cluster.until_fraction(job, 0.1).await;
-    cluster.workers[0].kill();
+    let full = backup(&cluster, false);
+    let (job, killed) = kill_inside_a_span(&mut cluster, &full).await;
     cluster.until_fraction(job, 0.3).await;
     let leader = cluster.leader().await;
     cluster.coordinators[leader].kill();
     cluster.succeeded(job).await;
-    cluster.workers[0].restart();
+    cluster.workers[killed].restart();
     cluster.coordinators[leader].restart();
     writers.stop();
     let truth = record(&server, &bank).await;
