@@ -9,11 +9,22 @@ use crate::collection::Chain;
 use crate::restore::chains::{EVERYTHING, make, make_everything};
 use crate::restore::{contents, member, renamed, restorer, schema_by, scratch};
 
+/// An index whose function names another without its schema. Since version 17, the server builds
+/// indexes without a search path. PL/pgSQL resolves the name only for a row, so psql can still load
+/// the schema there.
+const UNQUALIFIED: &str = "
+CREATE FUNCTION fold_case(text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN lower($1); END';
+CREATE FUNCTION search_key(text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN fold_case($1); END';
+CREATE TABLE searched (id int PRIMARY KEY, word text);
+INSERT INTO searched SELECT n, 'Word ' || n FROM generate_series(1, 20) n;
+CREATE INDEX searched_by_key ON searched (search_key(word));
+";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_object_goes_from_15_to_18() {
     let old = Server::of_test();
     let new = Server::start_alike(Options::of(Version::V18));
-    let database = make_everything(old);
+    let database = make(old, &format!("{UNQUALIFIED}{EVERYTHING}"));
     let source = member(old, "newer1");
     let mut store = Chain::default();
     let target = Target::Databases(vec![database.clone()]);

@@ -133,3 +133,37 @@ async fn a_restore_test_stops_before_its_wal_ends_a_chain() {
     // The chain continues.
     store.backup(&source, 42, target, false, |_| {}).await;
 }
+
+/// The first table is compared by its checksum. The second has a type of its own, and so is counted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_test_fails_if_a_table_has_lost_a_row() {
+    let server = Server::start(Options::default());
+    let database = server.create_database("lossy");
+    server.psql(
+        &database,
+        "CREATE TABLE summed (id int PRIMARY KEY); INSERT INTO summed SELECT generate_series(1, 100);
+         CREATE TYPE mood AS ENUM ('fine'); CREATE TABLE counted (id int PRIMARY KEY, feeling mood DEFAULT 'fine');
+         INSERT INTO counted (id) SELECT generate_series(1, 100)",
+    );
+    let source = member(&server, "lossy");
+    let mut store = Chain::default();
+    let target = Target::Databases(vec![database]);
+    store
+        .backup(&source, 43, target.clone(), false, |_| {})
+        .await;
+    for table in ["summed", "counted"] {
+        let restore = test_of(target.clone());
+        let worker = restorer(&server);
+        let mut counter = LoadCounter::default();
+        let loaded = Box::pin(store.load(&worker, &restore, &mut counter)).await;
+        loaded.expect("loaded");
+        let name = hidden(&server, JOB, &[]);
+        server.psql(&name, &format!("DELETE FROM public.{table} WHERE id = 7"));
+        let finished = Box::pin(worker.finish(&restore, &store)).await;
+        let fault = finished.expect_err("a row is missing");
+        assert_eq!(fault.code, ErrorCode::Corrupted, "{fault}");
+        let expected = format!("{table}: 100 rows were loaded, but the target has 99 rows");
+        assert!(fault.message.contains(&expected), "{fault}");
+        worker.discard(JobId(JOB)).await.expect("dropped");
+    }
+}
