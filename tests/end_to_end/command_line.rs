@@ -244,6 +244,15 @@ async fn a_collection_outlives_its_cluster() {
     ]);
     assert_eq!(restore.code, 6, "{}", restore.stderr);
     assert!(restore.stderr.contains(&name), "{}", restore.stderr);
+
+    // A missing object is found both by reading and by listing.
+    std::fs::remove_file(&object).expect("removed");
+    let line = ["verify", "--local", "--from", &into];
+    for verify in [run(&line), run(&[&line[..], &["--check-files"]].concat())] {
+        assert_eq!(verify.code, 6, "{}", verify.stderr);
+        assert!(verify.stderr.contains(&name), "{}", verify.stderr);
+        assert!(verify.stderr.contains(count), "{}", verify.stderr);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

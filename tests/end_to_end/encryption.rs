@@ -8,12 +8,15 @@ mod schedule;
 mod search;
 
 use holdfast_client::{ControlApi, v1};
+use holdfast_format::Envelope;
 use holdfast_keys_testing::Bao;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::{
-    Accounts, Cluster, Output, Process, Shape, content, list_files, run, server_with_bank,
+    Accounts, Cluster, Output, Process, Shape, content, find_files, list_files, run,
+    server_with_bank,
 };
 use search::assert_nothing_is_seen;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 const PASSPHRASE: &str = "canary of a passphrase";
@@ -259,6 +262,30 @@ async fn keys_are_given_shown_added_and_dropped_on_the_command_line() {
         "backups show {at} --check-files --kms-file {new} --json"
     ));
     assert_eq!(shown.json()["layers"].as_array().expect("layers").len(), 3);
+
+    let second = file("second", "canary of a colleague");
+    assert_both_passphrases_open(&cli, [&pass, &second], &wrong);
+}
+
+/// Adds a second passphrase to the chain. Asserts that each of the two opens it, and no other.
+fn assert_both_passphrases_open(cli: &Cli<'_>, [first, second]: [&str; 2], wrong: &str) {
+    let at = cli.0.collection();
+    cli.succeeds(&format!(
+        "keys add {at} --passphrase-file {first} --new-passphrase-file {second}"
+    ));
+    let verify = format!("verify --from {at} --passphrase-file");
+    for file in [first, second] {
+        cli.succeeds(&format!("{verify} {file}"));
+    }
+    let refusal = "the passphrase does not open the chain";
+    cli.fails(&format!("{verify} {wrong}"), 4, refusal);
+}
+
+/// Returns the files of a collection that hold rows, keys of rows or catalogs.
+fn list_data_files(collection: &str) -> Vec<PathBuf> {
+    [".hft", ".hfs", ".hfc"]
+        .map(|ending| find_files(collection, ending))
+        .concat()
 }
 
 /// Without a cluster, resuming a killed PostgreSQL backup does not require the passphrase.
@@ -300,6 +327,7 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
         std::thread::sleep(Duration::from_millis(5));
     }
     process.kill();
+    let before = list_data_files(&path("backups"));
     let output = run(&line);
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(
@@ -307,6 +335,13 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
         "{}",
         output.stderr
     );
+    let after = list_data_files(&path("backups"));
+    let has_new = after.iter().any(|file| !before.contains(file));
+    assert!(has_new, "nothing was stored after the kill: {after:?}");
+    for file in &after {
+        let bytes = std::fs::read(file).expect("readable");
+        assert!(Envelope::looks_sealed(&bytes), "{}", file.display());
+    }
 
     let other = Server::start(Options::default());
     let to = other.dsn("postgres");

@@ -3,7 +3,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_store_testing::{Seaweed, SeaweedOptions};
-use holdfast_tests::{Accounts, Cluster, Shape, eventually, run};
+use holdfast_tests::{Accounts, Cluster, Shape, assert_ends, eventually, run};
 use std::path::Path;
 use std::time::Duration;
 use v1::submit_backup_request::Layer;
@@ -118,7 +118,15 @@ async fn a_whole_cycle_on_s3_with_kills_and_no_secret_anywhere() {
 
     // User-facing output shows the address but not the secret.
     let shown = run(&["backups", "list", &stores[0], "--local"]);
-    assert_eq!(shown.code, 0, "{}", shown.stderr);
+    let added = cluster.command(&["connection", "add", "vault", &stores[0]]);
+    let connections = cluster.command(&["connection", "show"]);
+    for output in [&shown, &added, &connections] {
+        output.assert_ok();
+        let printed = format!("{}{}", output.stdout, output.stderr);
+        assert!(!printed.contains(weed.secret()), "{printed}");
+    }
+    // A connection is shown with all the parameters of its URI.
+    assert_ends(&connections, 0, "AWS_SECRET_ACCESS_KEY=redacted");
     let jobs = cluster.client().list_jobs(v1::ListJobsRequest::default());
     let jobs = format!("{:?}", jobs.await.expect("jobs"));
     assert!(jobs.contains("s3://bucket-") && !jobs.contains(weed.secret()));

@@ -114,10 +114,12 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
     ] {
         assert_ends(&refused, 4, expected);
     }
+    // Accepting one difference does not accept the others.
+    let accept = format!("{login} --accept setting:timezone");
+    assert_ends(&team.run(&accept), 4, "--accept login:shop_app");
     new.psql("postgres", &format!("DROP ROLE {WRITER}, {READER}"));
 
     // A cutover that gives up in its pause leaves a standby that can move later.
-    let accept = format!("{login} --accept setting:timezone");
     let failing = team.run(&format!(
         "{accept} --pause-command 'exit 3' --resume-command 'touch resumed'"
     ));
