@@ -7,7 +7,7 @@ use holdfast_types::Locality;
 ///
 /// The worker must have every tier of the member, so that a locality's data is never accessed
 /// elsewhere. An empty locality (a verification, or a member without one) matches every worker. The
-/// ledger refuses whatever this function forbids.
+/// ledger does not check localities when it grants a lease, so the leader must apply this rule.
 #[must_use]
 pub fn may_run(worker: &Locality, place: &Locality, execution: &Locality) -> bool {
     worker.contains(execution) && worker.contains(place)
