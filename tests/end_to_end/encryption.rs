@@ -315,7 +315,7 @@ fn a_backup_of_one_server_goes_on_without_its_passphrase() {
     let words = with_key.iter().map(|word| (*word).to_owned()).collect();
     let mut process = Process::start("backup", place.path(), words);
     let begun = Instant::now();
-    let parts = || holdfast_tests::find_files(path("backups"), ".hft");
+    let parts = || find_files(path("backups"), ".hft");
     // Two tasks run at once, so the third part begins only when an earlier one is committed.
     while parts().len() < 3 {
         assert!(begun.elapsed() < Duration::from_secs(60), "no part came");
