@@ -9,8 +9,9 @@ SELECT l.transactionid::text::int8 AS xid,
            ELSE 'role ' || coalesce(a.usename::text, '?')
                || ', database ' || coalesce(a.datname::text, '?')
                || coalesce(', from ' || host(a.client_addr), '')
-               || ', ' || coalesce(a.state, 'unknown')
-               || ', transaction open since ' || coalesce(pg_catalog.date_trunc('second', a.xact_start)::text, '?')
+               -- A role without pg_read_all_stats sees these only of its own sessions.
+               || coalesce(', ' || a.state, '')
+               || coalesce(', transaction open since ' || pg_catalog.date_trunc('second', a.xact_start)::text, '')
        END AS description
 FROM pg_catalog.pg_locks l
 LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = l.pid
