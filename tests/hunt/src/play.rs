@@ -92,7 +92,11 @@ pub(crate) fn play(script: &Script, program: &Program) -> Result<Outcome> {
         script,
         source: &source,
         directory,
-        application: Application::connect(&source, program.max_wait)?,
+        application: Application::connect(
+            &source,
+            script.setup.has_publication(),
+            program.max_wait,
+        )?,
         checker: Checker::new(script, program, &source, directory, cluster.collection()),
         cluster,
         replica: None,

@@ -17,6 +17,9 @@ const COUNTS: &str =
     "SELECT relid::regclass, n_tup_ins + n_tup_upd + n_tup_del FROM pg_stat_xact_user_tables
     WHERE n_tup_ins + n_tup_upd + n_tup_del > 0";
 
+/// The DDL by which a table can lose its replica identity, or leave the log.
+const UNPUBLISHABLE: [&str; 3] = [" DROP ", "REPLICA IDENTITY", "SET UNLOGGED"];
+
 /// A transaction that has written and committed.
 #[derive(Debug, Clone)]
 pub(crate) struct Transaction {
@@ -44,7 +47,7 @@ struct OpenTransaction {
 /// What became of a statement.
 pub(crate) enum Effect {
     AsRehearsed,
-    /// It failed for a reason that is not Holdfast's.
+    /// It failed for a reason that is not Holdfast's, or that the script has accepted.
     Excused(&'static str),
     Harm(Finding),
 }
@@ -67,11 +70,19 @@ pub(crate) struct Application {
     diverged_groups: BTreeSet<Group>,
     /// The sessions whose transaction has committed before the script ends it.
     ended_early: BTreeSet<usize>,
+    /// Whether the script has asked for a publication, and so has accepted what the server then rejects.
+    has_publication: bool,
+    /// The groups with DDL that a published table may not bear.
+    unpublishable_groups: BTreeSet<Group>,
     max_wait: Duration,
 }
 
 impl Application {
-    pub(crate) fn connect(server: &Server, max_wait: Duration) -> Result<Self> {
+    pub(crate) fn connect(
+        server: &Server,
+        has_publication: bool,
+        max_wait: Duration,
+    ) -> Result<Self> {
         let open = || -> Result<Session> {
             let session = Session::open(server, DATABASE)?;
             limit_waits(&session, max_wait)?;
@@ -87,6 +98,8 @@ impl Application {
             bug: Vec::new(),
             diverged_groups: BTreeSet::new(),
             ended_early: BTreeSet::new(),
+            has_publication,
+            unpublishable_groups: BTreeSet::new(),
             max_wait,
         })
     }
@@ -97,7 +110,8 @@ impl Application {
             statements: self.statements,
             commits: self.commits,
             diverged_groups: std::mem::take(&mut self.diverged_groups),
-            ..Self::connect(server, self.max_wait)?
+            unpublishable_groups: std::mem::take(&mut self.unpublishable_groups),
+            ..Self::connect(server, self.has_publication, self.max_wait)?
         };
         self.note_unknown_change();
         Ok(())
@@ -112,6 +126,9 @@ impl Application {
 
     pub(crate) fn run(&mut self, statement: &Statement) -> Result<Effect> {
         let group = Group::named_in(&statement.sql);
+        if UNPUBLISHABLE.iter().any(|ddl| statement.sql.contains(ddl)) {
+            self.unpublishable_groups.extend(group);
+        }
         if statement.fails {
             let session = &self.sessions[statement.session];
             limit_waits(session, Duration::from_millis(50))?;
@@ -132,6 +149,8 @@ impl Application {
             return Err(format!("the server ended: {error}").into());
         }
         let has_diverged = group.is_some_and(|group| self.diverged_groups.contains(&group));
+        let may_be_rejected = self.has_publication
+            && group.is_some_and(|group| self.unpublishable_groups.contains(&group));
         self.diverged_groups.extend(affected);
         self.last_transaction = None;
         let (message, detail) = match blocker {
@@ -150,6 +169,9 @@ impl Application {
             }
             // A transaction that had failed could not set the savepoint.
             _ if error.has_class("3B") => return Ok(Effect::Excused("its transaction had ended")),
+            _ if may_be_rejected && is_rejected_for_publication(&error) => {
+                return Ok(Effect::Excused("the script asked for a publication"));
+            }
             _ if has_diverged && !is_conflict(&error) => {
                 return Ok(Effect::Excused("its group had taken another course"));
             }
@@ -277,4 +299,11 @@ fn is_conflict(error: &SqlError) -> bool {
     ["40", "53", "57"]
         .iter()
         .any(|class| error.has_class(class))
+}
+
+/// Whether a table needs a replica identity, or must stay logged, because it is published.
+fn is_rejected_for_publication(error: &SqlError) -> bool {
+    let message = &error.message;
+    error.state == Some(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
+        && (message.contains("and publishes") || message.contains("part of a publication"))
 }
