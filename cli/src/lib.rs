@@ -114,9 +114,14 @@ fn activate_fail_points(output: &Output) {
         output.warning(&format!("the deliberate bug {name} is switched on"));
         names.push(name);
     }
-    // This one prints no warning, because tests compare the output with the manual's.
-    if std::env::var_os("HOLDFAST_WEAK_KEYS_FOR_TESTS").is_some() {
-        names.push("weak-keys".to_owned());
+    // These print no warning, because tests compare the output with the manual's.
+    for (variable, name) in [
+        ("HOLDFAST_WEAK_KEYS_FOR_TESTS", "weak-keys"),
+        ("HOLDFAST_SHORT_PAUSES_FOR_TESTS", "short-pauses"),
+    ] {
+        if std::env::var_os(variable).is_some() {
+            names.push(name.to_owned());
+        }
     }
     if !names.is_empty() {
         fail_point::activate(&names.join(","));

@@ -48,6 +48,7 @@ mod moved_databases;
 mod notes;
 mod notify;
 mod open_exports;
+mod pauses;
 mod peer_states;
 mod plaintext;
 pub mod plan;

@@ -5,6 +5,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::pauses::choose_pause;
+
 /// The backoff between two attempts.
 const BACKOFF: Duration = Duration::from_secs(10);
 
@@ -23,7 +25,7 @@ impl RunAttempts {
     pub(crate) fn backs_off(&self, schedule: ScheduleId, now: Duration) -> bool {
         let attempts = self.0.lock();
         let last = attempts.get(&schedule);
-        last.is_some_and(|last| now.saturating_sub(last.began) < BACKOFF)
+        last.is_some_and(|last| now.saturating_sub(last.began) < choose_pause(BACKOFF))
     }
 
     /// Records a failed attempt, and returns whether it is the first.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -48,7 +49,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 async fn try_to_dismiss(core: &Core, task: TaskId, epoch: Epoch) -> (TaskId, Epoch) {
     if let Err(fault) = dismiss(core, task, epoch).await {
         tracing::debug!(%task, %fault, "cannot dismiss a follower yet");
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(choose_pause(RETRY_PAUSE)).await;
     }
     (task, epoch)
 }

@@ -13,6 +13,7 @@ use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::expiry::open_collection;
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 
 /// The pause between two rounds. A round reads only the collections that are new to this leader, or that
 /// have an alarm, which somebody may confirm without the cluster.
@@ -76,7 +77,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         loop {
             let unclear = list_collections(&core, |collection| !term.losses.is_clear(collection));
             read_alarms(&core, &term, &unclear).await;
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(choose_pause(INTERVAL)).await;
         }
     })
 }

@@ -12,6 +12,7 @@ use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::expiry::open_collection;
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 use crate::worker_requests::ask_member;
 
 /// The pause between two rounds. A round does nothing unless a schedule waits for an upgrade.
@@ -24,7 +25,7 @@ const MAX_PAUSE: Millis = Millis(24 * 3_600_000);
 pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
     TermLoop::start("upgrade watch", core, term, |core, term| async move {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(choose_pause(INTERVAL)).await;
             for schedule in core.replica.read(list_waiting) {
                 let resuming = Box::pin(resume_if_due(&core, &term, &schedule));
                 if let Err(fault) = core.bounded("looking for an upgrade", resuming).await {

@@ -32,6 +32,8 @@ pub(super) fn run_in_own_network(name: &str, test: impl FnOnce()) {
     command.arg(std::env::current_exe().expect("the test's program"));
     command.args(["--exact", name, "--include-ignored", "--nocapture"]);
     command.env(IS_INSIDE, "1");
+    // The year judges how soon protection returns.
+    command.env_remove("HOLDFAST_SHORT_PAUSES_FOR_TESTS");
     for proxy in ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"] {
         command.env_remove(proxy);
     }

@@ -99,6 +99,7 @@ pub(crate) fn execute_command(root: &Path, command: &mut Command) -> Result<()> 
             .env(command_coverage::VARIABLE, command_coverage::log_path())
             .env(test_times::VARIABLE, test_times::log_path())
             .env("HOLDFAST_WEAK_KEYS_FOR_TESTS", "1")
+            .env("HOLDFAST_SHORT_PAUSES_FOR_TESTS", "1")
             .env("PROPTEST_RNG_SEED", PROPERTY_SEED),
     )
 }

@@ -15,6 +15,7 @@ use super::compaction::submit_due_compaction;
 use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 use crate::schedule::{former_rings, open_keys};
 use crate::stored_location::written;
 
@@ -31,7 +32,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
         let mut seen = BTreeMap::new();
         loop {
             submit_due(&core, &mut seen).await;
-            tokio::time::sleep(COMPACTION_POLL_INTERVAL).await;
+            tokio::time::sleep(choose_pause(COMPACTION_POLL_INTERVAL)).await;
         }
     })
 }

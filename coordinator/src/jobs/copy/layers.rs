@@ -11,6 +11,7 @@ use super::CopiedSchedule;
 use crate::copy_statuses::CopyStatus;
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::jobs::expiry::{expire_copy, lineage_of_schedule};
+use crate::pauses::choose_pause;
 use crate::submit::{catch_up, propose};
 
 /// The interval between looks at the ledger.
@@ -90,7 +91,7 @@ pub(super) async fn keep_current(
                 .read(|ledger| copies.status(ledger, error.as_ref())),
         );
         tokio::time::sleep(if error.is_some() {
-            STORE_BACKOFF
+            choose_pause(STORE_BACKOFF)
         } else {
             POLL_INTERVAL
         })
@@ -208,7 +209,7 @@ impl LayerCopies<'_> {
             return Ok(());
         }
         let now = core.env.clock.monotonic();
-        if now >= self.checked_at + PRESENCE_INTERVAL {
+        if now >= self.checked_at + choose_pause(PRESENCE_INTERVAL) {
             self.checked_at = now;
             if !Box::pin(self.has_newest_full()).await? {
                 self.settled.clear();

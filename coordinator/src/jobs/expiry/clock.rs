@@ -14,6 +14,7 @@ use super::{ExpiryOutcome, due_expiries};
 use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 
 /// The interval between checks for due expiries.
 const EXPIRY_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +41,9 @@ async fn run_due_expiries(core: Arc<Core>, before: ExpiryAttempts) -> ExpiryAtte
         let id = due.schedule;
         let now = core.env.clock.monotonic();
         let last = before.get(&id).copied();
-        if let Some(last) = last.filter(|last| now.saturating_sub(*last) < EXPIRY_RETRY_BACKOFF) {
+        if let Some(last) =
+            last.filter(|last| now.saturating_sub(*last) < choose_pause(EXPIRY_RETRY_BACKOFF))
+        {
             tries.insert(id, last);
             continue;
         }

@@ -18,6 +18,7 @@ use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::jobs::restore::{ScratchRestore, submit_scratch_restore};
 use crate::leader_term::LeaderTerm;
+use crate::pauses::choose_pause;
 use crate::plaintext::worker_of_first_release;
 
 /// The interval between checks for due tests.
@@ -54,7 +55,9 @@ async fn run_due_tests(core: Arc<Core>, before: TestAttempts) -> TestAttempts {
         let schedule = due.test.schedule;
         let monotonic = core.env.clock.monotonic();
         let earlier = before.get(&schedule).copied();
-        if let Some(earlier) = earlier.filter(|(_, last)| monotonic < *last + RETRY_BACKOFF) {
+        if let Some(earlier) =
+            earlier.filter(|(_, last)| monotonic < *last + choose_pause(RETRY_BACKOFF))
+        {
             attempts.insert(schedule, earlier);
             continue;
         }

@@ -16,6 +16,7 @@ use crate::actors::term_loop::TermLoop;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::location::Collection;
+use crate::pauses::choose_pause;
 use crate::stored_location::written;
 
 /// The interval between two looks for a new result.
@@ -39,7 +40,7 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
             if ends != known_ends || core.env.clock.monotonic() >= next_round {
                 known_ends = ends;
                 stored = Box::pin(store_missing(&core, &stored, &mut failing)).await;
-                next_round = core.env.clock.monotonic() + ROUND_INTERVAL;
+                next_round = core.env.clock.monotonic() + choose_pause(ROUND_INTERVAL);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
