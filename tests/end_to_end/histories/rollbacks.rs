@@ -1,7 +1,7 @@
 //! A disk that goes back to a snapshot ends the chain, and a crash does not.
 
-use holdfast_postgres_testing::{Options, Proxy, Server};
-use holdfast_tests::{ShopServer, assert_ends, eventually};
+use holdfast_postgres_testing::{Options, Proxy, Server, connect};
+use holdfast_tests::{Process, ShopServer, assert_ends, eventually, wait_for_sql, wait_until};
 
 use super::ORDERS;
 
@@ -19,6 +19,39 @@ fn run_while_stopped(shop: &ShopServer, line: &str) {
 
 fn take_snapshot(shop: &ShopServer) {
     run_while_stopped(shop, "cp -a $DATA snapshot");
+}
+
+/// Runs a shell line while all processes of the server stand still. `$CHILDREN` are those beside the postmaster.
+fn run_while_frozen(shop: &ShopServer, line: &str) {
+    let data = shop.server.data();
+    let frozen = format!(
+        "DATA={}; POSTMASTER=$(head -1 $DATA/postmaster.pid)
+        kill -STOP $POSTMASTER; CHILDREN=$(cat /proc/$POSTMASTER/task/*/children)
+        kill -STOP $CHILDREN
+        {line}; STATUS=$?
+        kill -CONT $CHILDREN $POSTMASTER; exit $STATUS",
+        data.display()
+    );
+    shop.types(&frozen).assert_ok();
+}
+
+/// Takes a snapshot as a provider does, without stopping the server.
+fn take_running_snapshot(shop: &ShopServer) {
+    run_while_frozen(shop, "cp -a $DATA snapshot && rm snapshot/postmaster.pid");
+}
+
+/// Returns to the snapshot under the same postmaster, whose start time stays as in a virtual machine's memory.
+fn roll_back_with_memory(shop: &ShopServer) {
+    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
+    let started_at = shop.sql("SELECT pg_postmaster_start_time()");
+    let swap = "kill -KILL $CHILDREN
+        find $DATA -mindepth 1 ! -name postmaster.pid -delete && cp -a snapshot/. $DATA";
+    run_while_frozen(shop, swap);
+    let ask = "SELECT pg_postmaster_start_time()";
+    wait_until("the server is back", || {
+        shop.server.try_psql("shop", ask).as_ref() == Ok(&started_at)
+    });
+    write_beyond(&shop.server, &reached);
 }
 
 /// Returns to the snapshot, runs `sql`, and writes WAL beyond every position that the server had reached.
@@ -52,6 +85,11 @@ fn start_chain(options: &str) -> ShopServer {
     shop.types(&full).assert_ok();
     take_snapshot(&shop);
     shop
+}
+
+fn start_command(shop: &ShopServer, line: &str) -> Process {
+    let words = line.split(' ').map(String::from).collect();
+    Process::start("backup", shop.directory.root(), words)
 }
 
 fn assert_restores(shop: &ShopServer, name: &str, rows: &str) {
@@ -94,6 +132,98 @@ fn an_incremental_does_not_skip_the_first_commits_after_a_rollback() {
     shop.types(APPEND).assert_ok();
     roll_back(&shop, "DELETE FROM orders WHERE id <= 10");
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[test]
+fn an_incremental_notices_a_rollback_without_a_restart() {
+    let shop = ShopServer::new(ORDERS);
+    shop.types("holdfast backup $SERVER/shop INTO ./c --start-chain")
+        .assert_ok();
+    take_running_snapshot(&shop);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    shop.types(APPEND).assert_ok();
+    shop.sql("DELETE FROM orders WHERE id <= 20");
+    shop.types(APPEND).assert_ok();
+    roll_back_with_memory(&shop);
+    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[tokio::test]
+async fn an_incremental_without_a_cluster_notices_that_the_collected_log_was_undone() {
+    let shop = start_chain("");
+    let server = shop.server.dsn("shop");
+    let into = shop.directory.path("c");
+    let state = shop.directory.path("state");
+    let line = format!("backup {server} INTO {into} --append --follow --state-dir {state}");
+    let mut follower = start_command(&shop, &line);
+    shop.wait_for_log().await;
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    shop.wait_for_log().await;
+    follower.kill();
+    roll_back(&shop, "SELECT");
+    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[test]
+fn a_rollback_that_a_publication_does_not_show_is_refused_or_backed_up_exactly() {
+    let shop = ShopServer::new(&format!("{ORDERS}; SELECT lo_from_bytea(7000, 'first')"));
+    let use_ids =
+        "DO $$ BEGIN FOR n IN 1..50 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
+    shop.types("holdfast backup $SERVER/shop INTO ./c --start-chain --publication")
+        .assert_ok();
+    take_snapshot(&shop);
+    shop.sql(use_ids);
+    shop.sql("SELECT lo_put(7000, 0, 'undone')");
+    shop.types(APPEND).assert_ok();
+    roll_back(&shop, "SELECT lo_put(7000, 0, 'newest')");
+    shop.sql(use_ids);
+    shop.sql(use_ids);
+    shop.types(APPEND).assert_ok();
+    assert_restores(&shop, "after", "100 rows");
+    let restored = shop
+        .server
+        .psql("after", "SELECT encode(lo_get(7000), 'escape')");
+    assert_eq!(restored, "newest");
+
+    shop.types("rm -r snapshot").assert_ok();
+    take_running_snapshot(&shop);
+    shop.sql("SELECT lo_put(7000, 0, 'undone')");
+    shop.types(APPEND).assert_ok();
+    roll_back(&shop, "SELECT");
+    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+}
+
+#[tokio::test]
+async fn a_full_refuses_rows_that_a_rollback_has_undone() {
+    let shop = ShopServer::new(
+        "CREATE TABLE orders (id int PRIMARY KEY, note text);
+        INSERT INTO orders SELECT generate_series(1, 2000), repeat('x', 1000)",
+    );
+    // An open transaction holds the backup up: first at its slot, and then at its final snapshot.
+    let open = connect(&shop.server, "shop").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    open.batch_execute(begin).await.expect("a transaction");
+    let server = shop.server.dsn("shop");
+    let into = shop.directory.path("c");
+    let state = shop.directory.path("state");
+    let line = format!("backup {server} INTO {into} --state-dir {state}");
+    let mut backup = start_command(&shop, &line);
+    let slot = "FROM pg_replication_slots WHERE NOT temporary";
+    wait_for_sql(&shop.server, "shop", &format!("count(*) = 1 {slot}")).await;
+    backup.freeze(true);
+    open.batch_execute("COMMIT").await.expect("a commit");
+    wait_for_sql(&shop.server, "shop", &format!("NOT active {slot}")).await;
+
+    take_running_snapshot(&shop);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    open.batch_execute(begin).await.expect("a transaction");
+    backup.freeze(false);
+    wait_until("the rows are stored", || {
+        !shop.files("c", ".hft").is_empty()
+    });
+    backup.kill();
+    roll_back(&shop, "SELECT");
+    assert_ends(&shop.types(&format!("holdfast {line}")), 4, WENT_BACK);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -144,4 +274,21 @@ async fn a_follower_goes_on_after_a_crash_and_starts_a_new_chain_after_a_rollbac
     assert_restores(&shop, "after", "101 rows");
     let oldest = "$(cd c; ls -d 2*/*/* | head -1)";
     assert_restores(&shop, &format!("before --subdir {oldest}"), "90 rows");
+}
+
+#[tokio::test]
+async fn a_follower_notices_a_rollback_without_a_restart() {
+    let shop = ShopServer::new(ORDERS);
+    let follower = shop.follow().await;
+    take_running_snapshot(&shop);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+    shop.wait_for_log().await;
+    follower.freeze(true);
+    roll_back_with_memory(&shop);
+    follower.freeze(false);
+    wait_until("a second chain is followed", || {
+        follower.log().matches("following the log:").count() == 2
+    });
+    assert!(follower.log().contains(WENT_BACK), "{}", follower.log());
+    assert_restores(&shop, "after", "100 rows");
 }

@@ -50,7 +50,7 @@ use std::time::Duration;
 
 use crate::PostgresMember;
 use crate::point::DatabasePoints;
-use crate::rollback::{ChainTip, check_history, read_start_time};
+use crate::rollback::{ChainTip, SlotWatch, check_history, read_start_time};
 use alerts::AlertCandidates;
 use clock_watch::ClockWatch;
 use ddl_watch::{DdlWatch, InheritedSegment};
@@ -106,6 +106,7 @@ struct Follower {
     last_commit: Option<Transaction>,
     /// When the server was started, by its own clock.
     server_started_at: Timestamp,
+    slot_watch: SlotWatch,
     clock_watch: ClockWatch,
     oldest_writer: OldestWriter,
     /// The gaps, until the description or the base changes.
@@ -192,6 +193,7 @@ pub(crate) async fn start(
     ))
     .await?;
     Ok(Box::new(Follower {
+        slot_watch: SlotWatch::new(names.slot.clone()),
         observer: Observer::new(&base.catalog, names, request.job_options.globals, ddl),
         kept: KeptTables::default(),
         summaries: Summaries::new(position),
@@ -464,11 +466,8 @@ impl Follower {
         details.removal_ends = self.removals.lock().list_ends(&self.base.catalog);
         details.summary = Some(summary);
         let description = self.observer.description();
-        details.misfit_lines = self.lines.lock().list_misfits(base, description);
-        self.lines.lock().trim_to(&details.misfit_lines);
-        details
-            .misfit_lines
-            .truncate(line_watch::MAX_STORED_SAMPLES);
+        let misfits = self.lines.lock().list_misfits(base, description);
+        details.misfit_lines = self.lines.lock().pass_on(misfits);
         details.last_commit = self.last_commit;
         details.reached_at = self.reached_at;
         let monotonic = self.server.member.env.clock.monotonic();
@@ -553,12 +552,14 @@ impl Follower {
         let connections = Connections::read(&session).await?;
         connections.check_available(&session, 0)?;
         self.observer.forget_session();
+        self.slot_watch.check(&session).await?;
         if let Some(upto) = self.confirmed.take() {
             match self.feed.confirm(&session, upto).await {
                 // A backup may be reading the slot.
                 Err(fault) if fault.is_retryable() => self.confirmed = Some(upto),
                 confirmed => confirmed?,
             }
+            self.slot_watch.check(&session).await?;
         }
         let round = Box::pin(self.run_round(&session, sink)).await?;
         if !self.is_busy(&round) {

@@ -3,6 +3,7 @@
 use futures::{StreamExt, stream};
 use holdfast_postgres_layer::catalog::end_after;
 use holdfast_postgres_log::hold;
+use holdfast_postgres_log::snapshot::log_end;
 use holdfast_postgres_schema::system_catalog::{Database, databases};
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::provider::is_provider_database;
@@ -73,6 +74,10 @@ pub(crate) async fn advance(
 ) -> Result<(), Fault> {
     let upto = end_after(to)?;
     let session = any_database(member).await?;
+    // The server went back in time, and the next backup needs the slots as they are to see that.
+    if !session.info().in_recovery && log_end(&session).await? < upto {
+        return Ok(());
+    }
     let mut outcome = Ok(());
     for database in databases(&session).await? {
         let names = member.hold_names(hold, database.oid)?;

@@ -77,6 +77,7 @@ use idle_sessions::IdleSessions;
 use log_drain::DrainTimes;
 use replica::ReadReplica;
 pub use replica::check_replica;
+use rollback::ReadMarker;
 pub use wal_budget::DEFAULT_BUDGET;
 use wal_budget::SlotChecks;
 use yielding::Lookouts;
@@ -144,6 +145,7 @@ pub struct PostgresMember {
     throttle: Arc<MemberThrottle>,
     looks: Opaque<SlotChecks>,
     drain_times: Opaque<DrainTimes>,
+    read_marker: Opaque<ReadMarker>,
     idle: Arc<IdleSessions>,
     unplaced: Opaque<UnplacedHolds>,
     lookouts: Opaque<Lookouts>,
@@ -209,6 +211,7 @@ impl PostgresMember {
             )),
             looks: Opaque::default(),
             drain_times: Opaque::default(),
+            read_marker: Opaque::default(),
             idle: Arc::default(),
             unplaced: Opaque::default(),
             connecting: Arc::default(),

@@ -48,6 +48,10 @@ impl<'a> RangeSessions<'a> {
         })
     }
 
+    pub(crate) fn primary(&self) -> &'a Session {
+        self.primary
+    }
+
     /// Opens a range by calling `open` with an idle session. If that does not start a read on the replica,
     /// calls it again for the primary.
     pub(crate) async fn open<F>(

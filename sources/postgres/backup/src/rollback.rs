@@ -6,6 +6,9 @@
 //! A crash also sets a slot back. The commits tell the two apart: after a crash, the server still has the
 //! chain's last commit, and nothing before the chain's end has committed since the chain got there.
 
+mod read_marks;
+mod server_run;
+
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json};
 use holdfast_postgres_layer::description::Details;
 use holdfast_postgres_log::changes::{
@@ -17,14 +20,16 @@ use holdfast_postgres_log::standby::check_recovered;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::replication::ReplicationSession;
 use holdfast_postgres_server::session::Session;
-use holdfast_source::LogReader;
+use holdfast_source::{LogReader, LoggedBackup};
 use holdfast_types::{ErrorCode, Fault, Timestamp};
+use std::sync::Arc;
 
 use crate::PostgresMember;
 use crate::follow::idle::is_slot_followed;
 
-const START_TIME: &str =
-    "SELECT (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::pg_catalog.int8";
+pub(crate) use read_marks::{ReadMarker, check_read_marks};
+use server_run::ServerRun;
+pub(crate) use server_run::read_start_time;
 
 /// The end of all that a chain has of one database.
 #[derive(Debug, Clone, Copy)]
@@ -132,10 +137,39 @@ impl CommitComparison {
     }
 }
 
-/// Returns the time at which the session's server was started, by its own clock.
-pub(crate) async fn read_start_time(session: &Session) -> Result<Timestamp, Fault> {
-    let micros: i64 = session.query_one(START_TIME, &[]).await?.get(0);
-    Ok(Timestamp::from_micros(u64::try_from(micros).unwrap_or(0)))
+/// Notices a slot that goes back between two visits of a follower, although the server has not restarted.
+#[derive(Debug)]
+pub(crate) struct SlotWatch {
+    slot: String,
+    confirmed: WalPosition,
+}
+
+impl SlotWatch {
+    pub(crate) fn new(slot: String) -> Self {
+        Self {
+            slot,
+            confirmed: WalPosition::ZERO,
+        }
+    }
+
+    /// Fails if the slot is behind its last position. The next follower then compares the commits.
+    pub(crate) async fn check(&mut self, session: &Session) -> Result<(), Fault> {
+        let Some(slot) = hold::state(session, &self.slot).await? else {
+            return Ok(());
+        };
+        if slot.confirmed < self.confirmed {
+            return Err(Fault::unavailable("the replication slot has gone back"));
+        }
+        self.confirmed = slot.confirmed;
+        Ok(())
+    }
+}
+
+/// Returns the collected log of an incremental's chain. A command without a cluster does not know whether
+/// the chain was followed.
+pub(crate) fn find_chain_log(backup: &LoggedBackup) -> Option<Arc<dyn LogReader>> {
+    let of_parent = || backup.parent_layer.as_ref()?.whole_log();
+    backup.log.clone().or_else(of_parent)
 }
 
 /// Checks that the server has not gone back behind a database's newest layer, or behind the log after it.
@@ -171,11 +205,6 @@ pub(crate) async fn find_rollback(
         return Ok(None);
     };
     let name = held.names.slot.as_str();
-    // An earlier start would prove nothing: a copy may run beside the server until it gets the address.
-    let is_same_process = layer.server_started_at == Some(read_start_time(session).await?);
-    if is_same_process && log_end(session).await? >= layer.end {
-        return Ok(None);
-    }
     // A follower has made this check before it took the slot.
     if is_slot_followed(session, name).await? {
         return Ok(None);
@@ -186,7 +215,19 @@ pub(crate) async fn find_rollback(
     }
     let slot = hold::state(session, name).await?;
     let find_start = |end: WalPosition| slot.as_ref().map_or(end, |slot| slot.confirmed.min(end));
-    if find_start(log_end(session).await?) >= tip.position {
+    let end = log_end(session).await?;
+    // An earlier start would prove nothing: a copy may run beside the server until it gets the address.
+    let mut replayed_to = None;
+    if layer.server_started_at == Some(read_start_time(session).await?) {
+        // A command without a cluster leaves the slot at its layer's start. To decode that layer again
+        // would double the server's work.
+        if tip.position == layer.end && end >= layer.end && find_start(end) >= layer.start {
+            return Ok(None);
+        }
+    } else if layer.server_started_at.is_some() {
+        replayed_to = ServerRun::read(session).await?.find_fork_before(layer.end);
+    }
+    if replayed_to.is_none() && find_start(end) >= tip.position {
         return Ok(None);
     }
     check_recovered(session).await?;
@@ -207,7 +248,7 @@ pub(crate) async fn find_rollback(
         Ok(()) if comparison.has_difference() => Ok(Some(comparison.shared_until)),
         Err(fault) if fault.is_retryable() => Err(fault),
         // Whoever reads the slot next gets the same error, and knows what it means for the chain.
-        Ok(()) | Err(_) => Ok(is_short.then_some(comparison.shared_until)),
+        Ok(()) | Err(_) => Ok(replayed_to.or(is_short.then_some(comparison.shared_until))),
     }
 }
 

@@ -142,6 +142,11 @@ impl PartRead {
         &self.session
     }
 
+    /// Returns a position that all visible commits precede, if the read has its own transaction.
+    pub fn log_end(&self) -> Option<WalPosition> {
+        self.log_end
+    }
+
     /// Starts to read a range, or the whole relation.
     pub async fn copy(&mut self, layout: &Layout, range: Option<PageRange>) -> Result<(), Fault> {
         let sql = statement(layout, range, self.session.spelling(), self.has_expressions);

@@ -15,7 +15,7 @@ const MAX_SAMPLES: usize = 10_000;
 
 /// The number of misfits that a segment passes on. Every segment repeats them until the next layer, and a
 /// migration of many tables has thousands. A restore checks the lines itself.
-pub(super) const MAX_STORED_SAMPLES: usize = 50;
+const MAX_STORED_SAMPLES: usize = 50;
 
 /// A follower shares its lines with its maker of points.
 pub(crate) type SharedLines = Arc<Mutex<LineWatch>>;
@@ -50,13 +50,15 @@ impl LineWatch {
         misfits.map(|misfit| misfit.sample.clone()).collect()
     }
 
-    /// Bounds the memory.
-    pub(super) fn trim_to(&mut self, misfits: &[LineSample]) {
+    /// Bounds the memory, and returns those of the misfits that a segment stores.
+    pub(super) fn pass_on(&mut self, mut misfits: Vec<LineSample>) -> Vec<LineSample> {
         if self.samples.list().len() > MAX_SAMPLES {
             self.samples = LineSamples::default();
             let kept = misfits.iter().take(MAX_SAMPLES);
             self.samples.add_all(kept.cloned());
         }
+        misfits.truncate(MAX_STORED_SAMPLES);
+        misfits
     }
 
     /// Returns the tables that may have had lines under a name that no table has now, each with the end
@@ -133,4 +135,20 @@ fn has_columns(layout: &Layout, line: &Relation) -> bool {
         let mut names = stored.chain(&layout.generated);
         names.any(|name| name.as_bytes() == logged.name)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use holdfast_postgres_layer::catalog::from_json;
+
+    #[test]
+    fn a_segment_repeats_only_a_few_misfit_lines() {
+        let kept = include_str!("../../../../../tests/compat/postgres-misfit-lines-v1.json");
+        let samples: Vec<LineSample> = from_json(kept.as_bytes()).expect("samples");
+        for (found, stored) in [(3, 3), (1000, MAX_STORED_SAMPLES)] {
+            let misfits = vec![samples[0].clone(); found];
+            assert_eq!(LineWatch::default().pass_on(misfits).len(), stored);
+        }
+    }
 }

@@ -18,7 +18,7 @@ use super::part_reader::{PartOutcome, PartReader, SpanCursor};
 use super::part_sink::{ExtentSink, PartSink};
 use crate::early_reads::row_digests::RowDigester;
 use crate::early_reads::{TABLE_END, rows_folder};
-use crate::plan::{ReadPurpose, RelationPlan, relation_plan};
+use crate::plan::{ReadPurpose, RelationPlan, read_start, relation_plan};
 use crate::range_sessions::RangeSessions;
 use crate::spans::{page_bound, parse_span};
 use crate::{PostgresMember, unreadable_objects, wal_budget};
@@ -295,7 +295,14 @@ impl<'a> SpanReader<'a> {
         };
         let part = sessions.watch(reader.read(&mut cursor)).await?;
         // The rows are only valid once the WAL for everything they reflect is flushed.
+        let reached = transaction.log_end();
         sessions.finish(transaction).await?;
+        if let Some(reached) = reached.filter(|reached| *reached > read_start(self.relation)) {
+            let marker = &self.member.read_marker;
+            marker
+                .mark(self.backup, sessions.primary(), reached)
+                .await?;
+        }
         Ok((cursor, part))
     }
 

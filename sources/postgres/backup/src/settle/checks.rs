@@ -15,7 +15,7 @@ use crate::PostgresMember;
 use crate::begin::system;
 use crate::holds::needed_from;
 use crate::plan::DatabasePlan;
-use crate::rollback::check_history;
+use crate::rollback::{check_history, check_read_marks};
 
 /// Reads the server's system id in the same way as planning did. A managed service may deny access
 /// to the SQL function.
@@ -91,6 +91,10 @@ pub(super) async fn check_source(
     {
         let collected = source.backup.log.as_deref();
         check_history(source.member, &source.session, &parent, collected).await?;
+    }
+    // After a promotion, the page ranges are not used.
+    if log.fork.is_none() {
+        check_read_marks(source.backup, &source.session, log.start).await?;
     }
     guard.check_wal_budget().await
 }

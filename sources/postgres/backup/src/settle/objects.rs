@@ -50,7 +50,11 @@ pub(super) async fn large_objects(
     let each = |page: &[LargeObject]| -> Vec<Numbers> {
         page.iter().map(|object| (object.oid, object.oid)).collect()
     };
-    let mut changes = if by_pages {
+    // A publication's slot does not show large objects, so a rollback that has undone only them goes unnoticed.
+    // The server then gives the same transaction IDs again.
+    let has_restarted = window.find_server_start() != catalog.server_started_at;
+    let may_reuse_ids = source.plugin().needs_publication() && has_restarted;
+    let mut changes = if by_pages && !may_reuse_ids {
         ObjectChanges::start(source.backup, window, &session).await?
     } else {
         None

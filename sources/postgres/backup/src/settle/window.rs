@@ -11,7 +11,7 @@ use holdfast_postgres_schema::definition_marks::DefinitionState;
 use holdfast_postgres_schema::system_catalog::RelationFacts;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_source::LoggedBackup;
-use holdfast_types::{Fault, LayerEnd, Relation, RowSum, Target, TargetIndex};
+use holdfast_types::{Fault, LayerEnd, Relation, RowSum, Target, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -56,6 +56,7 @@ pub(crate) struct ParentState {
     pub(crate) end: LayerEnd,
     /// See [`DatabaseCatalog::last_commit`].
     pub(super) last_commit: Option<Transaction>,
+    server_started_at: Option<Timestamp>,
     /// The snapshot and the definitions are `None` in layers from older releases.
     pub(crate) snapshot: Option<SnapshotIds>,
     pub(super) definitions: Option<DefinitionState>,
@@ -85,6 +86,7 @@ impl ParentState {
         Self {
             end: catalog.layer_end(),
             last_commit: catalog.last_commit,
+            server_started_at: catalog.server_started_at,
             snapshot: catalog
                 .definitions
                 .as_ref()
@@ -172,6 +174,11 @@ impl WindowStart {
         planned
             .map(|relation| Arc::clone(&relation.layout))
             .collect()
+    }
+
+    /// Returns when the server that the parent layer read had been started.
+    pub(super) fn find_server_start(&self) -> Option<Timestamp> {
+        self.parent.as_ref()?.server_started_at
     }
 
     pub(super) fn parent_table(&self, table: Oid) -> Option<ParentTable> {
