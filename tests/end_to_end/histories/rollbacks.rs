@@ -87,6 +87,14 @@ fn start_chain(options: &str) -> ShopServer {
     shop
 }
 
+/// Returns the arguments of a backup that has the same state in a shell and in a process of its own.
+fn make_backup_line(shop: &ShopServer) -> String {
+    let server = shop.server.dsn("shop");
+    let into = shop.directory.path("c");
+    let state = shop.directory.path("state");
+    format!("backup {server} INTO {into} --state-dir {state}")
+}
+
 fn start_command(shop: &ShopServer, line: &str) -> Process {
     let words = line.split(' ').map(String::from).collect();
     Process::start("backup", shop.directory.root(), words)
@@ -150,18 +158,22 @@ fn an_incremental_notices_a_rollback_without_a_restart() {
 
 #[tokio::test]
 async fn an_incremental_without_a_cluster_notices_that_the_collected_log_was_undone() {
-    let shop = start_chain("");
-    let server = shop.server.dsn("shop");
-    let into = shop.directory.path("c");
-    let state = shop.directory.path("state");
-    let line = format!("backup {server} INTO {into} --append --follow --state-dir {state}");
-    let mut follower = start_command(&shop, &line);
+    let shop = ShopServer::new(ORDERS);
+    let line = make_backup_line(&shop);
+    shop.types(&format!("holdfast {line} --start-chain"))
+        .assert_ok();
+    take_snapshot(&shop);
+    let mut follower = start_command(&shop, &format!("{line} --append --follow"));
     shop.wait_for_log().await;
     shop.sql("DELETE FROM orders WHERE id <= 10");
     shop.wait_for_log().await;
     follower.kill();
     roll_back(&shop, "SELECT");
-    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+    assert_ends(
+        &shop.types(&format!("holdfast {line} --append")),
+        4,
+        WENT_BACK,
+    );
 }
 
 #[test]
@@ -203,10 +215,7 @@ async fn a_full_refuses_rows_that_a_rollback_has_undone() {
     let open = connect(&shop.server, "shop").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     open.batch_execute(begin).await.expect("a transaction");
-    let server = shop.server.dsn("shop");
-    let into = shop.directory.path("c");
-    let state = shop.directory.path("state");
-    let line = format!("backup {server} INTO {into} --state-dir {state}");
+    let line = make_backup_line(&shop);
     let mut backup = start_command(&shop, &line);
     let slot = "FROM pg_replication_slots WHERE NOT temporary";
     wait_for_sql(&shop.server, "shop", &format!("count(*) = 1 {slot}")).await;

@@ -467,8 +467,7 @@ async fn continue_chain(
     }
     let fork = fork_after(member, backup, parent, identity).await?;
     let session = member.pooled(&database.name, Purpose::Control).await?;
-    let collected = rollback::find_chain_log(backup);
-    rollback::check_history(member, &session, parent, collected.as_deref()).await?;
+    rollback::check_history(member, &session, parent, backup.log.as_deref()).await?;
     hold::verify_present(
         &session,
         &names.slot,

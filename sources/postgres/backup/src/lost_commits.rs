@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::PostgresMember;
 use crate::failover::find_last_shared;
-use crate::rollback::{find_chain_log, find_rollback};
+use crate::rollback::find_rollback;
 
 /// Tells an incremental's job of the lost commits, if there are any.
 ///
@@ -93,8 +93,7 @@ async fn find_fork_of_rollback(
         // The other databases may still exist.
         Err(_) => return Ok(None),
     };
-    let collected = find_chain_log(backup);
-    let position = find_rollback(member, &session, parent, collected.as_deref()).await?;
+    let position = find_rollback(member, &session, parent, backup.log.as_deref()).await?;
     Ok(position.map(|position| HistoryFork {
         position,
         first_lost_at: None,

@@ -20,9 +20,8 @@ use holdfast_postgres_log::standby::check_recovered;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::replication::ReplicationSession;
 use holdfast_postgres_server::session::Session;
-use holdfast_source::{LogReader, LoggedBackup};
+use holdfast_source::LogReader;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
-use std::sync::Arc;
 
 use crate::PostgresMember;
 use crate::follow::idle::is_slot_followed;
@@ -163,13 +162,6 @@ impl SlotWatch {
         self.confirmed = slot.confirmed;
         Ok(())
     }
-}
-
-/// Returns the collected log of an incremental's chain. A command without a cluster does not know whether
-/// the chain was followed.
-pub(crate) fn find_chain_log(backup: &LoggedBackup) -> Option<Arc<dyn LogReader>> {
-    let of_parent = || backup.parent_layer.as_ref()?.whole_log();
-    backup.log.clone().or_else(of_parent)
 }
 
 /// Checks that the server has not gone back behind a database's newest layer, or behind the log after it.
