@@ -3,6 +3,7 @@
 use holdfast_postgres_testing::{Options, Server, local_binaries};
 use holdfast_tests::{
     Output, TestDirectory, backup_line, eventually, holdfast_binary, run, run_with, search_path,
+    wait_for_sql,
 };
 use serde_json::json;
 use std::fs;
@@ -258,11 +259,8 @@ async fn an_opened_backup_leaves_nothing_behind_even_if_it_is_killed() {
         .assert_ok();
     assert_eq!(ask(&address, "SELECT total()"), "5050");
     child.kill().and_then(|()| child.wait()).expect("it ends");
-    let locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
-    eventually("its session has ended", || async {
-        (backup.server.psql("postgres", locks) == "0").then_some(())
-    })
-    .await;
+    let locks = "count(*) = 0 FROM pg_locks WHERE locktype = 'advisory'";
+    wait_for_sql(&backup.server, "postgres", locks).await;
     let prompt = backup.run("open", &["--server", &server], "SELECT total()");
     assert!(
         prompt.code == 0 && prompt.stdout.contains("5050"),

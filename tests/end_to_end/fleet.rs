@@ -7,7 +7,7 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
     Output, Process, ShopServer, SmallDisk, TestDirectory, assert_ends, eventually,
-    holdfast_binary, type_line, wait_until, within,
+    holdfast_binary, type_line, wait_for_sql, wait_until, within,
 };
 use std::time::Duration;
 
@@ -183,12 +183,9 @@ async fn store_commit(server: &Server) {
         "INSERT INTO t DEFAULT VALUES RETURNING pg_current_wal_insert_lsn()",
     );
     let is_stored = format!(
-        "SELECT bool_or(confirmed_flush_lsn > '{position}') FROM pg_replication_slots WHERE NOT temporary"
+        "bool_or(confirmed_flush_lsn > '{position}') FROM pg_replication_slots WHERE NOT temporary"
     );
-    eventually("the commit is stored", || async {
-        (server.psql("shop", &is_stored) == "t").then_some(())
-    })
-    .await;
+    wait_for_sql(server, "shop", &is_stored).await;
 }
 
 async fn wait_for_follower(fleet: &Fleet) {
@@ -312,12 +309,8 @@ async fn the_log_goes_on_with_a_new_password_and_without_coordinators_and_a_new_
     let rotated = server.psql("shop", "SELECT now()");
     fleet.set_password("shop", &server, "second");
     assert_ends(&fleet.apply(&shop, "--yes"), 0, "password: another secret");
-    let has_new_stream =
-        format!("SELECT bool_and(backend_start > '{rotated}') FROM pg_stat_replication");
-    eventually("the follower connects again", || async {
-        (server.psql("shop", &has_new_stream) == "t").then_some(())
-    })
-    .await;
+    let has_new_stream = format!("bool_and(backend_start > '{rotated}') FROM pg_stat_replication");
+    wait_for_sql(&server, "shop", &has_new_stream).await;
     store_commit(&server).await;
 
     fleet.coordinators[0].kill();
@@ -426,11 +419,8 @@ async fn the_slots_of_a_former_collection_are_pruned() {
     .await;
     fleet.apply(&moved, "--yes --prune").assert_ok();
     let has_only_new_slots =
-        format!("SELECT bool_and(slot_name <> '{old_slot}') FROM pg_replication_slots");
-    eventually("the old slot is gone", || async {
-        (server.psql("shop", &has_only_new_slots) == "t").then_some(())
-    })
-    .await;
+        format!("bool_and(slot_name <> '{old_slot}') FROM pg_replication_slots");
+    wait_for_sql(&server, "shop", &has_only_new_slots).await;
     fleet.apply(&moved, "--check --prune").assert_ok();
 }
 

@@ -9,7 +9,7 @@ mod schema_changes;
 mod stubborn_changes;
 
 use holdfast_postgres_testing::{Options, Server, connect, run_psql};
-use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
+use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually, wait_for_sql};
 use holdfast_types::Timestamp;
 use std::time::{Duration, Instant};
 
@@ -164,11 +164,8 @@ impl StandbyPair {
         self.name_point("last");
         let promoter = self.start("promote", &["--as-of", "last"]);
         let waiting =
-            "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
-        eventually("the promotion waits for the reader", || async {
-            (self.spare.psql("postgres", waiting) == "1").then_some(())
-        })
-        .await;
+            "count(*) = 1 FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'";
+        wait_for_sql(&self.spare, "postgres", waiting).await;
         (promoter, reader)
     }
 
@@ -450,11 +447,8 @@ async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role() {
             "BEGIN READ WRITE; INSERT INTO orders (id) VALUES (99); COMMIT",
         )
     });
-    let waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'";
-    eventually("the write waits", || async {
-        (shop.spare.psql("postgres", waiting) == "1").then_some(())
-    })
-    .await;
+    let waiting = "count(*) = 1 FROM pg_locks WHERE NOT granted AND mode = 'RowExclusiveLock'";
+    wait_for_sql(&shop.spare, "postgres", waiting).await;
     reader
         .batch_execute("ROLLBACK")
         .await

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::waiting::wait_for_sql;
 
 /// The pause in writes before and after an instant whose state is recorded.
 const QUIET: Duration = Duration::from_millis(300);
@@ -113,10 +114,8 @@ pub struct Truth {
 /// Waits until writes have stopped, and records the current state.
 pub async fn record(server: &Server, database: &str) -> Truth {
     // The sessions of killed clients still commit or roll back their current transactions.
-    let busy = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'";
-    while server.psql(database, busy) != "0" {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let is_idle = "count(*) = 0 FROM pg_stat_activity WHERE application_name = 'pgbench'";
+    wait_for_sql(server, database, is_idle).await;
     tokio::time::sleep(QUIET).await;
     let truth = Truth {
         at: Env::system().clock.now().to_string(),

@@ -1,6 +1,6 @@
 //! A dropped table comes back from the collected log, up to its last change.
 
-use holdfast_tests::eventually;
+use holdfast_tests::wait_for_sql;
 
 use crate::exactness::follow::clock;
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
@@ -41,9 +41,8 @@ async fn insert_and_drop(shop: &FollowedDatabase) {
     let server = shop.server;
     server.psql(&shop.database, "INSERT INTO orders (state) VALUES ('last')");
     let end = server.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
-    let sent = format!("SELECT bool_or(sent_lsn >= '{end}') FROM pg_stat_replication");
-    let is_sent = || async { (server.psql("postgres", &sent) == "t").then_some(()) };
-    eventually("the insertion is decoded", is_sent).await;
+    let sent = format!("bool_or(sent_lsn >= '{end}') FROM pg_stat_replication");
+    wait_for_sql(server, "postgres", &sent).await;
     server.psql(&shop.database, "DROP TABLE orders");
 }
 

@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::{Process, eventually, run};
+use holdfast_tests::{Process, eventually, run, wait_for_sql};
 use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SLOT;
@@ -305,9 +305,8 @@ async fn an_incremental_goes_on_after_a_promotion() {
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     writer.batch_execute(begin).await.expect("a transaction");
     shop.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
-    let waiters = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'";
-    let is_waiting = || async { (server.psql("postgres", waiters) != "0").then_some(()) };
-    eventually("the incremental waits", is_waiting).await;
+    let waiters = "count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'transactionid'";
+    wait_for_sql(server, "postgres", waiters).await;
     check_promotion(shop, before).await;
 }
 
@@ -412,9 +411,8 @@ async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
     let first = shop.run("UPDATE orders SET state = 'lost'").await;
     let reported = shop.followed.reach(first).await;
     let end = &reported.position;
-    let released = format!("SELECT ({SLOT})::pg_lsn >= '{end}'");
-    let is_released = || async { (shop.server.psql("postgres", &released) == "t").then_some(()) };
-    eventually("the slot has released the change", is_released).await;
+    let released = format!("({SLOT})::pg_lsn >= '{end}'");
+    wait_for_sql(shop.server, "postgres", &released).await;
     // If a later upload failed, the follower would find the gap first.
     let until: Timestamp = reported.restorable_until.parse().expect("a time");
     let mut lost = segments_in(&collection);
@@ -469,9 +467,8 @@ async fn one_command_follows_and_continues_after_a_kill() {
     server.psql(&database, "UPDATE orders SET state = 'paid'");
     let end = server.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
     process.restart();
-    let released = format!("SELECT ({SLOT})::pg_lsn >= '{end}'");
-    let is_released = || async { (server.psql("postgres", &released) == "t").then_some(()) };
-    eventually("the same slot moves on", is_released).await;
+    let released = format!("({SLOT})::pg_lsn >= '{end}'");
+    wait_for_sql(server, "postgres", &released).await;
     process.kill();
     assert!(
         process.log().contains("continuing the chain"),

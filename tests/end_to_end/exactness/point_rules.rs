@@ -1,7 +1,7 @@
 //! The rules of complete points that random runs rarely need.
 
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::eventually;
+use holdfast_tests::{eventually, wait_for_sql};
 use holdfast_types::Millis;
 
 use crate::exactness::follow::clock;
@@ -95,11 +95,8 @@ async fn a_table_that_is_rewritten_after_the_snapshot_is_not_read_as_empty() {
         .await
         .expect("a lock");
     server.psql(&database, "INSERT INTO victims VALUES (1)");
-    let waits = "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted";
-    eventually("a point waits", || async {
-        (server.psql(&database, waits) == "t").then_some(())
-    })
-    .await;
+    let waits = "count(*) > 0 FROM pg_locks WHERE NOT granted";
+    wait_for_sql(server, &database, waits).await;
     let time = clock(server);
     server.psql(
         &database,

@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::Options;
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Process, ShopServer, assert_ends, eventually};
+use holdfast_tests::{Process, ShopServer, assert_ends, eventually, wait_for_sql};
 
 const ORDERS: &str = "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1)";
 
@@ -61,13 +61,9 @@ async fn more_databases_than_seats_are_followed_exactly() {
     let standing = "SELECT count(DISTINCT datname) FROM pg_stat_activity WHERE backend_type = 'walsender' AND state = 'active'
         AND query LIKE 'START_REPLICATION%'";
     assert!(shop.sql(standing).parse::<u32>().expect("a count") <= 2);
-    let behind = format!(
-        "SELECT count(*) FROM pg_replication_slots WHERE confirmed_flush_lsn < '{written}'"
-    );
-    eventually("every slot advances", || async {
-        (shop.sql(&behind) == "0").then_some(())
-    })
-    .await;
+    let behind =
+        format!("count(*) = 0 FROM pg_replication_slots WHERE confirmed_flush_lsn < '{written}'");
+    wait_for_sql(&shop.server, "shop", &behind).await;
     shop.types("holdfast point add written ./c").assert_ok();
     for name in names {
         let line = format!(

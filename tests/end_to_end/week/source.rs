@@ -3,7 +3,7 @@
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_postgres_testing::{Options, Proxy, Server};
-use holdfast_tests::eventually;
+use holdfast_tests::{eventually, wait_for_sql};
 use holdfast_types::Timestamp;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -161,11 +161,8 @@ impl Source {
         // Data that only the lost server had would be in backups, with nothing to compare it
         // against.
         let last = self.server.psql("postgres", "SELECT pg_current_wal_lsn()");
-        let has_all = format!("SELECT pg_last_wal_replay_lsn() >= '{last}'");
-        eventually("the standby has everything", || async {
-            (standby.psql("postgres", &has_all) == "t").then_some(())
-        })
-        .await;
+        let has_all = format!("pg_last_wal_replay_lsn() >= '{last}'");
+        wait_for_sql(&standby, "postgres", &has_all).await;
         self.server.kill();
         standby.psql("postgres", "SELECT pg_promote()");
         self.proxy.lead_to(standby.port());
