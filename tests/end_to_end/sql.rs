@@ -10,9 +10,9 @@ mod node;
 mod users;
 
 use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::wait_until;
 use node::SqlNode;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 #[test]
 fn the_document_shows_what_psql_shows() {
@@ -44,11 +44,9 @@ fn ctrl_c_ends_the_wait_and_leaves_the_job_running() {
     let pid = psql.id().to_string();
     let killed = Command::new("kill").args(["-INT", &pid]).status();
     assert!(killed.expect("kill runs").success());
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while psql.try_wait().expect("a child can be asked").is_none() {
-        assert!(Instant::now() < deadline, "psql waits on");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("psql ends", || {
+        psql.try_wait().expect("a child can be asked").is_some()
+    });
     let output = psql.wait_with_output().expect("ended");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(

@@ -9,9 +9,11 @@ mod schema_changes;
 mod stubborn_changes;
 
 use holdfast_postgres_testing::{Options, Server, connect, run_psql};
-use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually, wait_for_sql};
+use holdfast_tests::{
+    Output, Process, ShopServer, assert_ends, eventually, wait_for_sql, within_explained,
+};
 use holdfast_types::Timestamp;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::ordinary::compare::differences;
 
@@ -44,11 +46,11 @@ pub(crate) async fn wait_for_time(
         "SELECT (note::json ->> 'time')::int8 >= {} FROM holdfast_standby.marks WHERE mark = 'position'",
         time.as_micros()
     );
-    let deadline = Instant::now() + PATIENCE;
-    while server.try_psql(standby, &sql).as_deref() != Ok("t") {
-        assert!(Instant::now() < deadline, "{}", keeper.log_tail());
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    within_explained(PATIENCE, "the standby reaches the time", || async {
+        let is_there = server.try_psql(standby, &sql).as_deref() == Ok("t");
+        is_there.then_some(()).ok_or_else(|| keeper.log_tail())
+    })
+    .await;
 }
 
 /// A followed database, and the server of its standby. The role there is no superuser.

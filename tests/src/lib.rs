@@ -28,4 +28,6 @@ pub use servers::{
 };
 pub use shop_server::{SMALL, ShopServer};
 pub use small_disk::SmallDisk;
-pub use waiting::{STEP_TIMEOUT, eventually, wait_for_replay, wait_for_sql, wait_until, within};
+pub use waiting::{
+    STEP_TIMEOUT, eventually, wait_for_replay, wait_for_sql, wait_until, within, within_explained,
+};

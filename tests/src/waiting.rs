@@ -34,6 +34,23 @@ where
     panic!("not in time: {what}");
 }
 
+/// Like [`within`], but each failed attempt says what is missing. The panic shows the last reason.
+pub async fn within_explained<T, F, A>(limit: Duration, what: &str, mut attempt: A) -> T
+where
+    A: FnMut() -> F,
+    F: Future<Output = Result<T, String>>,
+{
+    let deadline = Instant::now() + limit;
+    loop {
+        let reason = match attempt().await {
+            Ok(answer) => return answer,
+            Err(reason) => reason,
+        };
+        assert!(Instant::now() < deadline, "not in time: {what}\n{reason}");
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
 /// Blocks the thread until a condition holds.
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{ControlApi, GrpcClient, v1};
-use holdfast_tests::{Cluster, Process, Shape, within};
+use holdfast_tests::{Cluster, Process, Shape, within, within_explained};
 use holdfast_types::Timestamp;
 use std::time::{Duration, Instant};
 
@@ -223,38 +223,32 @@ impl Fleet {
 
     /// Waits until a job ends, with any outcome.
     pub(crate) async fn until_over(&self, job: u64) -> v1::Job {
-        let deadline = Instant::now() + PATIENCE;
-        let mut last = None;
-        while Instant::now() < deadline {
-            if let Ok(job) = self.client().get_job(job).await {
-                if is_over(&job) {
-                    return job;
-                }
-                last = Some(job);
+        within_explained(PATIENCE, &format!("job {job} is over"), || async {
+            match self.client().get_job(job).await {
+                Ok(found) if is_over(&found) => Ok(found),
+                other => Err(format!("{other:#?}")),
             }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        panic!("everybody is back for {PATIENCE:?}, and job {job} is not over: {last:#?}");
+        })
+        .await
     }
 
     /// Waits, without intervening, until the cluster is healthy and every source has a backup that
     /// ends after `since`.
     pub(crate) async fn until_healthy(&self, since: Timestamp) {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        within_explained(PATIENCE, "the fleet is healthy", || async {
             let behind = self.behind(since).await;
             let health = self.cluster.command(&["health"]);
             if behind.is_empty() && health.code == 0 {
-                return;
+                return Ok(());
             }
-            assert!(
-                Instant::now() < deadline,
-                "without a backup of after {since}: {behind:?}\n{}{}",
-                health.stdout,
-                health.stderr
-            );
+            // Each attempt starts a process, which competes with the jobs.
             tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+            Err(format!(
+                "without a backup of after {since}: {behind:?}\n{}{}",
+                health.stdout, health.stderr
+            ))
+        })
+        .await;
     }
 
     /// Returns the names of the sources that have no backup ending after `time`.
