@@ -4,7 +4,7 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{
     Accounts, Cluster, Process, STEP_TIMEOUT, Shape, create_database, databases, eventually,
-    list_files, run, scrape, workspace_path,
+    is_over, list_files, run, scrape, workspace_path,
 };
 use holdfast_types::ErrorCode;
 use std::time::Duration;
@@ -335,13 +335,6 @@ async fn jobs_on_overlapping_targets_do_not_disturb_each_other() {
     cluster.succeeded(full).await;
     cluster.succeeded(restore).await;
     accounts.assert_restored("other", &one.as_of).await;
-}
-
-fn is_over(job: &v1::Job) -> bool {
-    matches!(
-        job.state.as_str(),
-        "succeeded" | "failed" | "canceled" | "revert-failed"
-    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

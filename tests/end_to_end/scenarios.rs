@@ -5,7 +5,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Proxy, Server};
 use holdfast_tests::{
-    Cluster, Pgbench, STEP_TIMEOUT, Shape, adds_up, eventually, server_with_bank,
+    Cluster, Pgbench, STEP_TIMEOUT, Shape, adds_up, eventually, server_with_bank, whole_database,
 };
 use std::time::Duration;
 
@@ -71,17 +71,10 @@ impl ProxiedBank {
         }
     }
 
-    fn target(&self) -> Option<v1::Target> {
-        Some(v1::Target {
-            databases: vec![self.bank.clone()],
-            tables: Vec::new(),
-        })
-    }
-
     async fn backup(&self) -> u64 {
         let request = v1::SubmitBackupRequest {
             source: SOURCE.to_owned(),
-            target: self.target(),
+            target: Some(whole_database(&self.bank)),
             ..self.cluster.backup_request(false, false)
         };
         let submitted = self.cluster.client().submit_backup(request).await;
@@ -110,13 +103,6 @@ impl ProxiedBank {
         let rows = "SELECT count(*) FROM pgbench_accounts";
         assert_eq!(self.server.psql("copy", rows), "200000");
         done
-    }
-
-    async fn look(&self, job: u64) -> v1::Job {
-        eventually("a job is shown", || async {
-            self.cluster.client().get_job(job).await.ok()
-        })
-        .await
     }
 }
 
@@ -191,7 +177,7 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
             break;
         }
         let paused = eventually("it pauses or ends", || async {
-            let now = system.look(job).await;
+            let now = system.cluster.look(job).await;
             matches!(now.state.as_str(), "paused" | "succeeded").then_some(now)
         })
         .await;
@@ -199,7 +185,7 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
-        let later = system.look(job).await;
+        let later = system.cluster.look(job).await;
         assert_eq!(later.bytes_written, paused.bytes_written, "it rests");
         let resumed = system.cluster.control(job, "resume").await;
         resumed.expect("a paused job can be resumed");

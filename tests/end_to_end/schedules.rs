@@ -4,7 +4,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Accounts, Cluster, Shape, eventually, register_servers};
+use holdfast_tests::{Accounts, Cluster, Shape, eventually, register_servers, whole_database};
 use holdfast_types::Millis;
 
 const DAY: u64 = 24 * 3_600_000;
@@ -209,7 +209,7 @@ impl ScheduledServer {
         register_servers(&bank.cluster, "shop", &[("m0", &server, 0)]).await;
         let request = v1::CreateScheduleRequest {
             source: "shop".to_owned(),
-            target: app(),
+            target: Some(whole_database("app")),
             ..bank.seldom()
         };
         let (incremental, full) = bank.create(request).await;
@@ -242,13 +242,6 @@ impl ScheduledServer {
         let found = bank.schedule(self.incremental).await;
         assert_eq!(found.expect("it is there").state, "");
     }
-}
-
-fn app() -> Option<v1::Target> {
-    Some(v1::Target {
-        databases: vec!["app".to_owned()],
-        tables: Vec::new(),
-    })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -300,7 +293,7 @@ async fn an_instant_between_two_chains_is_restored() {
     bank.control(shop.full, "run").await;
     bank.ran(shop.full, 2).await;
     let restore = v1::SubmitRestoreRequest {
-        target: app(),
+        target: Some(whole_database("app")),
         ..bank.cluster.restore_request(&instant, "copy")
     };
     let submitted = eventually("the older chain has its last incremental", || async {

@@ -12,7 +12,7 @@ use holdfast_proto::v1::worker_link_client::WorkerLinkClient;
 use holdfast_proto::{ChannelOptions, channel};
 use holdfast_tests::{
     Cluster, Pgbench, Shape, ShopServer, Truth, content, eventually, holdfast_binary, record,
-    server_with_bank,
+    server_with_bank, whole_database,
 };
 use holdfast_types::ErrorCode;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ impl UpgradedCluster {
         }
         let request = v1::CreateScheduleRequest {
             source: "shop".to_owned(),
-            target: target(&bank),
+            target: Some(whole_database(&bank)),
             into: cluster.collection(),
             revision_history: true,
             recurring: "@hourly".to_owned(),
@@ -103,7 +103,7 @@ impl UpgradedCluster {
         let directory = self.cluster.directory().join("archive");
         let request = v1::SubmitBackupRequest {
             source: "archive".to_owned(),
-            target: target(&self.bank),
+            target: Some(whole_database(&self.bank)),
             into: format!("file://{}", directory.display()),
             start_chain: Some(false),
             ..self.cluster.backup_request(false, false)
@@ -227,7 +227,7 @@ impl UpgradedCluster {
         for (number, truth) in self.truths.iter().enumerate() {
             let name = format!("then_{number}");
             let request = v1::SubmitRestoreRequest {
-                target: target(&self.bank),
+                target: Some(whole_database(&self.bank)),
                 ..self.cluster.restore_request(&truth.at, &name)
             };
             let submitted = self.cluster.client().submit_restore(request).await;
@@ -244,13 +244,6 @@ impl UpgradedCluster {
 fn read_version(binary: &Path) -> String {
     let output = std::process::Command::new(binary).arg("--version").output();
     String::from_utf8_lossy(&output.expect("the binary runs").stdout).into_owned()
-}
-
-fn target(database: &str) -> Option<v1::Target> {
-    Some(v1::Target {
-        databases: vec![database.to_owned()],
-        tables: Vec::new(),
-    })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

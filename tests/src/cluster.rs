@@ -59,6 +59,24 @@ pub struct Cluster {
     directory: TempDir,
 }
 
+/// Returns whether a job has ended, with any outcome.
+#[must_use]
+pub fn is_over(job: &v1::Job) -> bool {
+    matches!(
+        job.state.as_str(),
+        "succeeded" | "failed" | "canceled" | "revert-failed"
+    )
+}
+
+/// Returns the target of a backup or restore of one whole database.
+#[must_use]
+pub fn whole_database(name: &str) -> v1::Target {
+    v1::Target {
+        databases: vec![name.to_owned()],
+        tables: Vec::new(),
+    }
+}
+
 /// A generous timeout for a whole job.
 const JOB_TIMEOUT: Duration = Duration::from_secs(400);
 
@@ -437,6 +455,14 @@ impl Cluster {
         }
     }
 
+    /// Returns a job's current state, as soon as a coordinator answers.
+    pub async fn look(&self, job: u64) -> v1::Job {
+        eventually("a job is shown", || async {
+            self.client.get_job(job).await.ok()
+        })
+        .await
+    }
+
     /// Watches a job until it satisfies a condition.
     ///
     /// # Panics
@@ -458,11 +484,7 @@ impl Cluster {
                 if done(&now) {
                     return now;
                 }
-                let over = matches!(
-                    now.state.as_str(),
-                    "succeeded" | "failed" | "canceled" | "revert-failed"
-                );
-                assert!(!over, "job {job} ended before {what}: {now:#?}");
+                assert!(!is_over(&now), "job {job} ended before {what}: {now:#?}");
                 last = Some(now);
             }
         }

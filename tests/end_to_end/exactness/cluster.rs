@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::Server;
-use holdfast_tests::{Cluster, Shape, eventually};
+use holdfast_tests::{Cluster, Shape, eventually, whole_database};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::fmt::Write;
@@ -70,10 +70,7 @@ impl FaultyCluster {
     }
 
     pub(crate) fn target(&self) -> Option<v1::Target> {
-        Some(v1::Target {
-            databases: vec![self.database.clone()],
-            tables: Vec::new(),
-        })
+        Some(whole_database(&self.database))
     }
 
     /// Takes a layer while faults are injected.

@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::Server;
-use holdfast_tests::{Cluster, eventually};
+use holdfast_tests::{Cluster, eventually, is_over};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,20 +20,6 @@ const MAX_FAULTS_PER_JOB: u32 = 6;
 /// How often each event has happened.
 pub(crate) type EventCounts = std::collections::BTreeMap<&'static str, u32>;
 
-pub(crate) fn is_over(job: &v1::Job) -> bool {
-    matches!(
-        job.state.as_str(),
-        "succeeded" | "failed" | "canceled" | "revert-failed"
-    )
-}
-
-pub(crate) async fn look(cluster: &Cluster, job: u64) -> v1::Job {
-    eventually("a job is shown", || async {
-        cluster.client().get_job(job).await.ok()
-    })
-    .await
-}
-
 /// Injects faults into the cluster until the job ends.
 pub(crate) async fn until_over(
     cluster: &mut Cluster,
@@ -47,7 +33,7 @@ pub(crate) async fn until_over(
     let troubles = random.random_range(2..=MAX_FAULTS_PER_JOB);
     let mut done = 0;
     loop {
-        let now = look(cluster, job).await;
+        let now = cluster.look(job).await;
         let late = started.elapsed() > LATE_AFTER && !is_over(&now);
         is_late.store(late, Ordering::Relaxed);
         if is_over(&now) {
@@ -105,7 +91,7 @@ async fn trouble(
             // By now the job may have ended, or be paused for another reason.
             if cluster.control(job, "pause").await.is_ok() {
                 let paused = eventually("it pauses or ends", || async {
-                    let now = look(cluster, job).await;
+                    let now = cluster.look(job).await;
                     (is_over(&now) || now.state == "paused").then_some(now)
                 })
                 .await;

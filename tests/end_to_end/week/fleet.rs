@@ -2,7 +2,7 @@
 
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_client::{ControlApi, GrpcClient, v1};
-use holdfast_tests::{Cluster, Process, Shape, within, within_explained};
+use holdfast_tests::{Cluster, Process, Shape, is_over, within, within_explained};
 use holdfast_types::Timestamp;
 use std::time::{Duration, Instant};
 
@@ -303,13 +303,6 @@ impl Begun {
             restores: None,
         }
     }
-}
-
-fn is_over(job: &v1::Job) -> bool {
-    matches!(
-        job.state.as_str(),
-        "succeeded" | "failed" | "canceled" | "revert-failed"
-    )
 }
 
 /// Kills the running processes, and restarts them after `time`.

@@ -3,7 +3,7 @@
 
 use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_postgres_testing::{Options, Proxy, Server};
-use holdfast_tests::{eventually, wait_for_sql};
+use holdfast_tests::{eventually, wait_for_sql, whole_database};
 use holdfast_types::Timestamp;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -219,10 +219,7 @@ impl Source {
 
 /// Returns the target of backups and restores.
 pub(crate) fn target() -> Option<v1::Target> {
-    Some(v1::Target {
-        databases: vec![DATABASE.to_owned()],
-        tables: Vec::new(),
-    })
+    Some(whole_database(DATABASE))
 }
 
 fn registration(name: &str, zone: usize, proxy: &Proxy) -> v1::RegisterSourceRequest {
