@@ -9,7 +9,7 @@ mod standby;
 
 use crate::ordinary::compare::differences;
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Process, TestDirectory, backup_line, eventually, run, type_line};
+use holdfast_tests::{Process, TestDirectory, backup_line, clock, eventually, run, type_line};
 use holdfast_types::Timestamp;
 use std::path::Path;
 use std::time::Instant;
@@ -171,14 +171,9 @@ fn count_tables(server: &Server) -> u32 {
     server.psql(DATABASE, query).parse().expect("a number")
 }
 
-fn read_clock(source: &Server) -> Timestamp {
-    let clock = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
-    Timestamp::from_micros(source.psql(DATABASE, clock).parse().expect("a number"))
-}
-
 /// Waits until the collection restores the whole database as of the present or later.
 async fn wait_for_whole_state(source: &Server, directory: &TestDirectory) {
-    let now = read_clock(source);
+    let now = clock(source);
     eventually("a whole state reaches the present", || async {
         let shown = run(&["backups", "show", &directory.collection(), "--json"]);
         let shown = (shown.code == 0).then(|| shown.json())?;

@@ -23,7 +23,7 @@ pub use one_shot::{TestDirectory, backup_line};
 pub use process::{Output, Process, assert_ends, run, run_with, type_line};
 pub use scrape::scrape;
 pub use servers::{
-    Pgbench, Truth, adds_up, content, left_behind, make_bank, record, register_servers,
+    Pgbench, Truth, adds_up, clock, content, left_behind, make_bank, record, register_servers,
     server_with_bank,
 };
 pub use shop_server::{SMALL, ShopServer};

@@ -3,6 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_env::Env;
 use holdfast_postgres_testing::{Options, Server, local_binaries};
+use holdfast_types::Timestamp;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -98,6 +99,16 @@ impl Drop for Pgbench {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+/// Reads a server's clock.
+///
+/// # Panics
+/// If the server does not answer.
+#[must_use]
+pub fn clock(server: &Server) -> Timestamp {
+    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
+    Timestamp::from_micros(server.psql("postgres", sql).parse().expect("a number"))
 }
 
 /// An instant and the bank's state at that time.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::files::find_files;
+use crate::servers::clock;
 use crate::{Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line};
 
 /// The smallest cluster.
@@ -51,8 +52,7 @@ impl ShopServer {
     }
 
     pub fn now(&self) -> Timestamp {
-        let micros = self.sql("SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8");
-        Timestamp::from_micros(micros.parse().expect("a number"))
+        clock(&self.server)
     }
 
     /// Protects `shop` continuously in the collection `c`.

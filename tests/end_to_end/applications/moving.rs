@@ -1,10 +1,10 @@
 //! Moves Wagtail to a newer version of PostgreSQL while it serves requests through PgBouncer.
 
 use holdfast_postgres_testing::Pooler;
-use holdfast_tests::{Process, run};
+use holdfast_tests::{Process, clock, run};
 
 use super::standby::start_spare;
-use super::{DATABASE, Installation, read_clock, start_follower, wait_for_whole_state};
+use super::{DATABASE, Installation, start_follower, wait_for_whole_state};
 use crate::standby::wait_for_time;
 
 /// An editor who logs in to Wagtail's web server again and again, and creates a page each time. Any other answer than
@@ -71,7 +71,7 @@ async fn wagtail_serves_every_request_while_its_database_moves() {
         directory.root(),
         adding.into_iter().map(String::from).collect(),
     );
-    wait_for_time(&spare, DATABASE, read_clock(source), &keeper).await;
+    wait_for_time(&spare, DATABASE, clock(source), &keeper).await;
 
     let pooler = Pooler::start(
         source,

@@ -1,11 +1,11 @@
 //! Runs an application's migrations under a standby on a newer version, whose role is no superuser.
 
 use holdfast_postgres_testing::{Options, Release, Server};
-use holdfast_tests::{Process, run};
+use holdfast_tests::{Process, clock, run};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{DATABASE, Installation, read_clock, start_follower, wait_for_whole_state};
+use super::{DATABASE, Installation, start_follower, wait_for_whole_state};
 use crate::ordinary::compare::differences;
 use crate::standby::wait_for_time;
 
@@ -98,9 +98,9 @@ async fn a_standby_follows_the_migrations_in_place_and_is_promoted_equal_to_a_re
         directory.root(),
         line("add").map(String::from).to_vec(),
     );
-    wait_for_time(&spare, DATABASE, read_clock(source), &keeper).await;
+    wait_for_time(&spare, DATABASE, clock(source), &keeper).await;
     source.psql(DATABASE, SLOW_DOWN);
-    wait_for_time(&spare, DATABASE, read_clock(source), &keeper).await;
+    wait_for_time(&spare, DATABASE, clock(source), &keeper).await;
 
     let mut counter = StepCounter::default();
     std::thread::scope(|scope| {
@@ -110,14 +110,14 @@ async fn a_standby_follows_the_migrations_in_place_and_is_promoted_equal_to_a_re
             std::thread::sleep(Duration::from_millis(500));
         }
     });
-    wait_for_time(&spare, DATABASE, read_clock(source), &keeper).await;
+    wait_for_time(&spare, DATABASE, clock(source), &keeper).await;
     counter.look_at(&spare);
     eprintln!(
         "{} steps changed definitions; needless reloads: {:?}",
         counter.steps, counter.reloads
     );
     source.psql(DATABASE, "DROP FUNCTION slow_down CASCADE");
-    wait_for_time(&spare, DATABASE, read_clock(source), &keeper).await;
+    wait_for_time(&spare, DATABASE, clock(source), &keeper).await;
     let log = keeper.log();
     assert!(
         !log.contains("cannot be changed in place") && !log.contains("differed"),

@@ -5,7 +5,7 @@ use holdfast_client::{ClientOptions, ControlApi, GrpcClient, is_terminal, v1};
 use holdfast_env::Env;
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::Seaweed;
-use holdfast_tests::{eventually, workspace_path};
+use holdfast_tests::{clock, eventually, workspace_path};
 use holdfast_types::Timestamp;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -112,8 +112,7 @@ pub(crate) fn rows(server: &Server, table: &str) -> String {
 
 /// The server's time, in microseconds.
 pub(crate) fn now(server: &Server) -> u64 {
-    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
-    server.psql("shop", sql).parse().expect("a number")
+    clock(server).as_micros()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

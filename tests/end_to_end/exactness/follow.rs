@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{ColdCopy, Options, Server};
-use holdfast_tests::{eventually, run};
+use holdfast_tests::{clock, eventually, run};
 use holdfast_types::{Lsn, Millis, SegmentId, Timestamp};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -15,12 +15,6 @@ use crate::exactness::workload::{self, Truncating, Workload};
 
 /// The recovery point of the test that destroys everything. A busy test machine must keep it.
 const RECOVERY_POINT: Millis = Millis(10_000);
-
-/// Reads a server's clock.
-pub(crate) fn clock(server: &Server) -> Timestamp {
-    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::int8";
-    Timestamp::from_micros(server.psql("postgres", sql).parse().expect("a number"))
-}
 
 /// A cluster that follows a database.
 pub(crate) struct FollowingCluster {

@@ -1,8 +1,7 @@
 //! A dropped table comes back from the collected log, up to its last change.
 
-use holdfast_tests::wait_for_sql;
+use holdfast_tests::{clock, wait_for_sql};
 
-use crate::exactness::follow::clock;
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,11 +2,11 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::{Process, eventually, is_over, run, wait_for_sql};
+use holdfast_tests::{Process, clock, eventually, is_over, run, wait_for_sql};
 use holdfast_types::{Millis, Timestamp};
 
 use crate::exactness::cluster::SLOT;
-use crate::exactness::follow::{FollowingCluster, clock, segments_in};
+use crate::exactness::follow::{FollowingCluster, segments_in};
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS, SCHEMA};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,13 +4,13 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_format::Envelope;
 use holdfast_postgres_testing::{Options, Proxy, Server};
 use holdfast_store_testing::Seaweed;
-use holdfast_tests::{Cluster, Shape, eventually, register_servers, run};
+use holdfast_tests::{Cluster, Shape, clock, eventually, register_servers, run};
 use holdfast_types::{SegmentId, Timestamp};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::exactness::cluster::{SLOT, SOURCE};
-use crate::exactness::follow::{clock, segments_in};
+use crate::exactness::follow::segments_in;
 
 pub(crate) const TABLE: &str = "CREATE TABLE notes (id int PRIMARY KEY, state text, body text)";
 pub(crate) const NOTES: &str = "SELECT id, state, md5(body) FROM notes ORDER BY id";

@@ -3,12 +3,12 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_format::{CatalogFile, Segment};
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::{eventually, run};
+use holdfast_tests::{clock, eventually, run};
 use holdfast_types::{Millis, Timestamp};
 use std::time::Duration;
 
 use crate::exactness::cluster::SOURCE;
-use crate::exactness::follow::{clock, segments_in, take_full};
+use crate::exactness::follow::{segments_in, take_full};
 use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 

@@ -2,11 +2,11 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{eventually, is_over};
+use holdfast_tests::{clock, eventually, is_over};
 use holdfast_types::{Millis, Timestamp};
 use std::process::Command;
 
-use crate::exactness::follow::{FollowingCluster, clock};
+use crate::exactness::follow::FollowingCluster;
 
 pub(crate) const SCHEMA: &str = "
 CREATE TABLE orders (id serial PRIMARY KEY, state text, note text);

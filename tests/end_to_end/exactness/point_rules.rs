@@ -1,10 +1,9 @@
 //! The rules of complete points that random runs rarely need.
 
 use holdfast_postgres_testing::{Options, Server, connect};
-use holdfast_tests::{eventually, wait_for_sql};
+use holdfast_tests::{clock, eventually, wait_for_sql};
 use holdfast_types::Millis;
 
-use crate::exactness::follow::clock;
 use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 

@@ -2,11 +2,11 @@
 //! kind, whatever is killed.
 
 use holdfast_postgres_testing::{Options, Server, Version};
+use holdfast_tests::clock;
 use holdfast_types::{Millis, Timestamp};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::exactness::follow::clock;
 use crate::exactness::followed_database::{FollowedDatabase, SCHEMA};
 use crate::exactness::scripts::{self, Writers};
 use crate::exactness::seeds;

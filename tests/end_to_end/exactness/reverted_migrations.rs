@@ -1,8 +1,8 @@
 //! A complete point after DDL that was made and reverted. Only the lines in between show such DDL.
 
 use holdfast_postgres_testing::connect;
+use holdfast_tests::clock;
 
-use crate::exactness::follow::clock;
 use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 
