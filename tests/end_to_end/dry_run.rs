@@ -8,10 +8,6 @@ const SHOP: &str = "CREATE TABLE customers (id int PRIMARY KEY, name text); INSE
     CREATE TABLE orders (id serial PRIMARY KEY, customer int REFERENCES customers); INSERT INTO orders (customer) SELECT n FROM generate_series(1, 500) AS n;
     ALTER TABLE orders OWNER TO clerk; GRANT SELECT ON customers TO clerk";
 
-fn ok(output: &Output) {
-    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
-}
-
 /// Starts a server with a shop database, and backs it up with one command.
 fn backed_up(place: &tempfile::TempDir) -> String {
     let server = Server::start(Options::default());
@@ -24,7 +20,7 @@ fn backed_up(place: &tempfile::TempDir) -> String {
     let state = format!("{}/state", place.path().display());
     let dsn = server.dsn("shop");
     let line = ["backup", "--source", &dsn, "INTO", &into];
-    ok(&run(&[&line[..], &["--state-dir", &state]].concat()));
+    run(&[&line[..], &["--state-dir", &state]].concat()).assert_ok();
     into
 }
 
@@ -96,14 +92,14 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
         let line = [&named[..], &["--new-db-name", name, option]].concat();
         let before = made(&server);
         let output = run(&[&line[..], &["--dry-run"]].concat());
-        ok(&output);
+        output.assert_ok();
         assert!(
             output.stdout.contains("no blockers found"),
             "{}",
             output.stdout
         );
         assert_eq!(made(&server), before, "{name}");
-        ok(&run(&line));
+        run(&line).assert_ok();
         let facts = "SELECT count(*), (SELECT relowner::regrole FROM pg_class WHERE relname = 'orders') FROM orders";
         assert_eq!(server.psql(name, facts), "500|postgres");
     }
@@ -115,13 +111,13 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
         "--schema-only",
         "--verify-backup-table-data",
     ];
-    ok(&run(&[&named[..], &verify].concat()));
+    run(&[&named[..], &verify].concat()).assert_ok();
     assert_eq!(server.psql("shop_3", "SELECT count(*) FROM orders"), "0");
 
     // Restoring the whole server includes its roles.
     let output = run(&[&line[..], &["--dry-run"]].concat());
-    ok(&output);
-    ok(&run(&line));
+    output.assert_ok();
+    run(&line).assert_ok();
     let output = run(&[&line[..], &["--dry-run"]].concat());
     assert_eq!(output.code, 4, "it is there now: {}", output.stdout);
     assert!(output.stdout.contains("REFUSED"), "{}", output.stdout);
@@ -140,8 +136,8 @@ fn a_restore_with_one_command_does_what_its_dry_run_says() {
         output.stdout
     );
     let skipping = [&tables[..], &["--skip-missing-foreign-keys"]].concat();
-    ok(&run(&[&skipping[..], &["--dry-run"]].concat()));
-    ok(&run(&skipping));
+    run(&[&skipping[..], &["--dry-run"]].concat()).assert_ok();
+    run(&skipping).assert_ok();
     assert_eq!(
         server.psql("postgres", "SELECT count(*) FROM orders"),
         "500"
@@ -195,11 +191,11 @@ async fn a_cluster_checks_each_member() {
     server.psql("postgres", "CREATE ROLE clerk");
     let dry = [&["--json"], &line[..], &["--dry-run"]].concat();
     let output = tokio::task::block_in_place(|| run(&dry));
-    ok(&output);
+    output.assert_ok();
     assert!(findings(&output, "blocks").is_empty());
     let fine = findings(&output, "fine");
     assert!(fine.contains(&"database shop".to_owned()), "{fine:?}");
     assert_eq!(made(&server), before.replace("|", "|clerk,"));
-    ok(&tokio::task::block_in_place(|| run(&line)));
+    tokio::task::block_in_place(|| run(&line)).assert_ok();
     assert_eq!(server.psql("shop", "SELECT count(*) FROM orders"), "500");
 }

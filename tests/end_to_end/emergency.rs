@@ -39,10 +39,6 @@ fn orders(server: &Server) -> String {
     )
 }
 
-fn ok(output: &Output) {
-    assert_eq!(output.code, 0, "{}\n{}", output.stdout, output.stderr);
-}
-
 /// Returns the name under which a table was restored next to the live one.
 fn new_name(output: &Output) -> &str {
     let line = output
@@ -61,7 +57,7 @@ fn one_command_without_a_cluster() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let to = server.dsn_as("backup", "shop");
     let types = |line: &str| type_line(directory.path(), line);
-    ok(&types(&format!("holdfast backup {to} INTO ./shop")));
+    types(&format!("holdfast backup {to} INTO ./shop")).assert_ok();
     let before = orders(&server);
     let restore = format!("holdfast restore ./shop --to {to} --table orders");
 
@@ -69,7 +65,7 @@ fn one_command_without_a_cluster() {
     // dropped with it are reported as statements to run.
     server.psql("shop", "DROP TABLE orders CASCADE");
     let output = types(&restore);
-    ok(&output);
+    output.assert_ok();
     let expected = "restored:  shop.public.orders: 50 rows\nas of:     20";
     assert!(output.stdout.contains(expected), "{}", output.stdout);
     let keys =
@@ -93,7 +89,7 @@ fn one_command_without_a_cluster() {
         "UPDATE orders SET status = 'lost'; DELETE FROM lines; DELETE FROM orders WHERE id < 9",
     );
     let output = types(&restore);
-    ok(&output);
+    output.assert_ok();
     let name = new_name(&output);
     assert!(name.starts_with("shop.public.orders_20"), "{name}");
     let mut lines = output
@@ -122,7 +118,7 @@ fn one_command_without_a_cluster() {
 
     // A taken name is never reused, and scripts can ask for an error instead.
     let output = types(&format!("{restore} --json"));
-    ok(&output);
+    output.assert_ok();
     let job: serde_json::Value = serde_json::from_str(&output.stdout).expect("a job");
     let mut typed = job["typed_notes"].as_array().into_iter().flatten();
     assert!(
@@ -130,7 +126,7 @@ fn one_command_without_a_cluster() {
         "{job}"
     );
     let output = types(&restore);
-    ok(&output);
+    output.assert_ok();
     assert!(new_name(&output).ends_with("_2"), "{}", output.stdout);
     for option in ["--fail-if-exists", "--strict"] {
         let output = types(&format!("{restore} {option}"));
@@ -185,7 +181,7 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
         "now",
         "--revision-history",
     ];
-    ok(&cluster.command(&schedule));
+    cluster.command(&schedule).assert_ok();
     backed_up(&cluster, 1).await;
     let now =
         r#"SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')"#;
@@ -200,12 +196,12 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
         listed.iter().any(is_ready).then_some(())
     })
     .await;
-    ok(&cluster.command(&["schedule", "run", "nightly"]));
+    cluster.command(&["schedule", "run", "nightly"]).assert_ok();
     backed_up(&cluster, 2).await;
 
     // Restore rows as of an instant from the schedule's collection.
     let output = cluster.command(&["restore", "--table", "orders", "--as-of", &good]);
-    ok(&output);
+    output.assert_ok();
     assert!(
         output.stderr.contains("schedule nightly"),
         "{}",
@@ -217,11 +213,11 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
 
     // Restore a table that the newest backup no longer contains.
     let output = cluster.command(&["backups", "show"]);
-    ok(&output);
+    output.assert_ok();
     let gone = "not in the newest backup: shop.public.lines, last as of 20";
     assert!(output.stdout.contains(gone), "{}", output.stdout);
     let output = cluster.command(&["restore", "--table", "lines"]);
-    ok(&output);
+    output.assert_ok();
     assert!(
         output.stderr.contains("is restored as of 20"),
         "{}",
@@ -229,7 +225,9 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
     );
     let keys = "SELECT count(*), (SELECT confrelid::regclass FROM pg_constraint WHERE conrelid = 'lines'::regclass AND contype = 'f') FROM lines";
     assert_eq!(server.psql("shop", keys), "50|orders");
-    ok(&cluster.command(&["restore", "--table", "audit.*"]));
+    cluster
+        .command(&["restore", "--table", "audit.*"])
+        .assert_ok();
     let log = "SELECT count(*), has_schema_privilege('app', 'audit', 'USAGE'), (SELECT nspowner::regrole FROM pg_namespace WHERE nspname = 'audit') FROM audit.log";
     assert_eq!(server.psql("shop", log), "1|t|shop_owner");
 
@@ -255,6 +253,8 @@ async fn one_command_with_a_cluster_that_has_a_schedule() {
         dropped.ok()
     })
     .await;
-    ok(&cluster.command(&["restore", "--database", "shop"]));
+    cluster
+        .command(&["restore", "--database", "shop"])
+        .assert_ok();
     assert_eq!(server.psql("shop", "SELECT count(*) FROM orders"), "50");
 }

@@ -18,3 +18,14 @@ mod times;
 mod timescale;
 mod undos;
 mod yielding;
+
+use holdfast_postgres_testing::Options;
+use holdfast_tests::ShopServer;
+
+/// Starts a server, runs `sql` in `shop`, and backs it up into `./c`.
+fn back_up(options: Options, sql: &str) -> ShopServer {
+    let shop = ShopServer::with(options, sql);
+    let backup = shop.types("holdfast backup $SERVER/shop INTO ./c");
+    backup.assert_ok();
+    shop
+}

@@ -3,12 +3,7 @@
 use holdfast_postgres_testing::Options;
 use holdfast_tests::{Output, ShopServer, assert_ends};
 
-fn back_up(options: Options, sql: &str) -> ShopServer {
-    let shop = ShopServer::with(options, sql);
-    let backup = shop.types("holdfast backup $SERVER/shop INTO ./c");
-    backup.assert_ok();
-    shop
-}
+use super::back_up;
 
 fn query(shop: &ShopServer, sql: &str) -> Output {
     shop.types(&format!(

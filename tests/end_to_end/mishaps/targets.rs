@@ -1,14 +1,9 @@
 //! A restore ends whatever state its target is in, and says what differs from the source.
 
 use holdfast_postgres_testing::Options;
-use holdfast_tests::{ShopServer, assert_ends, eventually};
+use holdfast_tests::{assert_ends, eventually};
 
-fn back_up(options: Options, sql: &str) -> ShopServer {
-    let shop = ShopServer::with(options, sql);
-    let backup = shop.types("holdfast backup $SERVER/shop INTO ./c");
-    backup.assert_ok();
-    shop
-}
+use super::back_up;
 
 #[tokio::test]
 async fn an_absent_synchronous_standby_is_named_and_not_waited_for() {
