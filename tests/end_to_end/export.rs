@@ -1,9 +1,9 @@
 //! Looking into a backup, and taking its data away.
 
-use holdfast_postgres_testing::{Options, Server, local_binaries};
+use holdfast_postgres_testing::{Server, local_binaries};
 use holdfast_tests::{
-    Output, TestDirectory, backup_line, eventually, holdfast_binary, run, run_with, search_path,
-    wait_for_sql,
+    Output, ShopServer, TestDirectory, backup_line, eventually, holdfast_binary, run, run_with,
+    search_path, wait_for_sql,
 };
 use serde_json::json;
 use std::fs;
@@ -32,10 +32,10 @@ struct Backup {
 
 impl Backup {
     fn take() -> Self {
-        let server = Server::start(Options::default());
-        let place = TestDirectory::create();
-        server.psql("postgres", "CREATE DATABASE shop");
-        server.psql("shop", SHOP);
+        let ShopServer {
+            server,
+            directory: place,
+        } = ShopServer::new(SHOP);
         fs::write(place.path("key"), "correct horse").expect("a file");
         let keys = ["--passphrase-file", &place.path("key")];
         run(&backup_line(

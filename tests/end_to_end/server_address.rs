@@ -2,7 +2,7 @@
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Cluster, Shape, holdfast_binary};
+use holdfast_tests::{Cluster, Shape, TestDirectory, holdfast_binary};
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -13,7 +13,7 @@ const PASSWORD: &str = "s3cret: of \\ the fleet";
 /// it.
 struct PasswordServer {
     server: Server,
-    home: tempfile::TempDir,
+    home: TestDirectory,
 }
 
 impl PasswordServer {
@@ -27,26 +27,22 @@ impl PasswordServer {
         server.psql("postgres", "CREATE DATABASE backup");
         server.psql("postgres", "CREATE DATABASE shop");
         server.psql("shop", "CREATE TABLE t AS SELECT 7 AS a");
-        let home = tempfile::tempdir().expect("a temporary directory");
+        let home = TestDirectory::create();
         let guarded = Self { server, home };
         guarded.write_password(PASSWORD, 0o600);
         let service = format!(
             "\u{feff}# of the fleet\r\n[shop]\r\nhost=127.0.0.1\r\nport={} \r\nuser=backup\r\ndbname=shop\r\n",
             guarded.server.port()
         );
-        std::fs::write(guarded.path(".pg_service.conf"), service).expect("a file");
+        std::fs::write(guarded.home.path(".pg_service.conf"), service).expect("a file");
         guarded
-    }
-
-    fn path(&self, name: &str) -> String {
-        self.home.path().join(name).to_string_lossy().into_owned()
     }
 
     fn write_password(&self, password: &str, mode: u32) {
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
         let line = format!("127.0.0.1:{}:*:backup:{password}\r\n", self.server.port());
-        std::fs::write(self.path(".pgpass"), line).expect("a file");
-        set_permissions(self.path(".pgpass"), Permissions::from_mode(mode)).expect("chmod");
+        std::fs::write(self.home.path(".pgpass"), line).expect("a file");
+        set_permissions(self.home.path(".pgpass"), Permissions::from_mode(mode)).expect("chmod");
     }
 
     /// Runs a command with these variables and none of the test's own PostgreSQL variables. Returns
@@ -60,7 +56,7 @@ impl PasswordServer {
         }
         let output = command
             .args(arguments)
-            .env("HOME", self.home.path())
+            .env("HOME", self.home.root())
             .envs(variables.iter().copied())
             .output()
             .expect("the binary starts");
@@ -71,8 +67,8 @@ impl PasswordServer {
     }
 
     fn backup(&self, source: &str, into: &str, variables: &[(&str, &str)]) -> (bool, String) {
-        let into = format!("file://{}", self.path(into));
-        let state = self.path("state");
+        let into = format!("file://{}", self.home.path(into));
+        let state = self.home.path("state");
         let line = ["backup", "--source", source, "INTO", &into];
         self.run(&[&line[..], &["--state-dir", &state]].concat(), variables)
     }
@@ -114,7 +110,7 @@ fn servers_are_found_by_variables_services_sockets_and_lists() {
     assert!(said.contains(&taken), "{said}");
 
     let target = Server::start(Options::default());
-    let from = format!("file://{}", guarded.path("by-service"));
+    let from = format!("file://{}", guarded.home.path("by-service"));
     let to = format!(
         "host='{}' port={} user=postgres",
         target.directory().display(),

@@ -1,7 +1,9 @@
 //! A small database and its collection, for tests that damage or remove backups.
 
-use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::{Output, Process, TestDirectory, backup_line, eventually, find_files, run};
+use holdfast_postgres_testing::Server;
+use holdfast_tests::{
+    Output, Process, ShopServer, TestDirectory, backup_line, eventually, find_files, run,
+};
 use holdfast_types::SegmentId;
 use std::fs;
 use std::path::PathBuf;
@@ -18,14 +20,13 @@ pub(crate) struct ShopCollection {
 
 impl ShopCollection {
     pub(crate) fn create() -> Self {
-        let server = Server::start(Options::default());
-        server.psql("postgres", "CREATE DATABASE shop");
-        server.psql(
-            "shop",
+        let schema =
             "CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE notes (id int PRIMARY KEY);
-             INSERT INTO orders DEFAULT VALUES",
-        );
-        let place = TestDirectory::create();
+             INSERT INTO orders DEFAULT VALUES";
+        let ShopServer {
+            server,
+            directory: place,
+        } = ShopServer::new(schema);
         let key_file = place.path("key");
         fs::write(&key_file, "correct horse").expect("a file");
         Self {

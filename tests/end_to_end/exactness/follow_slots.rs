@@ -1,9 +1,8 @@
 //! Following with the slot features of PostgreSQL 17 and 18: failover, and the idle timeout.
 
 use holdfast_postgres_testing::{Options, Proxy, Server, Version, client_tools_18};
-use holdfast_tests::{Process, eventually, run, wait_for_replay, wait_for_sql};
+use holdfast_tests::{Process, TestDirectory, eventually, run, wait_for_replay, wait_for_sql};
 use std::cell::RefCell;
-use tempfile::TempDir;
 
 use crate::exactness::cluster::SLOT;
 use crate::exactness::follow_limits::{NOTES, TABLE};
@@ -11,20 +10,19 @@ use crate::exactness::follow_limits::{NOTES, TABLE};
 /// A command that backs up a database and follows it.
 struct FollowCommand {
     process: Process,
-    directory: TempDir,
+    directory: TestDirectory,
 }
 
 impl FollowCommand {
     async fn start(dsn: &str) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let path = |name: &str| directory.path().join(name).display().to_string();
-        let into = path("backups");
-        let state = path("state");
+        let directory = TestDirectory::create();
+        let into = directory.path("backups");
+        let state = directory.path("state");
         let tools = tools();
         let options = ["--recovery-point", "1s", "--state-dir", &state, &tools];
         let arguments = [&["backup", dsn, "INTO", &into], &options[..]].concat();
         let arguments = arguments.into_iter().map(str::to_owned).collect();
-        let process = Process::start("follow", directory.path(), arguments);
+        let process = Process::start("follow", directory.root(), arguments);
         let is_following = || async { process.log().contains("following the log:").then_some(()) };
         eventually("the command follows", is_following).await;
         Self { process, directory }
@@ -100,8 +98,7 @@ async fn a_promoted_standby_that_synchronises_slots_continues_the_chain() {
     assert!(command.process.is_running(), "{}", command.process.log());
     command.process.kill();
 
-    let from = command.directory.path().join("backups");
-    let from = from.display().to_string();
+    let from = command.directory.path("backups");
     let chains = run(&["backups", "list", &from, "--json"]).json();
     assert_eq!(
         chains["chains"].as_array().map(Vec::len),

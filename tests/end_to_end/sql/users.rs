@@ -2,12 +2,11 @@
 
 use super::node::SqlNode;
 use holdfast_test_ports::free_port;
-use holdfast_tests::{run, wait_until};
+use holdfast_tests::{TestDirectory, run, wait_until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use tempfile::TempDir;
 
 /// Passwords that must not appear anywhere.
 const CANARIES: [&str; 3] = [
@@ -16,30 +15,19 @@ const CANARIES: [&str; 3] = [
     "canary-of-bob-c042",
 ];
 
-/// Certificate and password files outside the cluster's directory.
-struct Files(TempDir);
-
-impl Files {
-    /// Creates two authorities. The first signs the server's certificate.
-    fn new() -> Self {
-        let files = Self(tempfile::tempdir().expect("a temporary directory"));
-        let authority = authority("test authority");
-        files.put("ca.pem", &authority.pem());
-        files.put("stranger.pem", &self::authority("stranger").pem());
-        let (certificate, key) = issue(&authority);
-        files.put("server.pem", &certificate);
-        files.put("server.key", &key);
-        files.put("password", &format!("{}\n", CANARIES[0]));
-        files
-    }
-
-    fn path(&self, name: &str) -> String {
-        self.0.path().join(name).to_string_lossy().into_owned()
-    }
-
-    fn put(&self, name: &str, text: &str) {
-        std::fs::write(self.path(name), text).expect("a file");
-    }
+/// Creates certificate and password files outside the cluster's directory. Of the two authorities,
+/// the first signs the server's certificate.
+fn create_files() -> TestDirectory {
+    let files = TestDirectory::create();
+    let put = |name: &str, text: &str| std::fs::write(files.path(name), text).expect("a file");
+    let authority = authority("test authority");
+    put("ca.pem", &authority.pem());
+    put("stranger.pem", &self::authority("stranger").pem());
+    let (certificate, key) = issue(&authority);
+    put("server.pem", &certificate);
+    put("server.key", &key);
+    put("password", &format!("{}\n", CANARIES[0]));
+    files
 }
 
 fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
@@ -93,7 +81,7 @@ fn nowhere_below(directory: &Path, texts: &[&str]) {
 
 #[test]
 fn users_log_in_over_tls_and_leave_no_password_behind() {
-    let files = Files::new();
+    let files = create_files();
     let address = format!("127.0.0.1:{}", free_port());
     let certificate = files.path("server.pem");
     let key = files.path("server.key");
@@ -214,7 +202,7 @@ fn change_password(place: &SqlNode, how: &str) {
 
 #[test]
 fn files_that_cannot_be_used_keep_a_process_from_starting() {
-    let files = Files::new();
+    let files = create_files();
     let certificate = files.path("server.pem");
     let key = files.path("server.key");
     let missing = files.path("missing.pem");
