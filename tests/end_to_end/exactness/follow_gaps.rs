@@ -467,7 +467,7 @@ async fn one_command_follows_and_continues_after_a_kill() {
     let end = server.psql("postgres", "SELECT pg_current_wal_flush_lsn()");
     process.restart();
     let released = format!("({SLOT})::pg_lsn >= '{end}'");
-    wait_for_sql(server, "postgres", &released).await;
+    wait_for_sql(&server, "postgres", &released).await;
     process.kill();
     assert!(
         process.log().contains("continuing the chain"),

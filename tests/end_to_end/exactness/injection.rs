@@ -1,6 +1,6 @@
 //! Injects faults into a working cluster.
 
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::v1;
 use holdfast_postgres_testing::Server;
 use holdfast_tests::{Cluster, eventually, is_over};
 use rand::RngExt;

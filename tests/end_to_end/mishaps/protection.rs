@@ -61,9 +61,9 @@ async fn more_databases_than_seats_are_followed_exactly() {
     let standing = "SELECT count(DISTINCT datname) FROM pg_stat_activity WHERE backend_type = 'walsender' AND state = 'active'
         AND query LIKE 'START_REPLICATION%'";
     assert!(shop.sql(standing).parse::<u32>().expect("a count") <= 2);
-    let behind =
+    let has_advanced =
         format!("count(*) = 0 FROM pg_replication_slots WHERE confirmed_flush_lsn < '{written}'");
-    wait_for_sql(&shop.server, "shop", &behind).await;
+    wait_for_sql(&shop.server, "shop", &has_advanced).await;
     shop.types("holdfast point add written ./c").assert_ok();
     for name in names {
         let line = format!(
