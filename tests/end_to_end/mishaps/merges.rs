@@ -68,7 +68,6 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
 }
 
 #[test]
-#[ignore = "long"]
 fn writes_between_pasted_transactions_are_merged_or_named() {
     let shop = ShopServer::new(&format!(
         "{USERS}; CREATE TABLE bugs (number xid8 PRIMARY KEY)"
