@@ -248,7 +248,7 @@ async fn a_delayed_standby_stops_before_the_accident() {
     let sessions = "sessions FROM pg_stat_database WHERE datname = 'shop'";
     let so_far = shop.spare.psql("postgres", &format!("SELECT {sessions}"));
     let has_looked_again = format!("{so_far} + 4 <= {sessions}");
-    holdfast_tests::wait_for_sql(&shop.spare, "postgres", &has_looked_again).await;
+    wait_for_sql(&shop.spare, "postgres", &has_looked_again).await;
     assert_ends(&shop.run("promote", ""), 1, "needs a time");
     assert_eq!(shop.spare.psql("shop", ROWS), first);
     shop.run("promote", "--as-of good").assert_ok();
