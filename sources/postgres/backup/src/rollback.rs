@@ -216,7 +216,8 @@ pub(crate) async fn find_rollback(
         if tip.position == layer.end && end >= layer.end && find_start(end) >= layer.start {
             return Ok(None);
         }
-    } else if layer.server_started_at.is_some() {
+    } else if layer.server_started_at.is_some() && slot.is_some() {
+        // Without the slot, this may be the primary of the standby that the chain has read.
         replayed_to = ServerRun::read(session).await?.find_fork_before(layer.end);
     }
     if replayed_to.is_none() && find_start(end) >= tip.position {
