@@ -210,6 +210,30 @@ fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one() {
 }
 
 #[test]
+fn an_undo_names_a_table_that_was_too_new_for_the_publication() {
+    let shop = ShopServer::new("CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)");
+    let backup = "holdfast backup $SERVER/shop INTO ./c";
+    shop.types(&format!("{backup} --start-chain --publication"))
+        .assert_ok();
+    shop.sql("CREATE TABLE new (id int PRIMARY KEY); INSERT INTO new VALUES (1)");
+    let since = shop.now();
+    let number =
+        shop.sql("BEGIN; DELETE FROM old; DELETE FROM new; SELECT pg_current_xact_id(); COMMIT");
+    let until = shop.now();
+    shop.types(&format!("{backup} --append --revision-history"))
+        .assert_ok();
+    let undo = "holdfast undo ./c --to $SERVER/shop --yes";
+    for choice in [
+        format!("--transaction {number}"),
+        format!("--table old --table new --since {since} --until {until}"),
+    ] {
+        let undone = shop.types(&format!("{undo} {choice}"));
+        assert_ends(&undone, 8, "public.new is not undone");
+        assert_eq!(shop.sql("TABLE old"), "1");
+    }
+}
+
+#[test]
 fn a_merge_keeps_every_later_write() {
     let accident = Accident::stage(
         "CREATE TABLE t (id int PRIMARY KEY, a text, b text, c text);

@@ -54,6 +54,7 @@ mod transaction_set;
 mod triggers;
 mod undone_changes;
 mod unnamed_deletions;
+mod unpublished_tables;
 mod writes;
 mod yielding;
 

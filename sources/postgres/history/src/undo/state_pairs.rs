@@ -24,6 +24,7 @@ use super::own_keys::OwnKeys;
 use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list};
+use super::unpublished_tables::{enclose_period, list_unpublished};
 use crate::availability::Availability::Available;
 use crate::listing;
 use crate::states::{Cut, WholeState};
@@ -383,6 +384,8 @@ impl<'a> UndoneChanges<'a> {
                     .map(Layout::qualified_name),
             );
         }
+        let positions = enclose_period(&self.history, since, until);
+        names.extend(Box::pin(list_unpublished(&self.history, &positions)).await?);
         let names = self.choose(names);
         let pairs = self
             .pair_exactly(histories, [since, until].map(Cut::Time), &names)

@@ -19,6 +19,7 @@ use super::moves::Commits;
 use super::state_pairs::TablePair;
 use super::table_names::TableNames;
 use super::transaction_set::{ChosenTransactions, TableSteps};
+use super::unpublished_tables::list_unpublished;
 use crate::chains::JoinedHistory;
 use crate::live_database::LiveDatabase;
 use crate::patterns::TablePatterns;
@@ -235,9 +236,14 @@ impl<'a> UndoneChanges<'a> {
             .iter()
             .flat_map(|history| &history.windows);
         let courses = windows.filter_map(|window| window.courses.as_deref());
-        // A table that became unlogged after the transactions has its changes in the log.
+        let [start, end] = [first, last].map(|own| WalPosition(own.commit.unwrap_or_default()));
+        let commits = start..end.plus(1);
+        let unpublished = Box::pin(list_unpublished(&self.history, &commits)).await?;
+        // A table that became unlogged after the transactions, or was published just before, has its changes
+        // in the log.
         let unkept = courses
             .flat_map(Courses::list_unkept)
+            .chain(unpublished)
             .filter(|name| !self.changed.contains(name));
         self.unlogged = unlogged
             .chain(unkept)
