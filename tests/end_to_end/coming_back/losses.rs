@@ -109,7 +109,6 @@ async fn another_database_in_the_place_of_a_protected_one_is_an_alarm() {
 }
 
 #[test]
-#[ignore = "long"]
 fn a_chain_without_its_full_is_not_offered_and_expires() {
     let shop = start_shop();
     back_up(&shop, "--start-chain");

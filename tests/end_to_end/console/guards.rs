@@ -115,7 +115,6 @@ async fn responses_are_locked_down_and_only_assets_are_cached() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn oversized_and_unfinished_requests_end() {
     let node = Node::open().await;
     let mut visitor = node.visitor("http");

@@ -198,7 +198,6 @@ impl Behaviour for SealableVault {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_run_that_is_due_waits_for_the_kms() {
     let cluster = Cluster::start(SMALL).await;
     let accounts = Accounts::create(cluster.member_addresses(), "bank", 400, 100).await;

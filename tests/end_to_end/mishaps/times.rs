@@ -64,7 +64,6 @@ async fn the_log_dates_a_replicated_commit_by_its_segment() {
 }
 
 #[test]
-#[ignore = "long"]
 fn each_database_of_a_layer_is_restored_with_its_own_time() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     shop.server.psql("postgres", "CREATE DATABASE bank");

@@ -65,7 +65,6 @@ fn name(sequence: u32) -> DataName {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn what_passes_is_tried_again_until_it_has_passed() {
     let way = way(Seaweed::shared()).await;
     let (chunks, summary) = file();

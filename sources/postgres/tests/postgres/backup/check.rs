@@ -88,7 +88,6 @@ async fn every_relation_is_named_with_what_is_done_about_it() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_missing_pg_dump_blocks() {
     // The programs of version 18 exist only in the build directory, which is not searched by
     // default.

@@ -64,7 +64,6 @@ async fn relations_that_were_rewritten_are_named_and_a_repeated_plan_says_the_sa
 
 /// A blocker is shown immediately, and recorded in a note after ten seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn who_holds_up_a_slot_is_shown_and_noted() {
     let server = Server::start(Options::default()).keep_for_test();
     let database = server.create_database("held_up");

@@ -119,7 +119,6 @@ async fn another_server_and_no_log() {
 
 /// Neither snapshot mode nor a backup of small tables has a hold that would reveal the change.
 #[tokio::test]
-#[ignore = "long"]
 async fn a_backup_without_a_hold_does_not_end_on_another_server() {
     for level in ["logical", "replica"] {
         let [first, mut second] = [(); 2].map(|()| {

@@ -96,7 +96,6 @@ async fn a_role_without_rights_is_told_the_statements_and_needs_no_more() {
 /// pg_dump locks every table that it dumps, including partitioned ones. Tables that the role cannot
 /// read are excluded, and are reported only if the backup covers them.
 #[tokio::test]
-#[ignore = "long"]
 async fn what_is_not_covered_is_in_nobodys_way() {
     let server = Server::of_test();
     let database = server.create_database("late");

@@ -111,7 +111,6 @@ async fn objects_follow_the_bytes_and_not_the_tables() {
 
 /// An incremental measures only the tables that it copies. The server's estimates are all zero here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_table_that_grew_is_not_copied_as_a_small_one() {
     let server = Server::of_test();
     let database = server.create_database("grown");
@@ -323,7 +322,6 @@ async fn backup_across(server: &'static Server, sql: &str) -> (Job, String) {
 
 /// Rows are read by the names of their columns, which do not follow the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_column_that_took_another_ones_name_is_not_read_in_its_place() {
     let options = Options::of(Version::V15).set("wal_level", "replica");
     // The read must not give way before the writer commits.

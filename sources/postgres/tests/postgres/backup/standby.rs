@@ -31,7 +31,6 @@ async fn start_busy_standby(primary: &'static Server) -> (&'static Server, tokio
 
 /// The one session changes its encoding between readers, and outlives a reader's error.
 #[tokio::test]
-#[ignore = "long"]
 async fn one_session_reads_a_busy_standby_past_a_damaged_table() {
     let primary = Server::of_test();
     primary.psql(
@@ -70,7 +69,6 @@ async fn one_session_reads_a_busy_standby_past_a_damaged_table() {
 
 /// pg_dump takes a later snapshot than the one session.
 #[tokio::test]
-#[ignore = "long"]
 async fn a_schema_that_changes_before_its_dump_on_a_standby_is_read_again() {
     let primary = Server::of_test();
     // The backup must not give way at the lock that holds its pg_dump up.

@@ -160,7 +160,6 @@ async fn values_of_every_kind_have_the_servers_binary_form() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn names_and_values_stay_in_the_encoding_of_the_database() {
     let server = Server::of_test();
     let create = "CREATE DATABASE text_forms_latin TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'";
@@ -170,7 +169,6 @@ async fn names_and_values_stay_in_the_encoding_of_the_database() {
 
 /// The transaction is larger than the part of it that stays in memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_large_transaction_waits_for_its_commit_in_a_file() {
     let server = Server::of_test();
     let database = server.create_database("spilled");
