@@ -177,7 +177,7 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
             break;
         }
         let paused = eventually("it pauses or ends", || async {
-            let now = system.cluster.look(job).await;
+            let now = system.cluster.read_job(job).await;
             matches!(now.state.as_str(), "paused" | "succeeded").then_some(now)
         })
         .await;
@@ -185,7 +185,7 @@ async fn a_job_is_paused_and_resumed_again_and_again() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
-        let later = system.cluster.look(job).await;
+        let later = system.cluster.read_job(job).await;
         assert_eq!(later.bytes_written, paused.bytes_written, "it rests");
         let resumed = system.cluster.control(job, "resume").await;
         resumed.expect("a paused job can be resumed");

@@ -456,7 +456,7 @@ impl Cluster {
     }
 
     /// Returns a job's current state, as soon as a coordinator answers.
-    pub async fn look(&self, job: u64) -> v1::Job {
+    pub async fn read_job(&self, job: u64) -> v1::Job {
         eventually("a job is shown", || async {
             self.client.get_job(job).await.ok()
         })

@@ -52,7 +52,7 @@ fn each_cause_is_one_problem_with_its_remedy() {
     let read = run_psql(&spare.dsn_as("app", "second"), "SELECT count(*) FROM t26");
     assert_eq!(read.as_deref(), Ok("0"));
 
-    // No restore can repeat a grant whose grantor may no longer use the schema.
+    // A restore cannot repeat a grant whose grantor lacks `USAGE` on the schema.
     spare.psql("postgres", "CREATE ROLE manager");
     shop.sql(
         "CREATE ROLE manager; GRANT USAGE ON SCHEMA shop TO manager;

@@ -33,7 +33,7 @@ pub(crate) async fn until_over(
     let troubles = random.random_range(2..=MAX_FAULTS_PER_JOB);
     let mut done = 0;
     loop {
-        let now = cluster.look(job).await;
+        let now = cluster.read_job(job).await;
         let late = started.elapsed() > LATE_AFTER && !is_over(&now);
         is_late.store(late, Ordering::Relaxed);
         if is_over(&now) {
@@ -91,7 +91,7 @@ async fn trouble(
             // By now the job may have ended, or be paused for another reason.
             if cluster.control(job, "pause").await.is_ok() {
                 let paused = eventually("it pauses or ends", || async {
-                    let now = cluster.look(job).await;
+                    let now = cluster.read_job(job).await;
                     (is_over(&now) || now.state == "paused").then_some(now)
                 })
                 .await;
