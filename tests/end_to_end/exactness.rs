@@ -76,11 +76,12 @@ async fn run(seed: u64, with_ddl: bool) {
     let cold = ColdCopy::of(server);
     let mut system = FaultyCluster::start(server, &database).await;
     let late = Arc::clone(&system.is_late);
-    let truncating = workload::Truncating {
-        one_in: 200,
-        is_paused: Arc::clone(&late),
+    let pace = workload::Pace {
+        truncates_one_in: 200,
+        skips_truncations: Arc::clone(&late),
+        is_slow: Arc::clone(&late),
     };
-    let writers = workload::Workload::start(server, &database, seed, 4, &truncating);
+    let writers = workload::Workload::start(server, &database, seed, 4, &pace);
     let ddl = with_ddl.then(|| ddl::Changes::start(server, &database, seed, late));
 
     let mut layers = Vec::new();

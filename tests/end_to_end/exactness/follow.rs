@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::exactness::cluster::{FaultyCluster, SLOT, SOURCE};
 use crate::exactness::truth::{Truth, first_commit_after};
-use crate::exactness::workload::{self, Truncating, Workload};
+use crate::exactness::workload::{self, Pace, Workload};
 
 /// The recovery point of the test that destroys everything. A busy test machine must keep it.
 const RECOVERY_POINT: Millis = Millis(10_000);
@@ -138,11 +138,12 @@ fn start_server(options: Options) -> (&'static Server, String) {
 }
 
 fn start_writers(server: &'static Server, database: &str, seed: u64) -> Workload {
-    let truncating = Truncating {
-        one_in: 200,
-        is_paused: Arc::default(),
+    let pace = Pace {
+        truncates_one_in: 200,
+        skips_truncations: Arc::default(),
+        is_slow: Arc::default(),
     };
-    Workload::start(server, database, seed, 2, &truncating)
+    Workload::start(server, database, seed, 2, &pace)
 }
 
 fn lsn(text: &str) -> Lsn {

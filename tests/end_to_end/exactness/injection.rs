@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a job may run, including faults, before changes to the tables are suspended.
+/// How long a job may run, including faults, before changes to the tables are suspended and the writers slow down.
 const LATE_AFTER: Duration = Duration::from_secs(20);
 
 /// The timeout for a job, including faults.

@@ -22,7 +22,7 @@ use crate::exactness::backup::{
 };
 use crate::exactness::database::{State, assert_same, session, truth};
 use crate::exactness::slot::{Life, Slot};
-use crate::exactness::workload::{self, TABLES, Truncating, Workload};
+use crate::exactness::workload::{self, Pace, TABLES, Workload};
 
 /// The number of page ranges per table.
 const RANGES: u32 = 6;
@@ -60,16 +60,17 @@ async fn run(seed: u64) {
     let server = server();
     let database = server.create_database("exact");
     workload::create(server, &database);
-    let truncating = Truncating {
-        one_in: 20,
+    let pace = Pace {
+        truncates_one_in: 20,
         // PostgreSQL can miss a `TRUNCATE` that commits while a slot is being created. Decoding from that slot then
         // fails with "could not map filenode".
-        is_paused: Arc::new(AtomicBool::new(true)),
+        skips_truncations: Arc::new(AtomicBool::new(true)),
+        is_slow: Arc::default(),
     };
-    let workload = Workload::start(server, &database, seed, 4, &truncating);
+    let workload = Workload::start(server, &database, seed, 4, &pace);
     tokio::time::sleep(Duration::from_millis(200)).await;
     let mut chain = Chain::hold(server, &database, &TABLES).await;
-    truncating.is_paused.store(false, Ordering::Relaxed);
+    pace.skips_truncations.store(false, Ordering::Relaxed);
     let base = read_base(&chain, &mut random).await;
 
     let (f, layer, want) = finish(&chain, chain.start, &base, &mut random).await;

@@ -40,18 +40,31 @@ pub(crate) fn create(server: &Server, database: &str) {
     server.psql(database, SCHEMA);
 }
 
-/// How often the writers truncate a table. A backup needs a gap between two truncations.
+/// How hard the writers make a backup's work.
 #[derive(Debug, Clone)]
-pub(crate) struct Truncating {
+pub(crate) struct Pace {
     /// One in this many eligible statements truncates.
-    pub(crate) one_in: u32,
-    /// Whether truncations are suspended.
-    pub(crate) is_paused: Arc<AtomicBool>,
+    pub(crate) truncates_one_in: u32,
+    /// Whether truncations are suspended. A backup needs a gap between two of them.
+    pub(crate) skips_truncations: Arc<AtomicBool>,
+    /// Whether the writers go slowly, so that a backup catches up on a busy machine.
+    pub(crate) is_slow: Arc<AtomicBool>,
 }
 
-impl Truncating {
-    fn is_due(&self, random: u32) -> bool {
-        random.is_multiple_of(self.one_in) && !self.is_paused.load(Ordering::Relaxed)
+impl Pace {
+    fn is_truncation_due(&self, random: u32) -> bool {
+        random.is_multiple_of(self.truncates_one_in)
+            && !self.skips_truncations.load(Ordering::Relaxed)
+    }
+
+    /// Four writers at full speed would starve the backup on two cores.
+    fn choose_pause(&self, random: &mut StdRng) -> Duration {
+        let pause = Duration::from_micros(random.random_range(0..8000));
+        if self.is_slow.load(Ordering::Relaxed) {
+            pause * 50
+        } else {
+            pause
+        }
     }
 }
 
@@ -69,7 +82,7 @@ impl Workload {
         database: &str,
         seed: u64,
         count: u64,
-        truncating: &Truncating,
+        pace: &Pace,
     ) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
         let transactions = Arc::new(AtomicU64::new(0));
@@ -78,7 +91,7 @@ impl Workload {
                 let is_over = Arc::clone(&is_over);
                 let database = database.to_owned();
                 let transactions = Arc::clone(&transactions);
-                let truncating = truncating.clone();
+                let pace = pace.clone();
                 tokio::spawn(async move {
                     let client = connect(server, &database).await;
                     let mut random = StdRng::seed_from_u64(seed * 100 + number);
@@ -90,11 +103,9 @@ impl Workload {
                     while !is_over.load(Ordering::Relaxed) {
                         step += 1;
                         let gid = format!("{database}-{number}-{step}");
-                        transaction(&client, &mut random, &truncating, &gid).await;
+                        transaction(&client, &mut random, &pace, &gid).await;
                         transactions.fetch_add(1, Ordering::Relaxed);
-                        // Four writers at full speed would starve the backup on two cores.
-                        let pause = Duration::from_micros(random.random_range(0..8000));
-                        tokio::time::sleep(pause).await;
+                        tokio::time::sleep(pace.choose_pause(&mut random)).await;
                     }
                 })
             })
@@ -117,7 +128,7 @@ impl Workload {
 }
 
 /// Runs one transaction, which may fail with a key collision or a deadlock.
-async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncating, gid: &str) {
+async fn transaction(client: &Client, random: &mut StdRng, pace: &Pace, gid: &str) {
     let kind = random.random_range(0..100u32);
     let mut sql = String::new();
     let statements = random.random_range(1..4);
@@ -125,7 +136,7 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
         // A prepared transaction that stays open for a while, and may or may not commit.
         sql = format!(
             "BEGIN; {}; PREPARE TRANSACTION '{gid}'",
-            statement(random, truncating)
+            statement(random, pace)
         );
         if client.batch_execute(&sql).await.is_err() {
             let _ = client.batch_execute("ROLLBACK").await;
@@ -144,23 +155,23 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
         return;
     }
     let is_single = kind < 50;
-    if kind == 10 && truncating.is_due(random.random_range(0..200)) {
+    if kind == 10 && pace.is_truncation_due(random.random_range(0..200)) {
         // On its own, the truncation explains the table's new filenode.
         sql.push_str("TRUNCATE ft");
     } else if is_single {
-        sql.push_str(&statement(random, truncating));
+        sql.push_str(&statement(random, pace));
     } else {
         sql.push_str("BEGIN;");
         for number in 0..statements {
             if random.random_bool(0.3) {
-                let lost = statement(random, truncating);
+                let lost = statement(random, pace);
                 sql.push_str(&format!("SAVEPOINT s{number}; {lost}; "));
                 sql.push_str(&format!("ROLLBACK TO s{number};"));
             }
             if random.random_bool(0.2) {
                 sql.push_str(&format!("SAVEPOINT r{number};"));
             }
-            sql.push_str(&statement(random, truncating));
+            sql.push_str(&statement(random, pace));
             sql.push(';');
         }
         sql.push_str(if random.random_bool(0.1) {
@@ -175,7 +186,7 @@ async fn transaction(client: &Client, random: &mut StdRng, truncating: &Truncati
     }
 }
 
-fn statement(random: &mut StdRng, truncating: &Truncating) -> String {
+fn statement(random: &mut StdRng, pace: &Pace) -> String {
     let k = random.random_range(0..KEYS);
     let l = random.random_range(0..KEYS);
     let n = random.random_range(0..1_000_000u32);
@@ -215,7 +226,7 @@ fn statement(random: &mut StdRng, truncating: &Truncating) -> String {
         20 => format!(
             "INSERT INTO ft SELECT {k} % 200, {n}, big({n}) ON CONFLICT (id) DO UPDATE SET n = {n}"
         ),
-        _ if truncating.is_due(n) => format!(
+        _ if pace.is_truncation_due(n) => format!(
             "TRUNCATE ft; INSERT INTO ft SELECT i, {n}, big(i) FROM generate_series(1, {k} % 30) i"
         ),
         _ => format!("UPDATE ft SET n = n + 1 WHERE id = {k} % 200"),
