@@ -38,6 +38,10 @@ const DISK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REASON_WITHIN: Duration = Duration::from_secs(1);
 /// How long servers may take to release a job's holds after it ends.
 const HOLD_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long servers may take to advance a chain's holds after a backup.
+const HOLD_ADVANCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The interval between checks whether they have.
+const ADVANCE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The delay before the user is notified of a long wait.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// The interval between polls of a condition that usually holds within a few milliseconds.
@@ -317,7 +321,7 @@ impl LocalCluster {
         }
     }
 
-    /// Waits until the servers have released the jobs' holds, or the user interrupts. Returns
+    /// Waits until the servers have released or advanced the jobs' holds, or the user interrupts. Returns
     /// whether the state is still needed, for the incrementals of a chain or for an unfinished job.
     pub async fn wait_for_release(&self, context: &Context) -> Result<bool, Fault> {
         let begun = context.env.clock.monotonic();
@@ -332,6 +336,13 @@ impl LocalCluster {
             }
             let holds = self.api().cluster_status().await?.holds;
             if !holds.iter().any(v1::Hold::is_releasing) {
+                if !is_given_up {
+                    tokio::select! {
+                        biased;
+                        () = interrupted => {}
+                        () = self.wait_for_advance(context) => {}
+                    }
+                }
                 return Ok(!holds.is_empty());
             }
             let waited = context.env.clock.monotonic().saturating_sub(begun);
@@ -355,6 +366,26 @@ impl LocalCluster {
                 () = &mut interrupted => is_given_up = true,
                 () = tokio::time::sleep(pause) => {}
             }
+        }
+    }
+
+    /// Gives the servers time to advance the chain's slots. If one stays behind, it holds WAL until the next
+    /// incremental, which must decode that WAL again to see whether the server went back in time.
+    async fn wait_for_advance(&self, context: &Context) {
+        let Some(nodes) = &self.nodes else {
+            return;
+        };
+        let advancing = async {
+            while nodes.coordinator.is_advancing_holds() {
+                tokio::time::sleep(ADVANCE_POLL_INTERVAL).await;
+            }
+        };
+        let waited = tokio::time::timeout(HOLD_ADVANCE_TIMEOUT, advancing).await;
+        if waited.is_err() {
+            context.output.note(
+                "the chain's replication slot has not moved yet: it holds this backup's WAL until \
+                 the next incremental",
+            );
         }
     }
 

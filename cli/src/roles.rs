@@ -158,6 +158,11 @@ impl RunningCoordinator {
         });
     }
 
+    /// Returns whether a server has yet to advance a chain's hold.
+    pub fn is_advancing_holds(&self) -> bool {
+        self.handle.is_advancing_holds()
+    }
+
     /// Waits until the coordinator stops serving, and returns the reason.
     pub async fn ended(&self) -> Fault {
         self.handle.ended().await

@@ -253,6 +253,16 @@ impl CoordinatorHandle {
         self.core.current_term.handle().is_some()
     }
 
+    /// Returns whether a member has yet to advance a chain's hold to the chain's newest layer.
+    #[must_use]
+    pub fn is_advancing_holds(&self) -> bool {
+        self.core.replica.read(|ledger| {
+            let active = ledger.holds().filter(|hold| hold.releasing.is_none());
+            let mut chains = active.filter_map(|hold| hold.chain.as_ref());
+            chains.any(|chain| !chain.behind.is_empty())
+        })
+    }
+
     /// Waits until the node can no longer serve: its storage failed, it was removed from the
     /// cluster, or the cluster has another key. The process should then exit.
     pub async fn ended(&self) -> Fault {

@@ -2,6 +2,8 @@
 
 use holdfast_postgres_testing::{Options, Proxy, Server, connect};
 use holdfast_tests::{Process, ShopServer, assert_ends, eventually, wait_for_sql, wait_until};
+use std::time::Duration;
+use tokio_postgres::Client;
 
 use super::ORDERS;
 
@@ -41,8 +43,7 @@ fn take_running_snapshot(shop: &ShopServer) {
 }
 
 /// Returns to the snapshot under the same postmaster, whose start time stays as in a virtual machine's memory.
-fn roll_back_with_memory(shop: &ShopServer) {
-    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
+fn resume_from_snapshot(shop: &ShopServer) {
     let started_at = shop.sql("SELECT pg_postmaster_start_time()");
     let swap = "kill -KILL $CHILDREN
         find $DATA -mindepth 1 ! -name postmaster.pid -delete && cp -a snapshot/. $DATA";
@@ -51,6 +52,12 @@ fn roll_back_with_memory(shop: &ShopServer) {
     wait_until("the server is back", || {
         shop.server.try_psql("shop", ask).as_ref() == Ok(&started_at)
     });
+}
+
+/// Resumes from the snapshot, and writes WAL beyond every position that the server had reached.
+fn roll_back_with_memory(shop: &ShopServer) {
+    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
+    resume_from_snapshot(shop);
     write_beyond(&shop.server, &reached);
 }
 
@@ -149,9 +156,11 @@ fn an_incremental_notices_a_rollback_without_a_restart() {
         .assert_ok();
     take_running_snapshot(&shop);
     shop.sql("DELETE FROM orders WHERE id <= 10");
+    let deleted_at = shop.sql("SELECT pg_current_wal_insert_lsn()");
     shop.types(APPEND).assert_ok();
-    shop.sql("DELETE FROM orders WHERE id <= 20");
-    shop.types(APPEND).assert_ok();
+    let has_moved =
+        format!("SELECT confirmed_flush_lsn >= '{deleted_at}' FROM pg_replication_slots");
+    assert_eq!(shop.sql(&has_moved), "t");
     roll_back_with_memory(&shop);
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
 }
@@ -205,18 +214,20 @@ fn a_rollback_that_a_publication_does_not_show_is_refused_or_backed_up_exactly()
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
 }
 
-#[tokio::test]
-async fn a_full_refuses_rows_that_a_rollback_has_undone() {
+/// Starts a full, takes a snapshot, and lets the full store rows that are newer. Then the full waits for the
+/// returned session, whose open transaction has run `obstacle`.
+async fn outrun_snapshot(obstacle: &str) -> (ShopServer, Process, Client) {
     let shop = ShopServer::new(
         "CREATE TABLE orders (id int PRIMARY KEY, note text);
-        INSERT INTO orders SELECT generate_series(1, 2000), repeat('x', 1000)",
+        INSERT INTO orders SELECT generate_series(1, 2000), repeat('x', 1000);
+        CREATE TABLE refunds (LIKE orders INCLUDING ALL);
+        INSERT INTO refunds SELECT * FROM orders WHERE id <= 1500",
     );
-    // An open transaction holds the backup up: first at its slot, and then at its final snapshot.
+    // An open transaction holds the backup up at its slot.
     let open = connect(&shop.server, "shop").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     open.batch_execute(begin).await.expect("a transaction");
-    let line = make_backup_line(&shop);
-    let mut backup = start_command(&shop, &line);
+    let backup = start_command(&shop, &make_backup_line(&shop));
     let slot = "FROM pg_replication_slots WHERE NOT temporary";
     wait_for_sql(&shop.server, "shop", &format!("count(*) = 1 {slot}")).await;
     backup.freeze(true);
@@ -225,14 +236,37 @@ async fn a_full_refuses_rows_that_a_rollback_has_undone() {
 
     take_running_snapshot(&shop);
     shop.sql("DELETE FROM orders WHERE id <= 10");
-    open.batch_execute(begin).await.expect("a transaction");
+    let begin = format!("BEGIN; {obstacle}");
+    open.batch_execute(&begin).await.expect("a transaction");
     backup.freeze(false);
     wait_until("the rows are stored", || {
         !shop.files("c", ".hft").is_empty()
     });
+    (shop, backup, open)
+}
+
+#[tokio::test]
+async fn a_full_refuses_rows_that_a_rollback_has_undone() {
+    let (shop, mut backup, _open) = outrun_snapshot("SELECT pg_current_xact_id()").await;
     backup.kill();
     roll_back(&shop, "SELECT");
-    assert_ends(&shop.types(&format!("holdfast {line}")), 4, WENT_BACK);
+    let again = format!("holdfast {}", make_backup_line(&shop));
+    assert_ends(&shop.types(&again), 4, WENT_BACK);
+}
+
+#[tokio::test]
+async fn a_full_notices_a_rollback_without_a_restart_before_it_reads_on() {
+    let lock = "LOCK TABLE refunds";
+    let (shop, mut backup, _open) = outrun_snapshot(lock).await;
+    backup.freeze(true);
+    resume_from_snapshot(&shop);
+    // The full must not wait for its last step, because the WAL may have caught up by then.
+    let open = connect(&shop.server, "shop").await;
+    let begin = format!("BEGIN; {lock}");
+    open.batch_execute(&begin).await.expect("a lock");
+    backup.freeze(false);
+    assert_eq!(backup.wait(Duration::from_secs(120)), 4);
+    assert!(backup.log().contains(WENT_BACK), "{}", backup.log());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -49,8 +49,8 @@ pub(crate) fn needed_from(backup: &LoggedBackup, start: WalPosition) -> WalPosit
     }
 }
 
-/// Advances the slot of a chain without a log to the end of an incremental's parent. A command without a
-/// cluster may exit before its slot has moved.
+/// Advances the slot of a chain without a log to the end of an incremental's parent. The slot is behind
+/// if the parent's command was interrupted, or if another database of the parent ended earlier.
 pub(crate) async fn catch_up(
     backup: &LoggedBackup,
     session: &Session,

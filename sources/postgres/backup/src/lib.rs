@@ -77,7 +77,7 @@ use idle_sessions::IdleSessions;
 use log_drain::DrainTimes;
 use replica::ReadReplica;
 pub use replica::check_replica;
-use rollback::ReadMarker;
+use rollback::{ContactWatch, ReadMarker};
 pub use wal_budget::DEFAULT_BUDGET;
 use wal_budget::SlotChecks;
 use yielding::Lookouts;
@@ -146,6 +146,7 @@ pub struct PostgresMember {
     looks: Opaque<SlotChecks>,
     drain_times: Opaque<DrainTimes>,
     read_marker: Opaque<ReadMarker>,
+    contact_watch: Opaque<ContactWatch>,
     idle: Arc<IdleSessions>,
     unplaced: Opaque<UnplacedHolds>,
     lookouts: Opaque<Lookouts>,
@@ -212,6 +213,7 @@ impl PostgresMember {
             looks: Opaque::default(),
             drain_times: Opaque::default(),
             read_marker: Opaque::default(),
+            contact_watch: Opaque::default(),
             idle: Arc::default(),
             unplaced: Opaque::default(),
             connecting: Arc::default(),

@@ -26,7 +26,7 @@ use holdfast_types::{ErrorCode, Fault, Timestamp};
 use crate::PostgresMember;
 use crate::follow::idle::is_slot_followed;
 
-pub(crate) use read_marks::{ReadMarker, check_read_marks};
+pub(crate) use read_marks::{ContactWatch, ReadMarker, check_read_marks};
 use server_run::ServerRun;
 pub(crate) use server_run::read_start_time;
 
@@ -210,14 +210,9 @@ pub(crate) async fn find_rollback(
     let end = log_end(session).await?;
     // An earlier start would prove nothing: a copy may run beside the server until it gets the address.
     let mut replayed_to = None;
-    if layer.server_started_at == Some(read_start_time(session).await?) {
-        // A command without a cluster leaves the slot at its layer's start. To decode that layer again
-        // would double the server's work.
-        if tip.position == layer.end && end >= layer.end && find_start(end) >= layer.start {
-            return Ok(None);
-        }
-    } else if layer.server_started_at.is_some() && slot.is_some() {
-        // Without the slot, this may be the primary of the standby that the chain has read.
+    let started_at = read_start_time(session).await?;
+    // Without the slot, this may be the primary of the standby that the chain has read.
+    if slot.is_some() && (layer.server_started_at).is_some_and(|then| then != started_at) {
         replayed_to = ServerRun::read(session).await?.find_fork_before(layer.end);
     }
     if replayed_to.is_none() && find_start(end) >= tip.position {

@@ -89,14 +89,19 @@ impl<'a> SpanReader<'a> {
         };
         let _connected = self.member.throttle.reader_sessions.add();
         drop(connecting);
+        let contact = &self.member.contact_watch;
+        let clock = &self.member.env.clock;
+        (contact.check_after_break(self.backup, &session, clock.monotonic())).await?;
         let first_page = self.rest.start;
         let fault = match Box::pin(self.read_parts(&session, layer_writer)).await {
             Ok(bytes) => {
+                contact.record_contact(self.backup.job, clock.monotonic());
                 self.member.idle.give_back(session);
                 return Ok(bytes);
             }
             Err(fault) => fault,
         };
+        contact.record_break(self.backup.job);
         drop(session);
         // A comparison is optional, so its read is only retried if this try has stored some pages.
         let is_stuck = fault.code == ErrorCode::Unavailable && self.rest.start == first_page;

@@ -11,10 +11,14 @@ use holdfast_source::LoggedBackup;
 use holdfast_types::{ErrorCode, Fault, JobId, Timestamp};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::server_run::{ServerRun, read_start_time};
 
 const FOLDER: &str = "read-marks";
+
+/// No server returns to a snapshot, and serves again, within this time.
+const SHORTEST_ROLLBACK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ReadMark {
@@ -71,6 +75,61 @@ impl ReadMarker {
     }
 }
 
+/// Notices a server that resumes from a snapshot of its memory. That leaves no trace but too little WAL, and
+/// only for a while. It also breaks every connection, so the first span after a break looks for it.
+#[derive(Debug, Default)]
+pub(crate) struct ContactWatch(Mutex<BTreeMap<JobId, Duration>>);
+
+impl ContactWatch {
+    /// Checks that the primary's WAL reaches each mark of its run, unless a span has just been in contact.
+    ///
+    /// # Errors
+    /// `HistoryGone` if it does not, or an error of the server or the store.
+    pub(crate) async fn check_after_break(
+        &self,
+        backup: &LoggedBackup,
+        primary: &Session,
+        now: Duration,
+    ) -> Result<(), Fault> {
+        if primary.info().in_recovery || self.is_in_contact(backup.job, now) {
+            return Ok(());
+        }
+        let marks = list_marks(backup).await?;
+        if marks.is_empty() {
+            return Ok(());
+        }
+        let started_at = read_start_time(primary).await?;
+        let end = log_end(primary).await?;
+        let is_lost = |mark: &ReadMark| mark.run.started_at == started_at && mark.reached > end;
+        if marks.iter().any(is_lost) {
+            return Err(describe_rollback(end));
+        }
+        Ok(())
+    }
+
+    fn is_in_contact(&self, job: JobId, now: Duration) -> bool {
+        let mut contacts = self.0.lock();
+        contacts.retain(|_, last| now < *last + SHORTEST_ROLLBACK);
+        contacts.contains_key(&job)
+    }
+
+    /// Records that a span has passed the check, and kept its connection until now.
+    pub(crate) fn record_contact(&self, job: JobId, now: Duration) {
+        self.0.lock().insert(job, now);
+    }
+
+    /// Records that a span has failed, perhaps with its connection.
+    pub(crate) fn record_break(&self, job: JobId) {
+        self.0.lock().remove(&job);
+    }
+}
+
+async fn list_marks(backup: &LoggedBackup) -> Result<Vec<ReadMark>, Fault> {
+    let names = backup.work_files.list(FOLDER).await?;
+    let marks = names.iter().filter_map(|name| ReadMark::parse_name(name));
+    Ok(marks.collect())
+}
+
 /// Checks that a primary still has all the WAL that the backup's page ranges reflect. `start` is the position
 /// from which the backup reads the log.
 ///
@@ -84,9 +143,7 @@ pub(crate) async fn check_read_marks(
     if session.info().in_recovery {
         return Ok(());
     }
-    let names = backup.work_files.list(FOLDER).await?;
-    let marks = names.iter().filter_map(|name| ReadMark::parse_name(name));
-    let marks: Vec<ReadMark> = marks.collect();
+    let marks = list_marks(backup).await?;
     if marks.is_empty() {
         return Ok(());
     }
@@ -94,14 +151,14 @@ pub(crate) async fn check_read_marks(
         run: ServerRun::read(session).await?,
         reached: log_end(session).await?,
     };
-    let Some(fork) = find_fork(&marks, now, start) else {
-        return Ok(());
-    };
+    find_fork(&marks, now, start).map_or(Ok(()), |fork| Err(describe_rollback(fork)))
+}
+
+fn describe_rollback(fork: WalPosition) -> Fault {
     let message = format!(
         "the server went back in time during this backup, as when its disk is restored from a snapshot: it lacks the WAL after {fork}, whose rows the backup has read"
     );
-    Err(Fault::new(ErrorCode::HistoryGone, message)
-        .hint("take a full backup: it starts a new chain"))
+    Fault::new(ErrorCode::HistoryGone, message).hint("take a full backup: it starts a new chain")
 }
 
 /// Returns the position to which the server went back, if it did.
