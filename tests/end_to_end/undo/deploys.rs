@@ -3,7 +3,7 @@
 mod ways_out;
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
+use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually, wait_until};
 
 const TABLES: &str = "CREATE ROLE owner LOGIN; GRANT ALL ON DATABASE shop TO owner; GRANT ALL ON SCHEMA public TO owner;
     SET ROLE owner;
@@ -36,9 +36,19 @@ impl Deploy {
 
     /// Keeps the follower from making a complete point until [`Self::add_point`].
     fn freeze_follower(&self) {
-        // The follower then has nothing to read, and so holds no lock on a table.
+        const HAS_LOCKS: &str =
+            "SELECT count(*) > 0 FROM pg_locks JOIN pg_class c ON c.oid = relation
+            WHERE relnamespace = 'public'::regnamespace";
         self.add_point();
-        self.follower.freeze(true);
+        // Earlier DDL may have started an incremental, whose frozen locks would block a migration.
+        wait_until("the follower is frozen without a lock on a table", || {
+            self.follower.freeze(true);
+            let has_locks = self.shop.sql(HAS_LOCKS) == "t";
+            if has_locks {
+                self.follower.freeze(false);
+            }
+            !has_locks
+        });
     }
 
     /// Returns when the collection has a complete point of the present.
