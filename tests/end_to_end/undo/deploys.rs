@@ -1,4 +1,7 @@
 //! Undos, lists and restores in the seconds after DDL, as the owner of the tables.
+//!
+//! Cases that share a follower run one after another, each in its own tables. A later case makes a
+//! complete point before its migration, so that no DDL of an earlier case counts as of the same seconds.
 
 mod ways_out;
 
@@ -32,6 +35,11 @@ impl Deploy {
         self.shop.sql(&format!(
             "BEGIN; SET LOCAL ROLE owner; {sql}; SELECT pg_current_xact_id(); COMMIT"
         ))
+    }
+
+    /// Removes the migration records of earlier cases.
+    fn clear_records(&self) {
+        self.shop.sql("DELETE FROM schema_migrations");
     }
 
     /// Keeps the follower from making a complete point until [`Self::add_point`].
@@ -132,39 +140,6 @@ async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE large (id int PRIMARY KEY, body text, score int);
-        INSERT INTO large SELECT n, repeat('x', 1000), n FROM generate_series(1, 5000) n",
-    )
-    .await;
-    let shop = &deploy.shop;
-    let migration = deploy.commit("ALTER TABLE large DROP score; ALTER TABLE posts DROP note");
-    // Both rows will get the column's default, which its unique index does not allow.
-    deploy.commit("INSERT INTO posts (title) VALUES ('new'), ('newer')");
-    deploy.add_point();
-
-    let statement = "ALTER TABLE public.large ADD COLUMN \"score\" integer;";
-    let partial = deploy.undo(&migration, "--yes");
-    assert_ends(&partial, 8, &format!("run `{statement}`, and undo again"));
-    assert_ends(
-        &partial,
-        8,
-        "mend those rows, run `CREATE UNIQUE INDEX \"posts_note\"",
-    );
-    assert_eq!(shop.sql("SELECT note FROM posts WHERE id = 6"), "note 6");
-    deploy.commit(&format!(
-        "{statement} UPDATE posts SET note = title WHERE id > 6"
-    ));
-    deploy.undo(&migration, "--yes").assert_ok();
-    assert_eq!(
-        shop.sql("SELECT count(*) FROM large WHERE score = id"),
-        "5000"
-    );
-}
-
-#[tokio::test]
 async fn the_rows_of_a_join_table_are_known_by_their_parents() {
     let deploy = Deploy::begin("").await;
     let shop = &deploy.shop;
@@ -193,9 +168,79 @@ async fn the_rows_of_a_join_table_are_known_by_their_parents() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn new_renamed_and_altered_tables_have_every_commit() {
-    let deploy = Deploy::begin("").await;
+async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE _prisma_migrations (id int PRIMARY KEY, is_finished bool);
+        CREATE TYPE mood AS ENUM ('sad', 'calm', 'glad');
+        CREATE TABLE lines (id int PRIMARY KEY, number serial, amount int, mood mood DEFAULT 'glad',
+            twice int GENERATED ALWAYS AS (amount * 2) STORED);
+        INSERT INTO lines (id, amount) VALUES (1, 5), (2, 6)",
+    )
+    .await;
+    let shop = &deploy.shop;
+    let insertion = deploy.commit("INSERT INTO _prisma_migrations VALUES (1, false)");
+    let migration = deploy.commit(
+        "ALTER TABLE lines DROP number, DROP amount CASCADE, ALTER mood DROP DEFAULT;
+        ALTER TYPE mood RENAME TO old_mood; CREATE TYPE mood AS ENUM ('sad', 'glad');
+        ALTER TABLE lines ALTER mood TYPE mood USING mood::text::mood, ALTER mood SET DEFAULT 'glad'; DROP TYPE old_mood",
+    );
+    let update = deploy.commit("UPDATE _prisma_migrations SET is_finished = true");
+    deploy.add_point();
+
+    let partial = deploy.undo(&format!("{migration},{update}"), "--yes");
+    assert_ends(&partial, 8, &format!("by adding {insertion} to its list"));
+    deploy.follow_advice(&partial);
+    deploy
+        .undo(&format!("{insertion},{migration},{update}"), "--yes")
+        .assert_ok();
+    assert_eq!(deploy.read_rows("_prisma_migrations"), "");
+    let row = "INSERT INTO lines (id, amount, mood) VALUES (3, 7, 'calm') RETURNING number, twice";
+    assert_eq!(shop.sql(row), "3|14");
+}
+
+#[tokio::test]
+async fn tables_that_cannot_be_undone_are_named_and_stop_no_other() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE cache (id int PRIMARY KEY); INSERT INTO cache VALUES (1);
+        CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN feeling AS mood; CREATE TABLE moods (id feeling PRIMARY KEY)",
+    )
+    .await;
+    // An open writer keeps the next backup from recording that the table is unlogged.
+    let writer = connect(&deploy.shop.server, "postgres").await;
+    let begin = "BEGIN; SELECT pg_current_xact_id()";
+    writer.batch_execute(begin).await.expect("a transaction");
+    deploy.commit("ALTER TABLE cache SET UNLOGGED");
+    let mistake = deploy
+        .commit("DELETE FROM cache; INSERT INTO moods VALUES ('sad'); UPDATE posts SET price = 0");
+    deploy.add_point();
+
+    let partial = deploy.undo(&mistake, "--yes");
+    assert_ends(
+        &partial,
+        8,
+        "public.cache is not undone, but it is not in the change log",
+    );
+    assert_ends(
+        &partial,
+        8,
+        "public.moods is not undone: the server cannot compare",
+    );
+    assert_eq!(deploy.shop.sql("SELECT sum(price) FROM posts"), "22.50");
+}
+
+const REWRITTEN_TABLES: &str =
+    "CREATE TABLE stock (id int PRIMARY KEY, amount int); INSERT INTO stock VALUES (1, 1), (2, 2);
+    CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1), (2)";
+
+#[tokio::test]
+async fn the_commits_just_after_ddl_are_exact_or_refused() {
+    let deploy = Deploy::begin(REWRITTEN_TABLES).await;
+    new_renamed_and_altered_tables_have_every_commit(&deploy).await;
+    values_that_a_rewrite_has_computed_are_never_guessed(&deploy);
+}
+
+/// Must run first: it waits for an automatic incremental, and each earlier one doubles that wait.
+async fn new_renamed_and_altered_tables_have_every_commit(deploy: &Deploy) {
     let shop = &deploy.shop;
     deploy.freeze_follower();
     deploy.commit(
@@ -256,14 +301,7 @@ async fn new_renamed_and_altered_tables_have_every_commit() {
     );
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn values_that_a_rewrite_has_computed_are_never_guessed() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE stock (id int PRIMARY KEY, amount int); INSERT INTO stock VALUES (1, 1), (2, 2);
-        CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1), (2)",
-    )
-    .await;
+fn values_that_a_rewrite_has_computed_are_never_guessed(deploy: &Deploy) {
     let shop = &deploy.shop;
     deploy.freeze_follower();
     deploy.commit("ALTER TABLE stock ALTER amount TYPE bigint USING amount * 100");
@@ -287,50 +325,30 @@ async fn values_that_a_rewrite_has_computed_are_never_guessed() {
     );
 }
 
-#[tokio::test]
-async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE _prisma_migrations (id int PRIMARY KEY, is_finished bool);
-        CREATE TYPE mood AS ENUM ('sad', 'calm', 'glad');
-        CREATE TABLE lines (id int PRIMARY KEY, number serial, amount int, mood mood DEFAULT 'glad',
-            twice int GENERATED ALWAYS AS (amount * 2) STORED);
-        INSERT INTO lines (id, amount) VALUES (1, 5), (2, 6)",
-    )
-    .await;
-    let shop = &deploy.shop;
-    let insertion = deploy.commit("INSERT INTO _prisma_migrations VALUES (1, false)");
-    let migration = deploy.commit(
-        "ALTER TABLE lines DROP number, DROP amount CASCADE, ALTER mood DROP DEFAULT;
-        ALTER TYPE mood RENAME TO old_mood; CREATE TYPE mood AS ENUM ('sad', 'glad');
-        ALTER TABLE lines ALTER mood TYPE mood USING mood::text::mood, ALTER mood SET DEFAULT 'glad'; DROP TYPE old_mood",
-    );
-    let update = deploy.commit("UPDATE _prisma_migrations SET is_finished = true");
-    deploy.add_point();
+const REPLACED_TABLES: &str = "CREATE TABLE a (id int PRIMARY KEY, price numeric); INSERT INTO a VALUES (1, 1.25);
+    CREATE TABLE b (id int PRIMARY KEY, price numeric, cents int); INSERT INTO b VALUES (1, 1.25, 125);
+    CREATE TABLE c (id int PRIMARY KEY); INSERT INTO c VALUES (1);
+    CREATE TABLE d (id int PRIMARY KEY); INSERT INTO d VALUES (1);
+    CREATE TABLE e (id int PRIMARY KEY, note text DEFAULT 'none') PARTITION BY RANGE (id);
+    CREATE TABLE e1 PARTITION OF e FOR VALUES FROM (0) TO (2); CREATE TABLE e2 PARTITION OF e DEFAULT;
+    INSERT INTO e VALUES (1, 'one'), (2, 'two')";
 
-    let partial = deploy.undo(&format!("{migration},{update}"), "--yes");
-    assert_ends(&partial, 8, &format!("by adding {insertion} to its list"));
-    deploy.follow_advice(&partial);
-    deploy
-        .undo(&format!("{insertion},{migration},{update}"), "--yes")
-        .assert_ok();
-    assert_eq!(deploy.read_rows("_prisma_migrations"), "");
-    let row = "INSERT INTO lines (id, amount, mood) VALUES (3, 7, 'calm') RETURNING number, twice";
-    assert_eq!(shop.sql(row), "3|14");
+const PAGES: &str =
+    "CREATE TABLE pages (id serial PRIMARY KEY, title text NOT NULL, price numeric(6, 2));
+    INSERT INTO pages (title, price) SELECT 'page ' || n, n + 0.25 FROM generate_series(1, 6) n";
+
+const LARGE_TABLE: &str = "CREATE TABLE large (id int PRIMARY KEY, body text, score int);
+    INSERT INTO large SELECT n, repeat('x', 1000), n FROM generate_series(1, 5000) n";
+
+#[tokio::test]
+async fn an_undo_leaves_risky_statements_to_the_user() {
+    let deploy = Deploy::begin(&[REPLACED_TABLES, PAGES, LARGE_TABLE].join("; ")).await;
+    columns_and_tables_that_have_taken_a_name_keep_their_values(&deploy);
+    no_statement_drops_what_another_migration_of_the_deploy_may_have_made(&deploy);
+    a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named(&deploy);
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn columns_and_tables_that_have_taken_a_name_keep_their_values() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE a (id int PRIMARY KEY, price numeric); INSERT INTO a VALUES (1, 1.25);
-        CREATE TABLE b (id int PRIMARY KEY, price numeric, cents int); INSERT INTO b VALUES (1, 1.25, 125);
-        CREATE TABLE c (id int PRIMARY KEY); INSERT INTO c VALUES (1);
-        CREATE TABLE d (id int PRIMARY KEY); INSERT INTO d VALUES (1);
-        CREATE TABLE e (id int PRIMARY KEY, note text DEFAULT 'none') PARTITION BY RANGE (id);
-        CREATE TABLE e1 PARTITION OF e FOR VALUES FROM (0) TO (2); CREATE TABLE e2 PARTITION OF e DEFAULT;
-        INSERT INTO e VALUES (1, 'one'), (2, 'two')",
-    )
-    .await;
+fn columns_and_tables_that_have_taken_a_name_keep_their_values(deploy: &Deploy) {
     let migration = deploy.commit(
         "ALTER TABLE a RENAME price TO old_price; ALTER TABLE a ADD price int; UPDATE a SET price = old_price;
         ALTER TABLE b DROP price; ALTER TABLE b RENAME cents TO price;
@@ -360,17 +378,15 @@ async fn columns_and_tables_that_have_taken_a_name_keep_their_values() {
     );
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made() {
-    let deploy = Deploy::begin("").await;
+fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made(deploy: &Deploy) {
+    deploy.clear_records();
     deploy.freeze_follower();
-    deploy.commit("ALTER TABLE posts ADD token text; UPDATE posts SET token = id; INSERT INTO schema_migrations VALUES ('2')");
+    deploy.commit("ALTER TABLE pages ADD token text; UPDATE pages SET token = id; INSERT INTO schema_migrations VALUES ('2')");
     let migration = deploy.commit(
-        "ALTER TABLE posts ALTER token SET NOT NULL, DROP price; INSERT INTO schema_migrations VALUES ('3')",
+        "ALTER TABLE pages ALTER token SET NOT NULL, DROP price; INSERT INTO schema_migrations VALUES ('3')",
     );
     deploy
-        .commit("CREATE INDEX later ON posts (title); INSERT INTO schema_migrations VALUES ('4')");
+        .commit("CREATE INDEX later ON pages (title); INSERT INTO schema_migrations VALUES ('4')");
     deploy.add_point();
 
     let partial = deploy.undo(&migration, "--yes");
@@ -383,38 +399,35 @@ async fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made()
     assert_eq!(
         deploy
             .shop
-            .sql("SELECT count(token), sum(price) FROM posts"),
+            .sql("SELECT count(token), sum(price) FROM pages"),
         "6|22.50"
     );
     assert_eq!(deploy.read_rows("schema_migrations"), "(2) (3) (4)");
 }
 
-#[tokio::test]
-async fn tables_that_cannot_be_undone_are_named_and_stop_no_other() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE cache (id int PRIMARY KEY); INSERT INTO cache VALUES (1);
-        CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN feeling AS mood; CREATE TABLE moods (id feeling PRIMARY KEY)",
-    )
-    .await;
-    // An open writer keeps the next backup from recording that the table is unlogged.
-    let writer = connect(&deploy.shop.server, "postgres").await;
-    let begin = "BEGIN; SELECT pg_current_xact_id()";
-    writer.batch_execute(begin).await.expect("a transaction");
-    deploy.commit("ALTER TABLE cache SET UNLOGGED");
-    let mistake = deploy
-        .commit("DELETE FROM cache; INSERT INTO moods VALUES ('sad'); UPDATE posts SET price = 0");
+fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named(deploy: &Deploy) {
+    deploy.add_point();
+    let shop = &deploy.shop;
+    let migration = deploy.commit("ALTER TABLE large DROP score; ALTER TABLE posts DROP note");
+    // Both rows will get the column's default, which its unique index does not allow.
+    deploy.commit("INSERT INTO posts (title) VALUES ('new'), ('newer')");
     deploy.add_point();
 
-    let partial = deploy.undo(&mistake, "--yes");
+    let statement = "ALTER TABLE public.large ADD COLUMN \"score\" integer;";
+    let partial = deploy.undo(&migration, "--yes");
+    assert_ends(&partial, 8, &format!("run `{statement}`, and undo again"));
     assert_ends(
         &partial,
         8,
-        "public.cache is not undone, but it is not in the change log",
+        "mend those rows, run `CREATE UNIQUE INDEX \"posts_note\"",
     );
-    assert_ends(
-        &partial,
-        8,
-        "public.moods is not undone: the server cannot compare",
+    assert_eq!(shop.sql("SELECT note FROM posts WHERE id = 6"), "note 6");
+    deploy.commit(&format!(
+        "{statement} UPDATE posts SET note = title WHERE id > 6"
+    ));
+    deploy.undo(&migration, "--yes").assert_ok();
+    assert_eq!(
+        shop.sql("SELECT count(*) FROM large WHERE score = id"),
+        "5000"
     );
-    assert_eq!(deploy.shop.sql("SELECT sum(price) FROM posts"), "22.50");
 }
