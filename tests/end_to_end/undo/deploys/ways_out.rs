@@ -5,10 +5,18 @@ use holdfast_tests::{Output, assert_ends};
 
 use super::Deploy;
 
-const ITEMS: &str = "CREATE TABLE items (id int PRIMARY KEY, amount int NOT NULL, label text, visits int DEFAULT 0);
-    INSERT INTO items SELECT n, n * 10, 'l' || n FROM generate_series(1, 3) n";
-
 const MERGE: &str = "--on-conflict merge --yes";
+
+/// Returns the statements that create equal tables of three rows.
+fn create_tables(names: &[&str]) -> String {
+    let create = |name: &&str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, amount int NOT NULL, label text, visits int DEFAULT 0);
+            INSERT INTO {name} SELECT n, n * 10, 'l' || n FROM generate_series(1, 3) n"
+        )
+    };
+    names.iter().map(create).collect::<Vec<_>>().join("; ")
+}
 
 impl Deploy {
     /// Runs a migration with its record, and returns its number.
@@ -18,9 +26,9 @@ impl Deploy {
         ))
     }
 
-    fn read_items(&self, column: &str) -> String {
+    fn read_column(&self, table: &str, column: &str) -> String {
         self.shop.sql(&format!(
-            "SELECT string_agg(coalesce({column}::text, '-'), ' ' ORDER BY id) FROM items"
+            "SELECT string_agg(coalesce({column}::text, '-'), ' ' ORDER BY id) FROM {table}"
         ))
     }
 
@@ -39,64 +47,66 @@ impl Deploy {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn the_printed_restore_of_a_dropped_table_has_its_last_rows() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE gone (id int PRIMARY KEY); CREATE TABLE remade (id int PRIMARY KEY)",
-    )
-    .await;
-    deploy.freeze_follower();
-    deploy.commit("INSERT INTO gone VALUES (1); INSERT INTO remade VALUES (1)");
-    let migration = deploy.migrate(
-        2,
-        "DROP TABLE gone, remade; CREATE TABLE remade (name text PRIMARY KEY)",
-    );
-    deploy.add_point();
-
-    let partial = deploy.undo(&migration, MERGE);
-    for table in ["public.gone", "public.remade"] {
-        deploy.restore_as_advised(&partial, &format!("--table {table} "), table);
-        assert_eq!(deploy.read_rows("copy"), "(1)");
-        deploy.shop.sql("DROP TABLE copy");
-    }
+async fn deleted_rows_get_the_values_of_a_dropped_column_or_the_undo_says_so() {
+    let tables = create_tables(&["items", "parts", "tools"]);
+    let deploy = Deploy::begin(&format!("{tables}; ALTER TABLE tools DROP label")).await;
+    rows_that_were_deleted_before_a_drop_get_its_values_in_either_order(&deploy);
+    rows_that_were_deleted_after_a_drop_get_its_values_in_either_order(&deploy);
+    a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named(&deploy);
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order() {
-    let deploy = Deploy::begin(ITEMS).await;
-    let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
+/// Must run first: an incremental between the deletions and the drop would hide the deletions.
+fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order(deploy: &Deploy) {
     let first = deploy.commit("DELETE FROM items WHERE id = 1");
     let second = deploy.commit("DELETE FROM items WHERE id = 2");
+    let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
     deploy.add_point();
 
     deploy.undo(&first, MERGE).assert_ok();
     deploy.undo(&migration, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("label"), "l1 l3");
+    assert_eq!(deploy.read_column("items", "label"), "l1 l3");
+    deploy.undo(&second, MERGE).assert_ok();
+    assert_eq!(deploy.read_column("items", "label"), "l1 l2 l3");
+
+    // A repeated undo fills a value that is still missing, and keeps a later one.
+    deploy.commit("UPDATE items SET label = CASE id WHEN 2 THEN 'later' END WHERE id < 3");
+    deploy.undo(&first, MERGE).assert_ok();
+    assert_ends(&deploy.undo(&second, MERGE), 8, "another row has its key");
+    assert_eq!(deploy.read_column("items", "label"), "l1 later l3");
+}
+
+fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order(deploy: &Deploy) {
+    deploy.clear_records();
+    deploy.add_point();
+    let migration = deploy.migrate(2, "ALTER TABLE parts DROP label");
+    let first = deploy.commit("DELETE FROM parts WHERE id = 1");
+    let second = deploy.commit("DELETE FROM parts WHERE id = 2");
+    deploy.add_point();
+
+    deploy.undo(&first, MERGE).assert_ok();
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_column("parts", "label"), "l1 l3");
     assert_ends(
         &deploy.undo(&second, MERGE),
         8,
         "undo the migration that dropped it",
     );
     deploy.undo(&migration, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
+    assert_eq!(deploy.read_column("parts", "label"), "l1 l2 l3");
 
-    deploy.commit("DELETE FROM items WHERE id = 3; INSERT INTO items VALUES (3, 7)");
+    deploy.commit("DELETE FROM parts WHERE id = 3; INSERT INTO parts VALUES (3, 7)");
     deploy.add_point();
     assert_ends(
         &deploy.undo(&migration, MERGE),
         8,
         "a row with its key was inserted",
     );
-    assert_eq!(deploy.read_items("label"), "l1 l2 -");
+    assert_eq!(deploy.read_column("parts", "label"), "l1 l2 -");
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named() {
-    let deploy = Deploy::begin(&format!("{ITEMS}; ALTER TABLE items DROP label")).await;
-    let deletion = deploy.commit("DELETE FROM items WHERE id = 1");
-    deploy.commit("ALTER TABLE items ADD label text");
+fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named(deploy: &Deploy) {
+    let deletion = deploy.commit("DELETE FROM tools WHERE id = 1");
+    deploy.commit("ALTER TABLE tools ADD label text");
     deploy.add_point();
 
     assert_ends(
@@ -107,8 +117,15 @@ async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named()
 }
 
 #[tokio::test]
-async fn a_required_column_comes_back_without_breaking_insertions() {
-    let deploy = Deploy::begin(ITEMS).await;
+async fn dropped_replaced_and_rewritten_columns_come_back() {
+    let deploy = Deploy::begin(&create_tables(&["items", "parts", "tools", "goods"])).await;
+    a_required_column_comes_back_without_breaking_insertions(&deploy);
+    a_column_that_was_renamed_replaced_and_dropped_comes_back(&deploy);
+    a_write_to_another_column_does_not_keep_the_default_of_a_replacement(&deploy);
+    a_computed_value_is_not_called_a_later_write(&deploy);
+}
+
+fn a_required_column_comes_back_without_breaking_insertions(deploy: &Deploy) {
     let migration = deploy.migrate(2, "ALTER TABLE items DROP amount");
     deploy.add_point();
 
@@ -121,41 +138,55 @@ async fn a_required_column_comes_back_without_breaking_insertions() {
     deploy.commit("INSERT INTO items (id) VALUES (4); UPDATE items SET amount = 40 WHERE id = 4");
     deploy.follow_advice(&repeated);
     deploy.undo(&migration, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("amount"), "10 20 30 40");
+    assert_eq!(deploy.read_column("items", "amount"), "10 20 30 40");
     assert_eq!(deploy.read_rows("schema_migrations"), "");
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement() {
-    let deploy = Deploy::begin(ITEMS).await;
+fn a_column_that_was_renamed_replaced_and_dropped_comes_back(deploy: &Deploy) {
+    deploy.clear_records();
+    deploy.freeze_follower();
+    deploy.migrate(
+        2,
+        "ALTER TABLE parts RENAME label TO old; ALTER TABLE parts ADD label int DEFAULT 0;
+        UPDATE parts SET label = 1 WHERE old = 'l1'",
+    );
+    let migration = deploy.migrate(3, "ALTER TABLE parts DROP old");
+    deploy.add_point();
+
+    deploy.follow_advice(&deploy.undo(&migration, MERGE));
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(deploy.read_column("parts", "label"), "l1 l2 l3");
+    assert_eq!(deploy.read_column("parts", "label_replaced"), "1 0 0");
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
+}
+
+fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement(deploy: &Deploy) {
+    deploy.clear_records();
     deploy.freeze_follower();
     let migration = deploy.migrate(
         2,
-        "ALTER TABLE items DROP amount, ADD amount bigint NOT NULL DEFAULT 0",
+        "ALTER TABLE tools DROP amount, ADD amount bigint NOT NULL DEFAULT 0",
     );
     deploy.commit(
-        "UPDATE items SET visits = 1 WHERE id = 1; UPDATE items SET amount = 5 WHERE id = 2",
+        "UPDATE tools SET visits = 1 WHERE id = 1; UPDATE tools SET amount = 5 WHERE id = 2",
     );
     deploy.add_point();
 
     let merged = deploy.undo(&migration, MERGE);
     assert_ends(&merged, 8, "later values of amount are kept in 1 row");
     assert_ends(&merged, 8, "loses the migration's default");
-    assert_eq!(deploy.read_items("amount"), "10 5 30");
-    assert_eq!(deploy.read_items("visits"), "1 0 0");
+    assert_eq!(deploy.read_column("tools", "amount"), "10 5 30");
+    assert_eq!(deploy.read_column("tools", "visits"), "1 0 0");
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_computed_value_is_not_called_a_later_write() {
-    let deploy = Deploy::begin(ITEMS).await;
+fn a_computed_value_is_not_called_a_later_write(deploy: &Deploy) {
+    deploy.clear_records();
     deploy.freeze_follower();
     let migration = deploy.migrate(
         2,
-        "ALTER TABLE items ALTER amount TYPE bigint USING amount * 100",
+        "ALTER TABLE goods ALTER amount TYPE bigint USING amount * 100",
     );
-    deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
+    deploy.commit("UPDATE goods SET visits = 1 WHERE id = 1");
     deploy.add_point();
 
     assert_ends(
@@ -164,68 +195,24 @@ async fn a_computed_value_is_not_called_a_later_write() {
         "may be later, or from the migration: amount",
     );
     deploy.undo(&migration, "--on-conflict overwrite --yes");
-    assert_eq!(deploy.read_items("amount"), "10 20 30");
-    assert_eq!(deploy.read_items("visits"), "1 0 0");
+    assert_eq!(deploy.read_column("goods", "amount"), "10 20 30");
+    assert_eq!(deploy.read_column("goods", "visits"), "1 0 0");
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn a_column_that_was_renamed_replaced_and_dropped_comes_back() {
-    let deploy = Deploy::begin(ITEMS).await;
-    deploy.freeze_follower();
-    deploy.migrate(
-        2,
-        "ALTER TABLE items RENAME label TO old; ALTER TABLE items ADD label int DEFAULT 0;
-        UPDATE items SET label = 1 WHERE old = 'l1'",
-    );
-    let migration = deploy.migrate(3, "ALTER TABLE items DROP old");
-    deploy.add_point();
-
-    deploy.follow_advice(&deploy.undo(&migration, MERGE));
-    deploy.undo(&migration, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
-    assert_eq!(deploy.read_items("label_replaced"), "1 0 0");
-    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
+async fn a_dropped_table_comes_back_as_advised_or_is_excluded() {
+    let tables = create_tables(&["items", "parts"]);
+    let empty = "CREATE TABLE gone (id int PRIMARY KEY); CREATE TABLE remade (id int PRIMARY KEY)";
+    let deploy = Deploy::begin(&format!("{tables}; {empty}")).await;
+    a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the_undo(&deploy).await;
+    the_printed_restore_of_a_dropped_table_has_its_last_rows(&deploy);
+    an_intended_drop_of_the_same_deploy_can_be_excluded(&deploy);
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period() {
-    let deploy = Deploy::begin(ITEMS).await;
-    let items = deploy.read_rows("items");
-    deploy.freeze_follower();
-    deploy.migrate(2, "ALTER TABLE items ALTER id TYPE bigint");
-    let backfill = deploy.commit("UPDATE items SET amount = 0");
-    deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
-    deploy.add_point();
-
-    let refused = deploy.undo(&backfill, MERGE);
-    assert_ends(&refused, 4, "would also take back every good write");
-    deploy.restore_as_advised(&refused, "`", "items");
-    assert_eq!(deploy.read_rows("copy"), items);
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn an_intended_drop_of_the_same_deploy_can_be_excluded() {
-    let deploy = Deploy::begin(ITEMS).await;
-    deploy.freeze_follower();
-    deploy.migrate(2, "DROP TABLE items");
-    let migration = deploy.migrate(3, "ALTER TABLE posts DROP price");
-    deploy.add_point();
-
-    let exclusion = "--exclude-table public.items";
-    assert_ends(&deploy.undo(&migration, MERGE), 8, exclusion);
-    deploy
-        .undo(&migration, &format!("{MERGE} {exclusion}"))
-        .assert_ok();
-    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
-}
-
-#[tokio::test]
-#[ignore = "long"]
-async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the_undo() {
-    let deploy = Deploy::begin(ITEMS).await;
+/// Must run first: an incremental that is already under way might record the new column.
+async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the_undo(
+    deploy: &Deploy,
+) {
     // An open writer keeps the next backup from recording the new column.
     let writer = connect(&deploy.shop.server, "postgres").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
@@ -245,37 +232,53 @@ async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the
         .types(&format!("holdfast restore ./c --to $SERVER/shop {options}"));
     deploy.undo(&migration, MERGE).assert_ok();
     assert_eq!(deploy.read_rows("items"), items);
+    writer.batch_execute("ROLLBACK").await.expect("its end");
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order() {
-    let deploy = Deploy::begin(ITEMS).await;
-    let first = deploy.commit("DELETE FROM items WHERE id = 1");
-    let second = deploy.commit("DELETE FROM items WHERE id = 2");
-    let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
+fn the_printed_restore_of_a_dropped_table_has_its_last_rows(deploy: &Deploy) {
+    deploy.clear_records();
+    deploy.freeze_follower();
+    deploy.commit("INSERT INTO gone VALUES (1); INSERT INTO remade VALUES (1)");
+    let migration = deploy.migrate(
+        2,
+        "DROP TABLE gone, remade; CREATE TABLE remade (name text PRIMARY KEY)",
+    );
     deploy.add_point();
 
-    deploy.undo(&first, MERGE).assert_ok();
-    deploy.undo(&migration, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("label"), "l1 l3");
-    deploy.undo(&second, MERGE).assert_ok();
-    assert_eq!(deploy.read_items("label"), "l1 l2 l3");
+    let partial = deploy.undo(&migration, MERGE);
+    for table in ["public.gone", "public.remade"] {
+        deploy.restore_as_advised(&partial, &format!("--table {table} "), table);
+        assert_eq!(deploy.read_rows("copy"), "(1)");
+        deploy.shop.sql("DROP TABLE copy");
+    }
+}
 
-    // A repeated undo fills a value that is still missing, and keeps a later one.
-    deploy.commit("UPDATE items SET label = CASE id WHEN 2 THEN 'later' END WHERE id < 3");
-    deploy.undo(&first, MERGE).assert_ok();
-    assert_ends(&deploy.undo(&second, MERGE), 8, "another row has its key");
-    assert_eq!(deploy.read_items("label"), "l1 later l3");
+fn an_intended_drop_of_the_same_deploy_can_be_excluded(deploy: &Deploy) {
+    deploy.clear_records();
+    deploy.freeze_follower();
+    deploy.migrate(2, "DROP TABLE parts");
+    let migration = deploy.migrate(3, "ALTER TABLE posts DROP price");
+    deploy.add_point();
+
+    let exclusion = "--exclude-table public.parts";
+    assert_ends(&deploy.undo(&migration, MERGE), 8, exclusion);
+    deploy
+        .undo(&migration, &format!("{MERGE} {exclusion}"))
+        .assert_ok();
+    assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn one_table_is_looked_at_without_trouble_from_the_others_or_for_them() {
-    let deploy = Deploy::begin(
-        "CREATE TABLE likes (id int PRIMARY KEY, post int REFERENCES posts); INSERT INTO likes VALUES (1, 1)",
-    )
-    .await;
+async fn a_table_is_restored_beside_the_live_one() {
+    let items = create_tables(&["items"]);
+    let likes = "CREATE TABLE likes (id int PRIMARY KEY, post int REFERENCES posts); INSERT INTO likes VALUES (1, 1)";
+    let deploy = Deploy::begin(&format!("{items}; {likes}")).await;
+    one_table_is_looked_at_without_trouble_from_the_others_or_for_them(&deploy);
+    a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period(&deploy);
+}
+
+/// Must run first: earlier DDL would give the query of the whole database another reason to fail.
+fn one_table_is_looked_at_without_trouble_from_the_others_or_for_them(deploy: &Deploy) {
     let shop = &deploy.shop;
     deploy.freeze_follower();
     deploy.commit("DELETE FROM posts_tags WHERE tag = 1");
@@ -304,4 +307,18 @@ async fn one_table_is_looked_at_without_trouble_from_the_others_or_for_them() {
     deploy.add_point();
     let versions = shop.types("holdfast changes ./c --table likes --key id=2");
     assert_ends(&versions, 0, &format!(" {insertion} "));
+}
+
+fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period(deploy: &Deploy) {
+    let items = deploy.read_rows("items");
+    deploy.freeze_follower();
+    deploy.migrate(2, "ALTER TABLE items ALTER id TYPE bigint");
+    let backfill = deploy.commit("UPDATE items SET amount = 0");
+    deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
+    deploy.add_point();
+
+    let refused = deploy.undo(&backfill, MERGE);
+    assert_ends(&refused, 4, "would also take back every good write");
+    deploy.restore_as_advised(&refused, "`", "items");
+    assert_eq!(deploy.read_rows("copy"), items);
 }
