@@ -50,9 +50,116 @@ async fn only_the_accident_is_undone_and_an_undo_is_a_transaction_like_any_other
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
+async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     let shop = FollowedDatabase::new(SHOP).await;
+    let sales = || {
+        shop.psql("SELECT string_agg(concat_ws(' ', state, total, twice), ', ' ORDER BY id) FROM sales WHERE id <= 4")
+    };
+    let accident = shop.commit("UPDATE sales SET total = 0").await;
+    shop.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
+    let stopped = shop.undo(&accident, &["--yes"]);
+    assert_refused(&stopped, "conflicts stop the undo");
+    for reason in [
+        "id=1  it was changed again",
+        "id=2  other columns were changed since",
+        "id=3  it was deleted since",
+    ] {
+        assert!(stopped.stdout.contains(reason), "{}", stopped.stdout);
+    }
+    assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
+    assert_refused(
+        &shop.undo(&accident, &["--yes", "--on-conflict", "skip"]),
+        "succeeded with 3 problems",
+    );
+    assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
+    shop.undo(&accident, &["--yes", "--on-conflict", "overwrite"])
+        .assert_ok();
+    assert_eq!(sales(), "new 1 2, paid 2 4, new 3 6, new 4 8");
+
+    // The sales of a customer must not go to the one who has got the key, or come back without theirs.
+    let accident = shop
+        .commit("DELETE FROM customers WHERE id IN (1, 2, 3)")
+        .await;
+    shop.run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
+        .await;
+    let skipped = shop.undo(&accident, &["--yes", "--on-conflict", "skip"]);
+    assert_eq!(skipped.code, 8, "{}", skipped.stderr);
+    for reason in [
+        "another row has its key",
+        "its value in index customers_email_key",
+        "its parent in public.customers is gone",
+    ] {
+        assert!(skipped.stdout.contains(reason), "{}", skipped.stdout);
+    }
+    assert_eq!(
+        shop.psql("SELECT customer, count(*) FROM sales WHERE customer <= 3 GROUP BY 1"),
+        "3|10"
+    );
+}
+
+const ODD_TABLE: &str = "\"it's \"\"$undo$\"\"\n\\! touch; -- \u{1b}[2J\"";
+
+fn create_odd_table() -> String {
+    format!(
+        r#"CREATE TYPE mood AS ENUM ('it''s', 'ok');
+        CREATE TABLE {ODD_TABLE} ("k;'" text PRIMARY KEY, "%s :x" text, t json, b bytea, f float8, m mood[], p point);
+        INSERT INTO {ODD_TABLE} VALUES (E'\'); DROP TABLE victims; --', E'\e]0;x\a\n\\.\n\\q :x $undo$ é', '{{"a":  1}}', '\x00ff', 0.1 + 0.2::float8, '{{ok,NULL}}', '(1,2)'),
+            ('', NULL, 'null', '', 'NaN', '{{}}', NULL)"#
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn odd_values_and_later_writes_survive_an_undo() {
+    let shop = FollowedDatabase::new(&format!("{SHOP}; {}", create_odd_table())).await;
+    odd_names_and_values_stay_text_in_a_script_and_on_a_terminal(&shop).await;
+    a_repeated_undo_keeps_later_writes_that_look_like_the_accident(&shop).await;
+}
+
+async fn odd_names_and_values_stay_text_in_a_script_and_on_a_terminal(shop: &FollowedDatabase) {
+    let table = ODD_TABLE;
+    let before = shop.rows(&[table]);
+    let accident = format!(
+        "DELETE FROM {table} WHERE \"k;'\" <> ''; UPDATE {table} SET f = 1, t = '[]'; INSERT INTO {table} VALUES ('new')"
+    );
+    let accident = shop.commit(&accident).await;
+    let script = shop.undo(&accident, &["--sql", "-"]);
+    script.assert_ok();
+    let row = shop.holdfast(
+        "changes",
+        &["--table", "it*", "--key", "k;'='); DROP TABLE victims; --"],
+    );
+    assert!(
+        row.stdout.contains("0.30000000000000004") && row.stdout.contains("{ok,NULL}"),
+        "{}{}",
+        row.stdout,
+        row.stderr
+    );
+    let shown = [
+        script.stderr,
+        row.stdout,
+        shop.holdfast("changes", &[]).stdout,
+    ]
+    .concat();
+    assert!(!shown.contains(['\u{1b}', '\u{7}']), "{shown:?}");
+
+    // The script checks the rows when it runs.
+    shop.psql(&format!("UPDATE {table} SET f = 2 WHERE f = 1"));
+    let refusal = shop
+        .server
+        .try_psql(&shop.database, &script.stdout)
+        .expect_err("a conflict");
+    assert!(
+        refusal.contains("conflicts have stopped the undo"),
+        "{refusal}"
+    );
+    shop.psql(&format!("UPDATE {table} SET f = 1 WHERE f = 2"));
+    for _ in 0..2 {
+        shop.psql(&script.stdout);
+        assert_eq!(shop.rows(&[table, "victims"]), before);
+    }
+}
+
+async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident(shop: &FollowedDatabase) {
     let accident = "UPDATE sales SET state = 'void' WHERE id <= 2; DELETE FROM sales WHERE id = 3";
     let accident = shop.commit(accident).await;
     let other = shop
@@ -109,11 +216,22 @@ async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident() {
     }
 }
 
+const VISITS: &str = "CREATE TABLE visits AS SELECT n, 'a' AS page FROM generate_series(1, 3) n";
+
+const AUDIT: &str = "CREATE TABLE trail (id serial PRIMARY KEY, what text);
+    CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO trail (what) VALUES (TG_OP); RETURN NULL; END $$;
+    CREATE TRIGGER keep AFTER INSERT OR DELETE ON customers FOR EACH ROW EXECUTE FUNCTION keep();
+    CREATE ROLE clerk LOGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_repair_is_noticed_in_a_table_without_a_key() {
-    let tables = "CREATE TABLE visits AS SELECT n, 'a' AS page FROM generate_series(1, 3) n";
-    let shop = FollowedDatabase::with(tables, &[("point_budget", "100%")]).await;
+async fn an_undo_heeds_earlier_repairs_triggers_and_rights() {
+    let tables = [VISITS, SHOP, AUDIT].join("; ");
+    let shop = FollowedDatabase::with(&tables, &[("point_budget", "100%")]).await;
+    a_repair_is_noticed_in_a_table_without_a_key(&shop).await;
+    triggers_fire_only_on_request_and_missing_rights_are_named(&shop).await;
+}
+
+async fn a_repair_is_noticed_in_a_table_without_a_key(shop: &FollowedDatabase) {
     let commit_alone = async |sql| {
         shop.run_to_point("").await;
         let number = shop.commit(sql).await;
@@ -141,62 +259,7 @@ async fn a_repair_is_noticed_in_a_table_without_a_key() {
     assert_eq!(shop.rows(&["visits"]), "(2,a)\n(3,a)");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
-    let shop = FollowedDatabase::new(SHOP).await;
-    let sales = || {
-        shop.psql("SELECT string_agg(concat_ws(' ', state, total, twice), ', ' ORDER BY id) FROM sales WHERE id <= 4")
-    };
-    let accident = shop.commit("UPDATE sales SET total = 0").await;
-    shop.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
-    let stopped = shop.undo(&accident, &["--yes"]);
-    assert_refused(&stopped, "conflicts stop the undo");
-    for reason in [
-        "id=1  it was changed again",
-        "id=2  other columns were changed since",
-        "id=3  it was deleted since",
-    ] {
-        assert!(stopped.stdout.contains(reason), "{}", stopped.stdout);
-    }
-    assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
-    assert_refused(
-        &shop.undo(&accident, &["--yes", "--on-conflict", "skip"]),
-        "succeeded with 3 problems",
-    );
-    assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
-    shop.undo(&accident, &["--yes", "--on-conflict", "overwrite"])
-        .assert_ok();
-    assert_eq!(sales(), "new 1 2, paid 2 4, new 3 6, new 4 8");
-
-    // The sales of a customer must not go to the one who has got the key, or come back without theirs.
-    let accident = shop
-        .commit("DELETE FROM customers WHERE id IN (1, 2, 3)")
-        .await;
-    shop.run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
-        .await;
-    let skipped = shop.undo(&accident, &["--yes", "--on-conflict", "skip"]);
-    assert_eq!(skipped.code, 8, "{}", skipped.stderr);
-    for reason in [
-        "another row has its key",
-        "its value in index customers_email_key",
-        "its parent in public.customers is gone",
-    ] {
-        assert!(skipped.stdout.contains(reason), "{}", skipped.stdout);
-    }
-    assert_eq!(
-        shop.psql("SELECT customer, count(*) FROM sales WHERE customer <= 3 GROUP BY 1"),
-        "3|10"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
-    let audit = "CREATE TABLE trail (id serial PRIMARY KEY, what text);
-        CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN INSERT INTO trail (what) VALUES (TG_OP); RETURN NULL; END $$;
-        CREATE TRIGGER keep AFTER INSERT OR DELETE ON customers FOR EACH ROW EXECUTE FUNCTION keep();
-        CREATE ROLE clerk LOGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk";
-    let shop = FollowedDatabase::new(&format!("{SHOP}; {audit}")).await;
+async fn triggers_fire_only_on_request_and_missing_rights_are_named(shop: &FollowedDatabase) {
     let before = shop.rows(&BOTH);
     let accident = shop.commit("DELETE FROM customers WHERE id = 1").await;
     let as_clerk = shop.undo(
@@ -252,56 +315,4 @@ async fn triggers_fire_only_on_request_and_missing_rights_are_named() {
         "{}",
         refused.stderr
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn odd_names_and_values_stay_text_in_a_script_and_on_a_terminal() {
-    let table = "\"it's \"\"$undo$\"\"\n\\! touch; -- \u{1b}[2J\"";
-    let schema = format!(
-        r#"CREATE TYPE mood AS ENUM ('it''s', 'ok');
-        CREATE TABLE {table} ("k;'" text PRIMARY KEY, "%s :x" text, t json, b bytea, f float8, m mood[], p point);
-        INSERT INTO {table} VALUES (E'\'); DROP TABLE victims; --', E'\e]0;x\a\n\\.\n\\q :x $undo$ é', '{{"a":  1}}', '\x00ff', 0.1 + 0.2::float8, '{{ok,NULL}}', '(1,2)'),
-            ('', NULL, 'null', '', 'NaN', '{{}}', NULL)"#
-    );
-    let shop = FollowedDatabase::new(&schema).await;
-    let before = shop.rows(&[table]);
-    let accident = format!(
-        "DELETE FROM {table} WHERE \"k;'\" <> ''; UPDATE {table} SET f = 1, t = '[]'; INSERT INTO {table} VALUES ('new')"
-    );
-    let accident = shop.commit(&accident).await;
-    let script = shop.undo(&accident, &["--sql", "-"]);
-    script.assert_ok();
-    let row = shop.holdfast(
-        "changes",
-        &["--table", "it*", "--key", "k;'='); DROP TABLE victims; --"],
-    );
-    assert!(
-        row.stdout.contains("0.30000000000000004") && row.stdout.contains("{ok,NULL}"),
-        "{}{}",
-        row.stdout,
-        row.stderr
-    );
-    let shown = [
-        script.stderr,
-        row.stdout,
-        shop.holdfast("changes", &[]).stdout,
-    ]
-    .concat();
-    assert!(!shown.contains(['\u{1b}', '\u{7}']), "{shown:?}");
-
-    // The script checks the rows when it runs.
-    shop.psql(&format!("UPDATE {table} SET f = 2 WHERE f = 1"));
-    let refusal = shop
-        .server
-        .try_psql(&shop.database, &script.stdout)
-        .expect_err("a conflict");
-    assert!(
-        refusal.contains("conflicts have stopped the undo"),
-        "{refusal}"
-    );
-    shop.psql(&format!("UPDATE {table} SET f = 1 WHERE f = 2"));
-    for _ in 0..2 {
-        shop.psql(&script.stdout);
-        assert_eq!(shop.rows(&[table, "victims"]), before);
-    }
 }
