@@ -9,10 +9,34 @@ use crate::exactness::cluster::SLOT;
 use crate::exactness::follow::{FollowingCluster, segments_in};
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS, SCHEMA};
 
+/// The tables of the cases that restore from the log. None of them has a gap.
+const LOGGED_TABLES: &str = "CREATE MATERIALIZED VIEW totals AS SELECT id FROM orders;
+    CREATE UNIQUE INDEX ON totals (id);
+    CREATE TABLE scratch_1 (id int); CREATE TABLE scratch_2 (id int); CREATE TABLE receipts (id int PRIMARY KEY);
+    CREATE TABLE bag AS SELECT i % 2 AS n FROM generate_series(1, 6) i; ALTER TABLE bag REPLICA IDENTITY FULL;
+    CREATE TABLE residents (id int PRIMARY KEY);
+    CREATE TABLE payments (id int PRIMARY KEY);
+    CREATE TABLE letters (id int PRIMARY KEY, state text, body text);
+    ALTER TABLE letters ALTER body SET STORAGE EXTERNAL;
+    INSERT INTO letters SELECT n, 'new', repeat(n::text, 9000) FROM generate_series(1, 3) n;
+    CREATE TABLE readings (id int PRIMARY KEY) PARTITION BY RANGE (id);
+    CREATE TABLE readings_0 PARTITION OF readings FOR VALUES FROM (0) TO (10)";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn unlogged_values_sequences_and_rewrites_are_known() {
-    let mut shop = FollowedDatabase::new("").await;
+async fn one_log_restores_what_it_covers_and_refuses_the_rest() {
+    let mut shop = FollowedDatabase::with(LOGGED_TABLES, &[("exclude_tables", "scratch_*")]).await;
+    a_concurrent_refresh_and_changes_to_excluded_tables_are_no_gaps(&mut shop).await;
+    the_residency_report_counts_the_log(&shop).await;
+    a_table_that_logs_its_old_rows_is_exact_between_points(&mut shop).await;
+    unlogged_values_sequences_and_rewrites_are_known(&mut shop).await;
+    a_position_is_restorable_once_its_open_transactions_have_ended(&mut shop).await;
+    unchanged_toast_values_come_from_any_layer_or_segment(&mut shop).await;
+    // These make gaps, so no restore of the whole database may follow.
+    a_partition_that_lives_within_one_segment_is_noticed(&mut shop).await;
+    a_partition_that_leaves_no_trace_is_never_silently_missing(&mut shop).await;
+}
+
+async fn unlogged_values_sequences_and_rewrites_are_known(shop: &mut FollowedDatabase) {
     shop.run("UPDATE orders SET state = 'paid'").await;
     shop.run("VACUUM FULL orders").await;
     let sql = "UPDATE orders SET id = 20 WHERE id = 2; INSERT INTO orders (state) VALUES ('late');
@@ -34,6 +58,32 @@ async fn unlogged_values_sequences_and_rewrites_are_known() {
     let refused = cluster.client().submit_restore(request).await;
     let hint = refused.expect_err("not covered").hint.unwrap_or_default();
     assert!(hint.contains("AS OF 'latest'"), "{hint}");
+}
+
+async fn a_table_that_logs_its_old_rows_is_exact_between_points(shop: &mut FollowedDatabase) {
+    let sql = "DELETE FROM bag WHERE ctid = '(0,1)'; UPDATE bag SET n = NULL WHERE ctid = '(0,2)'";
+    let time = shop.run(sql).await;
+    shop.run("DELETE FROM bag").await;
+    let copy = shop.restore(time, &[]).await.expect("no gap");
+    let rows = "SELECT array_agg(n ORDER BY n) FROM bag";
+    assert_eq!(shop.server.psql(&copy, rows), "{0,0,1,1,NULL}");
+}
+
+async fn unchanged_toast_values_come_from_any_layer_or_segment(shop: &mut FollowedDatabase) {
+    let insert =
+        |id: u32| format!("INSERT INTO letters VALUES ({id}, 'new', repeat('{id}', 9000))");
+    // The incremental gets one value that it lacks, one that is replaced and one that is new.
+    let updates = "UPDATE letters SET state = 'paid' WHERE id = 2;
+                   UPDATE letters SET body = repeat('y', 9000) WHERE id = 3";
+    shop.run(&format!("{updates}; {}", insert(4))).await;
+    shop.followed.append().await;
+    shop.run(&insert(5)).await;
+    shop.run("UPDATE letters SET state = 'sent'").await;
+    let time = shop.run("UPDATE letters SET id = id + 10").await;
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    let letters = "SELECT id, state, md5(body) FROM letters ORDER BY id";
+    let expected = shop.server.psql(&shop.database, letters);
+    assert_eq!(shop.server.psql(&copy, letters), expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,25 +129,24 @@ async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
     assert!(server.try_psql(&copy, "SELECT extra FROM victims").is_err());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
-    let mut shop = FollowedDatabase::new("").await;
+async fn a_position_is_restorable_once_its_open_transactions_have_ended(
+    shop: &mut FollowedDatabase,
+) {
     let server = shop.server;
     let writer = connect(server, &shop.database).await;
-    let begin = "BEGIN; INSERT INTO victims VALUES (1)";
+    let begin = "BEGIN; INSERT INTO payments VALUES (1)";
     writer.batch_execute(begin).await.expect("a transaction");
-    shop.run("INSERT INTO victims VALUES (2)").await;
+    shop.run("INSERT INTO payments VALUES (2)").await;
     let position = server.psql("postgres", "SELECT pg_current_wal_insert_lsn()");
-    shop.run("INSERT INTO victims VALUES (4)").await;
-    let refused = shop.restore(&position, &["victims"]).await;
+    shop.run("INSERT INTO payments VALUES (4)").await;
+    let refused = shop.restore(&position, &["payments"]).await;
     let fault = refused.expect_err("it may have committed");
     assert!(fault.message.contains("still open"), "{fault:?}");
 
     writer.batch_execute("COMMIT").await.expect("a commit");
-    shop.run("INSERT INTO victims VALUES (8)").await;
-    let copy = shop.restore(&position, &["victims"]).await.expect("ended");
-    assert_eq!(server.psql(&copy, "SELECT sum(id) FROM victims"), "2");
+    shop.run("INSERT INTO payments VALUES (8)").await;
+    let copy = shop.restore(&position, &["payments"]).await.expect("ended");
+    assert_eq!(server.psql(&copy, "SELECT sum(id) FROM payments"), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,10 +188,7 @@ async fn new_tables_are_never_silently_missing() {
     assert_eq!(shop.server.psql(&copy, "SELECT sum(id) FROM events"), "31");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_partition_that_lives_within_one_segment_is_noticed() {
-    let mut shop = FollowedDatabase::new("").await;
+async fn a_partition_that_lives_within_one_segment_is_noticed(shop: &mut FollowedDatabase) {
     let mut times = Vec::new();
     let writer = connect(shop.server, &shop.database).await;
     for sql in [
@@ -165,6 +211,31 @@ async fn a_partition_that_lives_within_one_segment_is_noticed() {
     let time = shop.run("INSERT INTO events VALUES (7)").await;
     let copy = shop.restore(time, &["events"]).await.expect("a restore");
     assert_eq!(shop.server.psql(&copy, "SELECT sum(id) FROM events"), "18");
+}
+
+async fn a_partition_that_leaves_no_trace_is_never_silently_missing(shop: &mut FollowedDatabase) {
+    shop.run_to_point("INSERT INTO readings VALUES (1)").await;
+    let writer = connect(shop.server, &shop.database).await;
+    // The log has none of its rows, and hardly any description has the table.
+    let sql = "CREATE TABLE readings_1 (id int PRIMARY KEY); INSERT INTO readings_1 VALUES (15);
+               ALTER TABLE readings ATTACH PARTITION readings_1 FOR VALUES FROM (10) TO (20)";
+    writer.batch_execute(sql).await.expect("a commit");
+    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
+    let micros: i64 = writer.query_one(sql, &[]).await.expect("a time").get(0);
+    writer
+        .batch_execute("DROP TABLE readings_1")
+        .await
+        .expect("a commit");
+    let time = Timestamp::from_micros(micros.unsigned_abs());
+    shop.followed.reach(time).await;
+    let refusal = shop
+        .restore(time, &["readings"])
+        .await
+        .expect_err("unknown");
+    assert!(refusal.message.contains("public.readings"), "{refusal:?}");
+    shop.restore(time, &["orders"])
+        .await
+        .expect("it has no partitions");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -203,19 +274,15 @@ async fn a_view_that_is_emptied_after_the_point_is_not_restored_empty() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_concurrent_refresh_and_changes_to_excluded_tables_are_no_gaps() {
-    let more = "CREATE MATERIALIZED VIEW totals AS SELECT id FROM orders;
-                CREATE UNIQUE INDEX ON totals (id);
-                CREATE TABLE scratch_1 (id int); CREATE TABLE scratch_2 (id int)";
-    let mut shop = FollowedDatabase::with(more, &[("exclude_tables", "scratch_*")]).await;
+async fn a_concurrent_refresh_and_changes_to_excluded_tables_are_no_gaps(
+    shop: &mut FollowedDatabase,
+) {
     let sql = "REFRESH MATERIALIZED VIEW CONCURRENTLY totals; ALTER TABLE scratch_1 ADD y int;
-               DROP TABLE scratch_2; CREATE TABLE scratch_2 (id int); INSERT INTO victims VALUES (1)";
+               DROP TABLE scratch_2; CREATE TABLE scratch_2 (id int); INSERT INTO receipts VALUES (1)";
     let time = shop.run(sql).await;
     assert_eq!(shop.followed.reach(time).await.gaps, []);
     let copy = shop.restore(time, &[]).await.expect("a restore");
-    assert_eq!(shop.server.psql(&copy, "TABLE victims"), "1");
+    assert_eq!(shop.server.psql(&copy, "TABLE receipts"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -360,10 +427,7 @@ async fn a_verification_finds_damaged_and_missing_segments() {
     assert!(message.contains(&missing), "{message}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn the_residency_report_counts_the_log() {
-    let shop = FollowedDatabase::new("").await;
+async fn the_residency_report_counts_the_log(shop: &FollowedDatabase) {
     let cluster = &shop.followed.system.cluster;
     let objects = || async {
         let request = v1::CheckResidencyRequest {
@@ -376,8 +440,8 @@ async fn the_residency_report_counts_the_log() {
         report.stores[0].members[0].objects
     };
     let before = objects().await;
-    shop.run("INSERT INTO victims VALUES (1)").await;
-    shop.run("INSERT INTO victims VALUES (2)").await;
+    shop.run("INSERT INTO residents VALUES (1)").await;
+    shop.run("INSERT INTO residents VALUES (2)").await;
     assert!(objects().await > before);
 }
 

@@ -342,29 +342,3 @@ async fn more_databases_than_wal_senders_are_all_followed() {
     write(2);
     shop.assert_restorable().await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn unchanged_toast_values_come_from_any_layer_or_segment() {
-    let shop = FollowedServer::prepare(Options::default(), 1).await;
-    let database = shop.databases[0].clone();
-    let insert = |id: u32| format!("INSERT INTO notes VALUES ({id}, 'new', repeat('{id}', 9000))");
-    let external = "ALTER TABLE notes ALTER body SET STORAGE EXTERNAL";
-    let sql = format!("{external}; {}; {}; {}", insert(1), insert(2), insert(3));
-    shop.server.psql(&database, &sql);
-    let shop = shop.follow().await;
-    let write = |sql: &str| shop.server.psql(&database, sql);
-
-    // The incremental gets one value that it lacks, one that is replaced and one that is new.
-    write("UPDATE notes SET state = 'paid' WHERE id = 2");
-    write("UPDATE notes SET body = repeat('y', 9000) WHERE id = 3");
-    write(&insert(4));
-    shop.catch_up().await;
-    shop.back_up(&["--append"]);
-    write(&insert(5));
-    shop.catch_up().await;
-    write("UPDATE notes SET state = 'sent'");
-    shop.catch_up().await;
-    write("UPDATE notes SET id = id + 10");
-    shop.assert_restorable().await;
-}

@@ -87,31 +87,6 @@ async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
-async fn a_partition_that_leaves_no_trace_is_never_silently_missing() {
-    let mut shop = FollowedDatabase::new("").await;
-    shop.run_to_point("INSERT INTO events VALUES (1)").await;
-    let writer = connect(shop.server, &shop.database).await;
-    // The log has none of its rows, and hardly any description has the table.
-    let sql = "CREATE TABLE events_1 (id int PRIMARY KEY); INSERT INTO events_1 VALUES (15);
-               ALTER TABLE events ATTACH PARTITION events_1 FOR VALUES FROM (10) TO (20)";
-    writer.batch_execute(sql).await.expect("a commit");
-    let sql = "SELECT (extract(epoch FROM clock_timestamp()) * 1e6)::int8";
-    let micros: i64 = writer.query_one(sql, &[]).await.expect("a time").get(0);
-    writer
-        .batch_execute("DROP TABLE events_1")
-        .await
-        .expect("a commit");
-    let time = Timestamp::from_micros(micros.unsigned_abs());
-    shop.followed.reach(time).await;
-    let refusal = shop.restore(time, &["events"]).await.expect_err("unknown");
-    assert!(refusal.message.contains("public.events"), "{refusal:?}");
-    shop.restore(time, &["orders"])
-        .await
-        .expect("it has no partitions");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_point_carries_an_altered_table_without_reading_it() {
     let more = "CREATE TABLE large (junk int, id int PRIMARY KEY, v text);
                 INSERT INTO large SELECT 0, i, md5(i::text) FROM generate_series(1, 20000) i";
@@ -349,17 +324,4 @@ async fn a_chain_leaves_nothing_in_the_database_and_stores_no_excluded_row() {
             .any(|bytes| bytes == text.as_bytes())
     };
     assert!(has("secrets") && !has("open sesame"));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_table_that_logs_its_old_rows_is_exact_between_points() {
-    let more = "CREATE TABLE bag AS SELECT i % 2 AS n FROM generate_series(1, 6) i; ALTER TABLE bag REPLICA IDENTITY FULL";
-    let mut shop = FollowedDatabase::new(more).await;
-    let sql = "DELETE FROM bag WHERE ctid = '(0,1)'; UPDATE bag SET n = NULL WHERE ctid = '(0,2)'";
-    let time = shop.run(sql).await;
-    shop.run("DELETE FROM bag").await;
-    let copy = shop.restore(time, &[]).await.expect("no gap");
-    let rows = "SELECT array_agg(n ORDER BY n) FROM bag";
-    assert_eq!(shop.server.psql(&copy, rows), "{0,0,1,1,NULL}");
 }
