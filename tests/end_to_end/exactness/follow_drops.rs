@@ -1,16 +1,55 @@
-//! A dropped table comes back from the collected log, up to its last change.
+//! A dropped table comes back from the collected log, up to its last change. Later layers do not hide
+//! that log.
 
+use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{clock, wait_for_sql};
+use holdfast_types::Timestamp;
 
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
 
+const DROPPED_TABLES: &str =
+    "CREATE TABLE notes (line text); INSERT INTO notes VALUES ('a'), ('a'), ('b');
+    CREATE TABLE rewritten (id int PRIMARY KEY)";
+
+impl FollowedDatabase {
+    /// Waits until an automatic incremental has closed all gaps so far. An earlier incremental does not count.
+    async fn wait_for_closed_gaps(&self) {
+        let now = clock(self.server);
+        let has_no_gap = |database: &v1::FollowedDatabase| {
+            let until = database.restorable_until.parse::<Timestamp>();
+            database.gaps.is_empty() && until.is_ok_and(|until| until >= now)
+        };
+        self.followed.until("no gap", has_no_gap).await;
+    }
+}
+
+/// The wait between automatic incrementals doubles with each case.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_dropped_table_is_restorable_up_to_its_drop_even_after_the_next_layer() {
-    let mut shop = FollowedDatabase::new("").await;
+async fn the_log_stays_restorable_behind_automatic_incrementals() {
+    let mut shop = FollowedDatabase::new(DROPPED_TABLES).await;
+    // This comes first, because a table without a key is a gap until it is dropped.
+    a_dropped_table_without_a_key_comes_back_from_its_last_point(&mut shop).await;
+    a_dropped_table_is_restorable_up_to_its_drop_even_after_the_next_layer(&mut shop).await;
+    a_table_that_is_rewritten_just_before_its_drop_is_not_mixed_up(&mut shop).await;
+    a_compaction_does_not_hide_the_layer_that_the_log_continues(&mut shop).await;
+}
+
+async fn a_dropped_table_without_a_key_comes_back_from_its_last_point(shop: &mut FollowedDatabase) {
+    shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
+    shop.run("DROP TABLE notes").await;
+    shop.wait_for_closed_gaps().await;
+    let copy = shop.restore("", &["notes"]).await.expect("a restore");
+    let lines = "SELECT string_agg(line, '' ORDER BY line) FROM notes";
+    assert_eq!(shop.server.psql(&copy, lines), "aabc");
+}
+
+async fn a_dropped_table_is_restorable_up_to_its_drop_even_after_the_next_layer(
+    shop: &mut FollowedDatabase,
+) {
     let before = shop.run("INSERT INTO victims VALUES (1), (2)").await;
     shop.server.psql(&shop.database, "DROP TABLE victims");
     let after = clock(shop.server);
+    shop.wait_for_closed_gaps().await;
     let description = shop.automatic_layer().await;
     assert!(description.contains("public.victims"), "{description}");
 
@@ -71,16 +110,34 @@ async fn a_change_and_a_drop_between_the_end_of_a_round_and_its_description_lose
     assert_restores_the_last_order(shop).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_table_that_is_rewritten_just_before_its_drop_is_not_mixed_up() {
-    let mut shop = FollowedDatabase::new("").await;
+async fn a_table_that_is_rewritten_just_before_its_drop_is_not_mixed_up(
+    shop: &mut FollowedDatabase,
+) {
     let server = shop.server;
-    shop.run("INSERT INTO victims VALUES (1)").await;
-    let sql = "BEGIN; ALTER TABLE victims ALTER id TYPE int USING id * 10;
-               INSERT INTO victims VALUES (20); DROP TABLE victims; COMMIT";
+    shop.run("INSERT INTO rewritten VALUES (1)").await;
+    let sql = "BEGIN; ALTER TABLE rewritten ALTER id TYPE int USING id * 10;
+               INSERT INTO rewritten VALUES (20); DROP TABLE rewritten; COMMIT";
     server.psql(&shop.database, sql);
-    shop.automatic_layer().await;
-    let copy = shop.restore("", &["victims"]).await.expect("a restore");
-    assert_eq!(server.psql(&copy, "TABLE victims"), "1");
+    shop.wait_for_closed_gaps().await;
+    let copy = shop.restore("", &["rewritten"]).await.expect("a restore");
+    assert_eq!(server.psql(&copy, "TABLE rewritten"), "1");
+}
+
+async fn a_compaction_does_not_hide_the_layer_that_the_log_continues(shop: &mut FollowedDatabase) {
+    shop.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
+    shop.wait_for_closed_gaps().await;
+    let time = shop.run("INSERT INTO fresh VALUES (1)").await;
+    shop.followed.append().await;
+    let cluster = &shop.followed.system.cluster;
+    let request = v1::SubmitBackupRequest {
+        into: cluster.collection(),
+        layer: Some(v1::submit_backup_request::Layer::Compact(
+            "LATEST".to_owned(),
+        )),
+        ..v1::SubmitBackupRequest::default()
+    };
+    let job = cluster.client().submit_backup(request).await;
+    cluster.succeeded(job.expect("a compaction").job).await;
+    let copy = shop.restore(time, &[]).await.expect("a restore");
+    assert_eq!(shop.server.psql(&copy, "TABLE fresh"), "1");
 }

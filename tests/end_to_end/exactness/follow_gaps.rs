@@ -446,28 +446,6 @@ async fn the_residency_report_counts_the_log(shop: &FollowedDatabase) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_compaction_does_not_hide_the_layer_that_the_log_continues() {
-    let mut shop = FollowedDatabase::new("").await;
-    shop.run("CREATE TABLE fresh (id int PRIMARY KEY)").await;
-    shop.automatic_layer().await;
-    let time = shop.run("INSERT INTO fresh VALUES (1)").await;
-    shop.followed.append().await;
-    let cluster = &shop.followed.system.cluster;
-    let request = v1::SubmitBackupRequest {
-        into: cluster.collection(),
-        layer: Some(v1::submit_backup_request::Layer::Compact(
-            "LATEST".to_owned(),
-        )),
-        ..v1::SubmitBackupRequest::default()
-    };
-    let job = cluster.client().submit_backup(request).await;
-    cluster.succeeded(job.expect("a compaction").job).await;
-    let copy = shop.restore(time, &[]).await.expect("a restore");
-    assert_eq!(shop.server.psql(&copy, "TABLE fresh"), "1");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_segment_refuses_restores_and_ends_the_chain() {
     let mut shop = FollowedDatabase::new("").await;
     let collection = shop.followed.system.cluster.collection();

@@ -181,17 +181,6 @@ async fn rows_of_a_point_keep_their_encoding() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long"]
-async fn a_dropped_table_without_a_key_comes_back_from_its_last_point() {
-    let mut shop = FollowedDatabase::new(NOTES).await;
-    shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
-    shop.run("DROP TABLE notes").await;
-    shop.automatic_layer().await;
-    let copy = shop.restore("", &["notes"]).await.expect("a restore");
-    assert_eq!(shop.server.psql(&copy, LINES), "aabc");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
 async fn a_point_is_named_while_a_new_full_takes_over() {
     let shop = FollowedDatabase::new(NOTES).await;
     let system = &shop.followed.system;
