@@ -12,7 +12,8 @@ use crate::exactness::follow::{segments_in, take_full};
 use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 
-const NOTES: &str = "CREATE TABLE notes (line text); INSERT INTO notes VALUES ('a'), ('a'), ('b')";
+pub(super) const NOTES: &str =
+    "CREATE TABLE notes (line text); INSERT INTO notes VALUES ('a'), ('a'), ('b')";
 const LINES: &str = "SELECT string_agg(line, '' ORDER BY line) FROM notes";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,17 +51,16 @@ async fn a_point_has_what_the_log_lacks_and_is_never_later_than_asked() {
     assert_eq!(job.data_as_of(), holdfast_types::Hlc::at(point).to_string());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer() {
-    let mut shop = FollowedDatabase::new(NOTES).await;
+pub(super) async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer(
+    shop: &mut FollowedDatabase,
+) {
     shop.run_to_point("INSERT INTO notes VALUES ('c')").await;
     let locker = connect(shop.server, &shop.database).await;
     locker
         .batch_execute("BEGIN; LOCK notes")
         .await
         .expect("a lock");
-    shop.run("INSERT INTO victims VALUES (1)").await;
+    shop.run("INSERT INTO orders DEFAULT VALUES").await;
     let is_named = |database: &v1::FollowedDatabase| {
         database.hindrance.contains("notes") && database.hindrance.contains("lock")
     };
@@ -146,11 +146,12 @@ async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
     assert!(job.problems.concat().contains(expected), "{job:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_crash_of_the_server_empties_unlogged_tables_in_later_points() {
-    let more = "CREATE UNLOGGED TABLE cache AS SELECT md5(i::text) FROM generate_series(1, 900) i";
-    let mut shop = FollowedDatabase::new(more).await;
+pub(super) const CACHE: &str =
+    "CREATE UNLOGGED TABLE cache AS SELECT md5(i::text) FROM generate_series(1, 900) i";
+
+pub(super) async fn a_crash_of_the_server_empties_unlogged_tables_in_later_points(
+    shop: &mut FollowedDatabase,
+) {
     let before = shop.run_to_point("INSERT INTO cache VALUES ('x')").await;
     shop.server.kill();
     shop.server.launch();
@@ -179,10 +180,7 @@ async fn rows_of_a_point_keep_their_encoding() {
     assert_eq!(server.psql(&copy, sql), "\\xfc");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_point_is_named_while_a_new_full_takes_over() {
-    let shop = FollowedDatabase::new(NOTES).await;
+pub(super) async fn a_point_is_named_while_a_new_full_takes_over(shop: &FollowedDatabase) {
     let system = &shop.followed.system;
     let client = system.cluster.client();
     let job = shop.followed.job.to_string();

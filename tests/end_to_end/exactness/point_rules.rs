@@ -4,6 +4,7 @@ use holdfast_postgres_testing::{Options, Server, connect};
 use holdfast_tests::{clock, eventually, wait_for_sql};
 use holdfast_types::Millis;
 
+use crate::exactness::follow_points;
 use crate::exactness::followed_database::FollowedDatabase;
 use crate::exactness::truth::Truth;
 
@@ -14,10 +15,23 @@ const TABLES: &str = "CREATE TABLE reused AS SELECT i AS n, md5(i::text) FROM ge
     CREATE TABLE sorted AS TABLE reused; CREATE INDEX ON sorted (n DESC); ALTER TABLE sorted CLUSTER ON sorted_n_idx;
     CREATE TABLE nested AS TABLE reused";
 
+const VISITS: &str = "CREATE TABLE visits AS SELECT generate_series(1, 40000) AS n";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_point_sees_reused_addresses_new_files_and_subtransactions() {
-    let mut shop = FollowedDatabase::with(TABLES, &[BUDGET]).await;
+async fn the_points_of_one_chain_have_the_tables_that_the_log_lacks() {
+    let tables = [VISITS, follow_points::NOTES, TABLES, follow_points::CACHE].join(";");
+    let mut shop = FollowedDatabase::with(&tables, &[BUDGET]).await;
+    a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed(&mut shop).await;
+    // So many rows would slow down each later restore and comparison.
+    shop.server.psql(&shop.database, "DELETE FROM visits");
+    follow_points::a_locked_table_is_named_and_an_old_point_is_no_silent_answer(&mut shop).await;
+    a_point_sees_reused_addresses_new_files_and_subtransactions(&mut shop).await;
+    follow_points::a_crash_of_the_server_empties_unlogged_tables_in_later_points(&mut shop).await;
+    // This ends the chain.
+    follow_points::a_point_is_named_while_a_new_full_takes_over(&shop).await;
+}
+
+async fn a_point_sees_reused_addresses_new_files_and_subtransactions(shop: &mut FollowedDatabase) {
     let server = shop.server;
     let database = shop.database.clone();
     shop.run_to_point("INSERT INTO victims VALUES (1)").await;
@@ -203,11 +217,9 @@ async fn a_new_file_does_not_excuse_hidden_updates_of_keys() {
 }
 
 /// A scan would wait for the lock.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
-async fn a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed() {
-    let table = "CREATE TABLE visits AS SELECT generate_series(1, 40000) AS n";
-    let mut shop = FollowedDatabase::with(table, &[BUDGET]).await;
+async fn a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed(
+    shop: &mut FollowedDatabase,
+) {
     let server = shop.server;
     let database = shop.database.clone();
     shop.run_to_point("INSERT INTO visits VALUES (0), (0)")
@@ -217,7 +229,7 @@ async fn a_large_table_without_a_key_is_not_scanned_until_a_row_is_removed() {
         .batch_execute("BEGIN; LOCK visits")
         .await
         .expect("a lock");
-    let inserted = shop.run_to_point("INSERT INTO victims VALUES (1)").await;
+    let inserted = shop.run_to_point("INSERT INTO orders DEFAULT VALUES").await;
     holder.batch_execute("COMMIT").await.expect("an end");
     let deleted = shop
         .run_to_point("DELETE FROM visits WHERE n > 39000")
