@@ -256,14 +256,27 @@ async fn a_delayed_standby_stops_before_the_accident() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
-    let shop = StandbyPair::new().await;
-    let mut keeper = shop.keep(&[]);
-    shop.wait_until_equal(ROWS).await;
+async fn one_standby_goes_through_migrations_a_rebuild_and_an_accident() {
+    let shop = StandbyPair::with(schema_changes::SHIPMENTS).await;
+    let mut keeper = shop.keep(&["--reader", "analyst"]);
+    shop.wait_for_present(&keeper).await;
+    schema_changes::no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_values(
+        &shop, &keeper,
+    )
+    .await;
+    // This needs a job that has not noted a rebuild yet.
+    stubborn_changes::what_the_server_adds_to_a_standby_does_not_rebuild_it(&shop, &keeper).await;
+    a_standby_is_rebuilt_and_corrects_itself(&shop, &keeper).await;
+
+    let good_objects = large_objects::change_objects_after_good_point(&shop).await;
+    a_standby_can_go_back(&shop, &mut keeper).await;
+    large_objects::a_promotion_that_goes_back_compares_all_large_objects(&shop, &good_objects);
+}
+
+async fn a_standby_is_rebuilt_and_corrects_itself(shop: &StandbyPair, keeper: &Process) {
     shop.spoil_definitions();
     shop.source
-        .sql("ALTER TABLE lines ADD amount int DEFAULT 7");
+        .sql("ALTER TABLE lines ADD discount int DEFAULT 7");
     shop.wait_until_equal(ROWS).await;
     assert!(
         keeper.log().contains("cannot be changed in place"),
@@ -275,7 +288,7 @@ async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
         "BEGIN READ WRITE; UPDATE orders SET note = 'drift'; COMMIT",
     );
     eventually("the drift is reported", || async {
-        shop.source.sql("UPDATE lines SET amount = amount + 1");
+        shop.source.sql("UPDATE lines SET discount = discount + 1");
         keeper
             .log()
             .contains("public.orders of the standby differed")
@@ -283,8 +296,11 @@ async fn a_standby_is_rebuilt_corrects_itself_and_can_go_back() {
     })
     .await;
     shop.wait_until_equal(ROWS).await;
+}
+
+/// The source must still have the rows of the point `good`.
+async fn a_standby_can_go_back(shop: &StandbyPair, keeper: &mut Process) {
     let good = shop.source.sql(ROWS);
-    shop.name_point("good");
     shop.source.sql("DELETE FROM orders");
     shop.wait_until_equal(ROWS).await;
     shop.run("promote", "--as-of good").assert_ok();

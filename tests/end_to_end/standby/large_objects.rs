@@ -19,6 +19,9 @@ const CONTENTS: &str =
     "SELECT oid, length(lo_get(oid)), md5(lo_get(oid)) FROM pg_largeobject_metadata
     WHERE oid <> 70004 AND lo_get(oid) <> '' ORDER BY 1";
 
+const ALL_OBJECTS: &str =
+    "SELECT oid, lomowner::regrole, md5(lo_get(oid)) FROM pg_largeobject_metadata ORDER BY 1";
+
 fn draw_change(random: &mut StdRng) -> String {
     let oid = [70_001, 70_002, 70_003, 70_005, 70_009, 80_000]
         .choose(random)
@@ -135,23 +138,24 @@ async fn steps_between_layers_write_only_the_objects_that_have_changed() {
     }
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_promotion_that_goes_back_compares_all_large_objects() {
-    let shop = StandbyPair::new().await;
+/// Names the point `good`, and lets the standby's objects leave it. Returns the objects of that point.
+pub(super) async fn change_objects_after_good_point(shop: &StandbyPair) -> String {
     let mut random = StdRng::seed_from_u64(1);
     shop.create_still_object();
     shop.change_objects(&mut random);
     shop.name_point("good");
-    let all =
-        "SELECT oid, lomowner::regrole, md5(lo_get(oid)) FROM pg_largeobject_metadata ORDER BY 1";
-    let good = shop.source.sql(all);
-    let _keeper = shop.keep(&[]);
+    let good = shop.source.sql(ALL_OBJECTS);
     shop.change_objects(&mut random);
     shop.wait_until_equal(CONTENTS).await;
     shop.mark_still_object("drifted");
-    shop.run("promote", "--as-of good").assert_ok();
-    assert_eq!(shop.spare.psql("shop", all), good);
+    good
+}
+
+pub(super) fn a_promotion_that_goes_back_compares_all_large_objects(
+    shop: &StandbyPair,
+    good: &str,
+) {
+    assert_eq!(shop.spare.psql("shop", ALL_OBJECTS), good);
 }
 
 #[tokio::test]

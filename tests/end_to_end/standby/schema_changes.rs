@@ -1,7 +1,7 @@
 //! A standby follows changes of definitions in place.
 
-use holdfast_postgres_testing::connect;
-use holdfast_tests::eventually;
+use holdfast_postgres_testing::{connect, run_psql};
+use holdfast_tests::{Process, eventually};
 use std::collections::BTreeMap;
 
 use super::{PATIENCE, ROWS, StandbyPair};
@@ -141,18 +141,21 @@ async fn a_killed_rehearsal_leaves_nothing_and_a_promotion_goes_back_before_a_mi
     assert_eq!(shop.spare.psql("postgres", DATABASES), databases);
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_values() {
-    let shop = StandbyPair::new().await;
-    shop.spare.psql("postgres", "ALTER ROLE keeper SUPERUSER");
-    let keeper = shop.keep(&[]);
-    shop.wait_for_present(&keeper).await;
+pub(super) const SHIPMENTS: &str =
+    "SET ROLE app; CREATE TABLE shipments (id int PRIMARY KEY, order_id int);
+    INSERT INTO shipments VALUES (1, 1), (2, 2)";
+
+pub(super) async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_values(
+    shop: &StandbyPair,
+    keeper: &Process,
+) {
+    let reader = shop.spare.dsn_as("analyst", "shop");
+    let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(0.1);
+        DO $$ BEGIN ASSERT (SELECT count(*) FROM shipments WHERE shipments IS NOT NULL) = 2; END $$; COMMIT";
+    run_psql(&reader, sql).expect("the reader sees the rows");
     let reading = async {
-        let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_sleep(0.1);
-            DO $$ BEGIN ASSERT (SELECT count(*) FROM lines WHERE lines IS NOT NULL) = 2; END $$; COMMIT";
         loop {
-            if let Err(error) = shop.spare.try_psql("shop", sql) {
+            if let Err(error) = run_psql(&reader, sql) {
                 assert!(!error.contains("assertion"), "{error}");
             }
             tokio::task::yield_now().await;
@@ -163,8 +166,8 @@ async fn no_snapshot_shows_a_table_without_its_rows_or_a_column_without_its_valu
             "ADD is_open bool NOT NULL DEFAULT true",
             "ALTER order_id TYPE bigint",
         ] {
-            shop.source.sql(&format!("ALTER TABLE lines {action}"));
-            shop.wait_for_present(&keeper).await;
+            shop.source.sql(&format!("ALTER TABLE shipments {action}"));
+            shop.wait_for_present(keeper).await;
         }
     };
     tokio::select! {

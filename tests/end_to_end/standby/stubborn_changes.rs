@@ -1,6 +1,6 @@
 //! A standby ignores what its server adds, and a promotion gets past a change that cannot be made in place.
 
-use holdfast_tests::assert_ends;
+use holdfast_tests::{Process, assert_ends};
 
 use super::{ROWS, StandbyPair};
 
@@ -29,19 +29,17 @@ const ASSORTED: &str = "SET ROLE app; CREATE EXTENSION citext; CREATE SCHEMA mor
     ALTER TABLE lines ADD zone int CHECK (zone IS NULL OR is_zone(zone));
     INSERT INTO zones (mood, n) VALUES ('sad', 1); INSERT INTO parts VALUES (1, 1); UPDATE lines SET zone = 1";
 
-#[tokio::test]
-#[ignore = "long"]
-async fn what_the_server_adds_to_a_standby_does_not_rebuild_it() {
-    let shop = StandbyPair::new().await;
-    let keeper = shop.keep(&["--reader", "analyst"]);
-    shop.wait_for_present(&keeper).await;
+pub(super) async fn what_the_server_adds_to_a_standby_does_not_rebuild_it(
+    shop: &StandbyPair,
+    keeper: &Process,
+) {
     shop.spare.psql("shop", OF_THE_SERVER);
     let files = "SELECT pg_relation_filepath('lines')";
     let before = shop.spare.psql("shop", files);
     shop.source
         .sql("SET ROLE app; ALTER TABLE lines ADD amount int DEFAULT 7; CREATE TABLE fresh (id int PRIMARY KEY);
          COMMENT ON SCHEMA public IS NULL");
-    shop.wait_for_present(&keeper).await;
+    shop.wait_for_present(keeper).await;
     assert!(!keeper.log().contains("in place"), "{}", keeper.log());
     assert_eq!(shop.spare.psql("shop", files), before);
     assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));
