@@ -452,11 +452,30 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role() {
-    let shop = StandbyPair::new().await;
+async fn one_promotion_computes_columns_creates_roles_and_keeps_writers_out() {
+    let tables = [
+        large_objects::SHARED_OBJECT,
+        reading_functions::TAXED_TABLES,
+        reading_functions::READING_TABLES,
+    ];
+    let shop = StandbyPair::with(&tables.join(";")).await;
     let keeper = shop.keep(&[]);
+    reading_functions::compute_columns_again(&shop).await;
     shop.wait_for_present(&keeper).await;
+    let old = shop.source.server.dsn_as("app", "shop");
+    let plan = shop.run("cutover", &format!("--old '{old}' --dry-run"));
+    reading_functions::add_rows_that_read_a_table(&shop).await;
+    shop.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
+
+    nobody_writes_during_a_promotion_even_as_the_standbys_own_role(&shop).await;
+    reading_functions::columns_and_indexes_that_read_a_table_see_its_rows(&shop);
+    reading_functions::a_column_that_the_source_has_computed_again_is_not_stale(&shop, &plan);
+    large_objects::a_role_that_only_a_large_object_names_is_created_or_named(&shop, &plan);
+    shop.assert_promoted();
+}
+
+/// Promotes the standby to the present.
+async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role(shop: &StandbyPair) {
     let (mut promoter, reader) = shop.start_held_promotion().await;
     let early = shop.spare.dsn_as("keeper", "shop");
     let writing = std::thread::spawn(move || {
@@ -478,7 +497,6 @@ async fn nobody_writes_during_a_promotion_even_as_the_standbys_own_role() {
         "{}",
         promoter.log()
     );
-    shop.assert_promoted();
 }
 
 #[tokio::test]

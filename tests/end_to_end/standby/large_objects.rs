@@ -1,6 +1,6 @@
 //! A standby has the contents of large objects before its promotion.
 
-use holdfast_tests::assert_ends;
+use holdfast_tests::{Output, assert_ends};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -181,20 +181,15 @@ async fn a_step_may_lose_more_large_objects_than_the_server_has_locks() {
     shop.assert_promoted();
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_role_that_only_a_large_object_names_is_created_or_named() {
-    let shop = StandbyPair::new().await;
-    shop.source.sql(
-        "CREATE ROLE web; SET ROLE app; SELECT lo_from_bytea(7, 'shared'); GRANT SELECT ON LARGE OBJECT 7 TO web",
-    );
-    let keeper = shop.keep(&[]);
-    shop.wait_for_present(&keeper).await;
-    let old = shop.source.server.dsn_as("app", "shop");
-    let plan = shop.run("cutover", &format!("--old '{old}' --dry-run"));
-    assert_ends(&plan, 0, "left out for roles that do not exist: web");
-    shop.spare.psql("postgres", "ALTER ROLE keeper CREATEROLE");
-    shop.run("promote", "").assert_ok();
+pub(super) const SHARED_OBJECT: &str = "RESET ROLE; CREATE ROLE web; SET ROLE app;
+    SELECT lo_from_bytea(7, 'shared'); GRANT SELECT ON LARGE OBJECT 7 TO web";
+
+/// The standby's role must have got `CREATEROLE` between the plan and the promotion.
+pub(super) fn a_role_that_only_a_large_object_names_is_created_or_named(
+    shop: &StandbyPair,
+    plan: &Output,
+) {
+    assert_ends(plan, 0, "left out for roles that do not exist: web");
     let read = "SET ROLE web; SELECT length(lo_get(7))";
     assert_eq!(shop.spare.psql("shop", read), "6");
 }

@@ -1,68 +1,72 @@
 //! Generated columns and indexes whose functions read other rows, although they claim to be immutable.
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{assert_ends, eventually};
+use holdfast_tests::{Output, assert_ends, eventually};
 
 use super::{PATIENCE, ROWS, StandbyPair};
 use crate::ordinary::compare::differences;
 
-#[tokio::test]
-#[ignore = "long"]
-async fn columns_and_indexes_that_read_a_table_see_its_rows() {
-    let shop = StandbyPair::new().await;
-    shop.source.sql(concat!(
-        "SET ROLE app;",
-        include_str!("../../../sources/postgres/tests/ordinary/functions_that_read_tables.sql")
-    ));
-    shop.wait_for_layer().await;
-    let _keeper = shop.keep(&[]);
-    let rows = "SET enable_seqscan = off; TABLE bills ORDER BY 1; SELECT count(*) FROM parcels WHERE rate_of(id) = 7";
-    shop.wait_until_equal(rows).await;
+pub(super) const READING_TABLES: &str = concat!(
+    "SET ROLE app;",
+    include_str!("../../../sources/postgres/tests/ordinary/functions_that_read_tables.sql")
+);
+
+const READING_ROWS: &str = "SET enable_seqscan = off; TABLE bills ORDER BY 1; SELECT count(*) FROM parcels WHERE rate_of(id) = 7";
+
+/// Checks steps that add rows to [`READING_TABLES`], and then changes the table that they read.
+pub(super) async fn add_rows_that_read_a_table(shop: &StandbyPair) {
+    shop.wait_until_equal(READING_ROWS).await;
     for id in 2..=4 {
         shop.source.sql(&format!(
             r#"BEGIN; INSERT INTO "Zone Rates" VALUES ({id}, 7); INSERT INTO prices VALUES ({id});
                INSERT INTO parcels VALUES ({id}); INSERT INTO bills VALUES ({id}); COMMIT"#
         ));
-        shop.wait_until_equal(rows).await;
+        shop.wait_until_equal(READING_ROWS).await;
     }
     shop.source
         .sql(r#"UPDATE "Zone Rates" SET rate = 8; REINDEX TABLE parcels"#);
-    shop.name_point("last");
-    shop.run("promote", "--as-of last").assert_ok();
-    shop.source
-        .sql("UPDATE prices SET id = id; UPDATE bills SET id = id");
-    assert_eq!(shop.spare.psql("shop", rows), shop.source.sql(rows));
 }
 
-#[tokio::test]
-#[ignore = "long"]
-async fn a_column_that_the_source_has_computed_again_is_not_stale() {
-    let shop = StandbyPair::new().await;
-    shop.source.sql(
-        "SET ROLE app; CREATE TABLE rates (id int PRIMARY KEY, rate int); INSERT INTO rates VALUES (1, 1);
-         CREATE FUNCTION add_tax(int) RETURNS int IMMUTABLE RETURN $1 * (SELECT rate FROM rates);
-         CREATE TABLE keyed (id int PRIMARY KEY GENERATED ALWAYS AS IDENTITY, net int, gross int GENERATED ALWAYS AS (add_tax(net)) STORED);
-         CREATE TABLE keyless (LIKE keyed INCLUDING GENERATED);
-         INSERT INTO keyed (net) VALUES (10); INSERT INTO keyless VALUES (1, 10)",
+pub(super) fn columns_and_indexes_that_read_a_table_see_its_rows(shop: &StandbyPair) {
+    shop.source
+        .sql("UPDATE prices SET id = id; UPDATE bills SET id = id");
+    assert_eq!(
+        shop.spare.psql("shop", READING_ROWS),
+        shop.source.sql(READING_ROWS)
     );
-    let keeper = shop.keep(&[]);
-    let rows = "TABLE keyed; TABLE keyless";
-    let refresh = "UPDATE keyed SET net = net; UPDATE keyless SET net = net";
-    shop.wait_until_equal(rows).await;
+}
+
+pub(super) const TAXED_TABLES: &str = "SET ROLE app; CREATE TABLE rates (id int PRIMARY KEY, rate int); INSERT INTO rates VALUES (1, 1);
+    CREATE FUNCTION add_tax(int) RETURNS int IMMUTABLE RETURN $1 * (SELECT rate FROM rates);
+    CREATE TABLE keyed (id int PRIMARY KEY GENERATED ALWAYS AS IDENTITY, net int, gross int GENERATED ALWAYS AS (add_tax(net)) STORED);
+    CREATE TABLE keyless (LIKE keyed INCLUDING GENERATED);
+    INSERT INTO keyed (net) VALUES (10); INSERT INTO keyless VALUES (1, 10)";
+
+const TAXED_ROWS: &str = "TABLE keyed; TABLE keyless";
+const REFRESH: &str = "UPDATE keyed SET net = net; UPDATE keyless SET net = net";
+
+/// Checks a step that only refreshes the columns of [`TAXED_TABLES`], and then makes them stale.
+pub(super) async fn compute_columns_again(shop: &StandbyPair) {
+    shop.wait_until_equal(TAXED_ROWS).await;
     shop.source.sql(&format!(
-        "BEGIN; UPDATE rates SET rate = 2; {refresh}; INSERT INTO audit VALUES (0); COMMIT"
+        "BEGIN; UPDATE rates SET rate = 2; {REFRESH}; INSERT INTO audit VALUES (0); COMMIT"
     ));
-    shop.wait_until_equal(rows).await;
+    shop.wait_until_equal(TAXED_ROWS).await;
 
     // No backup has the values that the source keeps here, so a promotion gives those of a restore.
     shop.source.sql("UPDATE rates SET rate = 3");
-    shop.wait_for_present(&keeper).await;
-    let old = shop.source.server.dsn_as("app", "shop");
-    let plan = shop.run("cutover", &format!("--old '{old}' --dry-run"));
-    assert_ends(&plan, 0, "table public.keyed may read other rows");
-    shop.run("promote", "").assert_ok();
-    shop.source.sql(refresh);
-    shop.assert_promoted();
+}
+
+pub(super) fn a_column_that_the_source_has_computed_again_is_not_stale(
+    shop: &StandbyPair,
+    plan: &Output,
+) {
+    assert_ends(plan, 0, "table public.keyed may read other rows");
+    shop.source.sql(REFRESH);
+    assert_eq!(
+        shop.spare.psql("shop", TAXED_ROWS),
+        shop.source.sql(TAXED_ROWS)
+    );
 }
 
 #[tokio::test]
