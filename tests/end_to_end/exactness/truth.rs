@@ -53,6 +53,9 @@ impl Truth {
         assert_eq!(names(got), names(self), "{what}: other tables");
         for (name, want) in &self.tables {
             let got = &got.tables[name];
+            if want == got {
+                continue;
+            }
             let missing: Vec<_> = want.iter().filter(|row| !got.contains(row)).collect();
             let extra: Vec<_> = got.iter().filter(|row| !want.contains(row)).collect();
             let start = |rows: &[&String]| {
@@ -61,8 +64,7 @@ impl Truth {
                     .map(|row| row.chars().take(80).collect::<String>());
                 row.unwrap_or_default()
             };
-            assert!(
-                want == got,
+            panic!(
                 "{what}: {name}: of {} rows {} are missing (\"{}\"), {} too many (\"{}\")",
                 want.len(),
                 missing.len(),
