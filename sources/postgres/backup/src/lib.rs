@@ -77,7 +77,7 @@ use idle_sessions::IdleSessions;
 use log_drain::DrainTimes;
 use replica::ReadReplica;
 pub use replica::check_replica;
-use rollback::{ContactWatch, ReadMarker};
+use rollback::LastMark;
 pub use wal_budget::DEFAULT_BUDGET;
 use wal_budget::SlotChecks;
 use yielding::Lookouts;
@@ -145,8 +145,7 @@ pub struct PostgresMember {
     throttle: Arc<MemberThrottle>,
     looks: Opaque<SlotChecks>,
     drain_times: Opaque<DrainTimes>,
-    read_marker: Opaque<ReadMarker>,
-    contact_watch: Opaque<ContactWatch>,
+    last_mark: Opaque<LastMark>,
     idle: Arc<IdleSessions>,
     unplaced: Opaque<UnplacedHolds>,
     lookouts: Opaque<Lookouts>,
@@ -212,8 +211,7 @@ impl PostgresMember {
             )),
             looks: Opaque::default(),
             drain_times: Opaque::default(),
-            read_marker: Opaque::default(),
-            contact_watch: Opaque::default(),
+            last_mark: Opaque::default(),
             idle: Arc::default(),
             unplaced: Opaque::default(),
             connecting: Arc::default(),

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::omissions::OmittedObjects;
+use crate::rollback::leave_read_mark;
 use crate::yielding::{Lookout, WorkSessions, YieldingWork};
 use crate::{PostgresMember, wal_budget};
 
@@ -272,6 +273,7 @@ struct DrainRound<'a> {
 
 impl DrainRound<'_> {
     async fn drain_to(&self, end: WalPosition) -> Result<(), Fault> {
+        leave_read_mark(self.member, self.backup, &self.control, end).await?;
         wait_until_flushed(&self.control, end).await?;
         while let Some(slot) = hold::state(&self.control, &self.names.slot).await?
             && let Some(plugin) = slot.known_plugin()

@@ -26,8 +26,8 @@ use holdfast_types::{ErrorCode, Fault, Timestamp};
 use crate::PostgresMember;
 use crate::follow::idle::is_slot_followed;
 
-pub(crate) use read_marks::{ContactWatch, ReadMarker, check_read_marks};
-use server_run::ServerRun;
+pub(crate) use read_marks::{LastMark, check_read_marks, leave_read_mark};
+use server_run::find_short_recovery;
 pub(crate) use server_run::read_start_time;
 
 /// The end of all that a chain has of one database.
@@ -213,7 +213,7 @@ pub(crate) async fn find_rollback(
     let started_at = read_start_time(session).await?;
     // Without the slot, this may be the primary of the standby that the chain has read.
     if slot.is_some() && (layer.server_started_at).is_some_and(|then| then != started_at) {
-        replayed_to = ServerRun::read(session).await?.find_fork_before(layer.end);
+        replayed_to = find_short_recovery(session, layer.end).await?;
     }
     if replayed_to.is_none() && find_start(end) >= tip.position {
         return Ok(None);

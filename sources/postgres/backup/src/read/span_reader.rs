@@ -20,6 +20,7 @@ use crate::early_reads::row_digests::RowDigester;
 use crate::early_reads::{TABLE_END, rows_folder};
 use crate::plan::{ReadPurpose, RelationPlan, read_start, relation_plan};
 use crate::range_sessions::RangeSessions;
+use crate::rollback::leave_read_mark;
 use crate::spans::{page_bound, parse_span};
 use crate::{PostgresMember, unreadable_objects, wal_budget};
 
@@ -89,19 +90,14 @@ impl<'a> SpanReader<'a> {
         };
         let _connected = self.member.throttle.reader_sessions.add();
         drop(connecting);
-        let contact = &self.member.contact_watch;
-        let clock = &self.member.env.clock;
-        (contact.check_after_break(self.backup, &session, clock.monotonic())).await?;
         let first_page = self.rest.start;
         let fault = match Box::pin(self.read_parts(&session, layer_writer)).await {
             Ok(bytes) => {
-                contact.record_contact(self.backup.job, clock.monotonic());
                 self.member.idle.give_back(session);
                 return Ok(bytes);
             }
             Err(fault) => fault,
         };
-        contact.record_break(self.backup.job);
         drop(session);
         // A comparison is optional, so its read is only retried if this try has stored some pages.
         let is_stuck = fault.code == ErrorCode::Unavailable && self.rest.start == first_page;
@@ -303,10 +299,7 @@ impl<'a> SpanReader<'a> {
         let reached = transaction.log_end();
         sessions.finish(transaction).await?;
         if let Some(reached) = reached.filter(|reached| *reached > read_start(self.relation)) {
-            let marker = &self.member.read_marker;
-            marker
-                .mark(self.backup, sessions.primary(), reached)
-                .await?;
+            leave_read_mark(self.member, self.backup, sessions.primary(), reached).await?;
         }
         Ok((cursor, part))
     }

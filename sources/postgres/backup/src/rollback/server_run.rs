@@ -13,27 +13,14 @@ const RECOVERY_END: &str = "SELECT pg_catalog.pg_last_wal_replay_lsn()::pg_catal
 /// If a record ends with its page, the position of the next one lies after a header of up to this size.
 const PAGE_HEADER_BYTES: u64 = 40;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ServerRun {
-    pub(crate) started_at: Timestamp,
-    /// The end of the WAL that a primary replayed at its start. `None` after a clean shutdown.
-    pub(crate) recovery_end: Option<WalPosition>,
-}
-
-impl ServerRun {
-    /// Reads the run of a session's server. The session must be outside a transaction.
-    pub(crate) async fn read(session: &Session) -> Result<Self, Fault> {
-        Ok(Self {
-            started_at: read_start_time(session).await?,
-            recovery_end: read_recovery_end(session).await?,
-        })
-    }
-
-    /// Returns where this run began, if an earlier run had flushed its WAL beyond that, to `reached`.
-    pub(crate) fn find_fork_before(self, reached: WalPosition) -> Option<WalPosition> {
-        self.recovery_end
-            .filter(|end| end.plus(PAGE_HEADER_BYTES) < reached)
-    }
+/// Returns where a primary's recovery ended, if an earlier run had flushed its WAL beyond that, to `reached`.
+/// A clean shutdown needs no recovery. The session must be outside a transaction.
+pub(crate) async fn find_short_recovery(
+    session: &Session,
+    reached: WalPosition,
+) -> Result<Option<WalPosition>, Fault> {
+    let end = read_recovery_end(session).await?;
+    Ok(end.filter(|end| end.plus(PAGE_HEADER_BYTES) < reached))
 }
 
 /// Returns the time at which the session's server was started, by its own clock.

@@ -94,7 +94,7 @@ pub(super) async fn check_source(
     }
     // After a promotion, the page ranges are not used.
     if log.fork.is_none() {
-        check_read_marks(source.backup, &source.session, log.start).await?;
+        check_read_marks(source.backup, &source.session).await?;
     }
     guard.check_wal_budget().await
 }
