@@ -66,8 +66,11 @@ fn an_undo_names_a_table_that_was_too_new_for_the_publication() {
     ] {
         let undone = shop.types(&format!("{undo} {choice}"));
         assert_ends(&undone, 8, "public.new is not undone");
+        assert_ends(&undone, 8, "so mend the rows by hand");
         assert_eq!(shop.sql("TABLE old"), "1");
     }
+    let alone = shop.types(&format!("{undo} --transaction {number} --table new"));
+    assert_ends(&alone, 3, "the log lacks the changes of public.new");
 }
 
 #[test]

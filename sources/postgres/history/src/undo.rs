@@ -31,6 +31,7 @@ mod left_out;
 mod live_constraints;
 mod live_tables;
 mod lost_columns;
+mod lost_history;
 mod merge_rules;
 mod merge_statements;
 mod migrations;

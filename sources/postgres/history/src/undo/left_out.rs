@@ -7,7 +7,7 @@ use holdfast_types::undo::{UndoPart, UndoPlan};
 use std::collections::BTreeMap;
 
 use super::live_constraints::ForeignKey;
-use super::undone_changes::{UndoneChanges, list};
+use super::undone_changes::{NO_EARLIER_ROWS, UndoneChanges, list};
 use super::{UndoTable, UndoWork};
 use crate::patterns::TablePatterns;
 
@@ -131,7 +131,9 @@ pub(super) async fn describe(
         reached.entry(table.clone()).or_insert_with(why);
     }
     for (table, why) in &reached {
-        let remedy = if changes.unlogged.contains(table) {
+        let remedy = if changes.too_new.contains(table) {
+            NO_EARLIER_ROWS
+        } else if changes.unlogged.contains(table) {
             "undo a period for it"
         } else {
             "name it too"

@@ -23,7 +23,7 @@ use super::staging::RowSender;
 use super::table_names::TableNames;
 use super::triggers::TriggerMode;
 use super::undone_changes::{UndoneChanges, choose_database};
-use super::{PreparedUndo, UndoWork, left_out, report, rights};
+use super::{PreparedUndo, UndoWork, left_out, lost_history, report, rights};
 use crate::chains::JoinedHistory;
 use crate::live_database::{LiveDatabase, is_same_database};
 use crate::windows::DatabaseHistory;
@@ -69,6 +69,7 @@ impl PreparedUndo {
         let names = TableNames::read(&history, &session).await?;
         let live = LiveDatabase { server, name };
         let mut changes = Box::pin(UndoneChanges::find(history, names, undo, live)).await?;
+        lost_history::check(&mut changes, chains, undo)?;
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
         left_out::check_patterns(&changes, patterns)?;
         let mut schema = Box::pin(changes.add_migrations(undo, &session)).await?;

@@ -23,7 +23,7 @@ use super::moves::Commits;
 use super::own_keys::OwnKeys;
 use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
-use super::undone_changes::{TableChanges, UndoneChanges, list};
+use super::undone_changes::{TableChanges, UndoneChanges, list, list_absent};
 use super::unpublished_tables::{enclose_period, list_unpublished};
 use crate::availability::Availability::Available;
 use crate::listing;
@@ -199,6 +199,7 @@ impl<'a> UndoneChanges<'a> {
         let is_wanted = |layout: &Layout| names.contains(&layout.qualified_name());
         let before = histories[0].select_whole(states[0], &is_wanted).await?;
         let after = histories[1].select_whole(states[1], &is_wanted).await?;
+        self.too_new.extend(list_absent(&before, &names));
         let mut pairs = self.pair_states(histories, [before, after], &names);
         let listing = list_retyped(&self.history, states[0].time, states[1].time);
         let mut retyped = Box::pin(listing).await?;
@@ -212,15 +213,12 @@ impl<'a> UndoneChanges<'a> {
         let history = self.history.first();
         let transaction = find_transaction(history, undo, commit).await?;
         let names = self.choose(self.names.resolve_all(transaction.tables.keys()));
-        let mut objects = transaction.schema.keys();
-        if names.is_empty() && !objects.any(|name| self.included.may_select(name)) {
-            let changed = list(transaction.tables.keys().chain(transaction.schema.keys()));
-            return Err(Fault::not_found(format!(
-                "the transaction changed none of the chosen tables, but only {changed}"
-            )));
-        }
         self.commits = Commits::of(Arc::new([commit].into()));
         Box::pin(self.find_unlogged_changes(&transaction, &transaction)).await?;
+        let mut objects = transaction.schema.keys();
+        if names.is_empty() && !objects.any(|name| self.included.may_select(name)) {
+            return Err(self.describe_no_change(&transaction));
+        }
         let cuts = [commit, commit + 1].map(|at| Cut::Position(WalPosition(at)));
         let mut pairs = self.pair_exactly([history; 2], cuts, &names).await?;
         // The layers of release 0.2.0 have no numbers, and count insertions as updates.
@@ -242,6 +240,20 @@ impl<'a> UndoneChanges<'a> {
             return Ok(());
         }
         Box::pin(self.pair_around(&transaction)).await
+    }
+
+    /// Says that the log has no change of the chosen tables by a transaction.
+    fn describe_no_change(&self, transaction: &TransactionSummary) -> Fault {
+        let changed = list(transaction.tables.keys().chain(transaction.schema.keys()));
+        let unlogged = self.unlogged.iter();
+        let unseen = list(unlogged.filter(|table| self.included.selects(table)));
+        Fault::not_found(if unseen.is_empty() {
+            format!("the transaction changed none of the chosen tables, but only {changed}")
+        } else {
+            format!(
+                "the log lacks the changes of {unseen} at that time; as far as it shows, the transaction changed none of the chosen tables"
+            )
+        })
     }
 
     /// Finds a transaction's changes of a table that lacks the states around it, as it does after DDL.

@@ -6,6 +6,7 @@ use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::value_shape::ValueShape;
+use holdfast_postgres_state::moment::TableStates;
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::undo::{Undo, UndoPart};
 use holdfast_types::{ErrorCode, Fault, RowSum, Timestamp};
@@ -28,6 +29,9 @@ use crate::windows::DatabaseHistory;
 
 /// The number of tables that a message names.
 const MAX_NAMED: usize = 20;
+
+/// What remains for a table that is too new.
+pub(super) const NO_EARLIER_ROWS: &str = "the last backup or complete point before the changes has no table of that name, so mend the rows by hand";
 
 /// The source of a table's rows before and after the changes.
 pub(super) enum TableChanges<'a> {
@@ -88,6 +92,8 @@ pub(super) struct UndoneChanges<'a> {
     /// For a transaction, the tables that the log cannot show and that it may have changed, unless they
     /// are excluded.
     pub(super) unlogged: BTreeSet<QualifiedName>,
+    /// The refused or unlogged tables that the last whole state before the changes lacks.
+    pub(super) too_new: BTreeSet<QualifiedName>,
     /// The times of the whole states around a transaction.
     pub(super) around: Option<[Timestamp; 2]>,
     /// For a list or filters, the commits from the first change of each table's rows to the last.
@@ -119,6 +125,7 @@ impl<'a> UndoneChanges<'a> {
             changed: BTreeSet::new(),
             left_out: BTreeSet::new(),
             unlogged: BTreeSet::new(),
+            too_new: BTreeSet::new(),
             around: None,
             changed_commits: BTreeMap::new(),
             added_columns: BTreeSet::new(),
@@ -191,18 +198,21 @@ impl<'a> UndoneChanges<'a> {
                 .iter()
                 .map(|(table, why)| format!("{table} ({why})")),
         );
-        Err(Fault::new(
-            ErrorCode::NotCovered,
-            format!("cannot undo the changes of these tables exactly: {named}"),
-        )
-        .hint(format!(
-            "exclude them and restore them beside the live ones{}",
-            self.offer_period("their")
-        )))
+        let message = format!("cannot undo the changes of these tables exactly: {named}");
+        let hint = if refused.keys().all(|table| self.too_new.contains(table)) {
+            format!("exclude them; {NO_EARLIER_ROWS}")
+        } else {
+            let period = self.offer_period("their");
+            format!("exclude them and restore them beside the live ones{period}")
+        };
+        Err(Fault::new(ErrorCode::NotCovered, message).hint(hint))
     }
 
     /// Describes a table that cannot be undone, while others can.
     pub(super) fn describe_refusal(&self, table: &QualifiedName, why: &str) -> String {
+        if self.too_new.contains(table) {
+            return format!("{table} is not undone: {why}; {NO_EARLIER_ROWS}");
+        }
         format!(
             "{table} is not undone: {why}; restore it beside the live table{}",
             self.offer_period("its")
@@ -259,6 +269,9 @@ impl<'a> UndoneChanges<'a> {
         let Some((before, after)) = before.zip(after) else {
             return Ok(());
         };
+        let is_wanted = |layout: &Layout| self.unlogged.contains(&layout.qualified_name());
+        let earlier = older.select_whole(&before, &is_wanted).await?;
+        self.too_new.extend(list_absent(&earlier, &self.unlogged));
         let before = self.sum_unlogged(older, &before).await?;
         let after = self.sum_unlogged(newer, &after).await?;
         self.unlogged.retain(|name| {
@@ -288,6 +301,19 @@ impl<'a> UndoneChanges<'a> {
         }
         Ok(sums)
     }
+}
+
+/// Returns those of `names` that a state has no table for.
+pub(super) fn list_absent(
+    states: &TableStates,
+    names: &BTreeSet<QualifiedName>,
+) -> BTreeSet<QualifiedName> {
+    let mut absent = names.clone();
+    for relation in &states.state.relations {
+        absent.remove(&relation.layout.qualified_name());
+    }
+    absent.retain(|name| !states.gaps.contains_key(name));
+    absent
 }
 
 /// Joins the first items, and counts the others.
