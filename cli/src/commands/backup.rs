@@ -280,9 +280,9 @@ async fn back_up(
         arguments.options.parsed.given(),
     ))
     .with_keys(encryption.is_some());
+    let appends = arguments.append.is_some();
     let submit = async |cluster: &LocalCluster, source: String| {
         let start_chain = arguments.start_chain;
-        let appends = arguments.append.is_some();
         let request = v1::SubmitBackupRequest {
             encryption,
             ..request(arguments, source.clone(), into, Some(start_chain))?
@@ -300,9 +300,15 @@ async fn back_up(
     let name = ONLY_MEMBER.parse()?;
     let performing = one_shot.perform(context, name, opened, Some(&typed), submit);
     let job = Box::pin(performing).await?;
-    let Some(job) = job else {
+    let Some(mut job) = job else {
         return Ok(Exit::Interrupted);
     };
+    if let Some(error) = &mut job.error
+        && appends
+        && ErrorCode::from_wire(&error.code) == ErrorCode::HistoryGone
+    {
+        error.hint = add_start_command(&error.hint);
+    }
     let stored = match job.state() {
         Some(JobState::Succeeded) => {
             let line = restore.of(one_shot.cluster().api(), &job).await;
@@ -345,12 +351,18 @@ async fn without_chain(cluster: &LocalCluster, source: String, fault: Fault) -> 
     } else {
         fault
     };
-    let start = format!("start a chain: {}", typed_line::again_as_start());
-    let hint = match &fault.hint {
-        Some(hint) => format!("{hint}; to {start}"),
-        None => start,
-    };
+    let hint = add_start_command(fault.hint.as_deref().unwrap_or_default());
     fault.hint(hint)
+}
+
+/// Adds the command that starts a chain to a hint. Without a cluster, a plain full starts none.
+fn add_start_command(hint: &str) -> String {
+    let start = format!("start a chain: {}", typed_line::again_as_start());
+    if hint.is_empty() {
+        start
+    } else {
+        format!("{hint}; to {start}")
+    }
 }
 
 /// Returns why the server can only be backed up in snapshot mode, if a check says so.

@@ -1,14 +1,16 @@
 //! A disk that goes back to a snapshot ends the chain, and a crash does not.
 
 use holdfast_postgres_testing::{Options, Proxy, Server, connect};
-use holdfast_tests::{Process, ShopServer, assert_ends, eventually, wait_for_sql, wait_until};
-use std::time::Duration;
-use tokio_postgres::Client;
+use holdfast_tests::{
+    Output, Process, ShopServer, assert_ends, eventually, wait_for_sql, wait_until,
+};
 
 use super::ORDERS;
 
 const APPEND: &str = "holdfast backup $SERVER/shop INTO ./c --append";
 const WENT_BACK: &str = "the server went back in time";
+const USE_IDS: &str =
+    "DO $$ BEGIN FOR n IN 1..50 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
 
 /// Runs a shell line while the server is stopped. `$DATA` is its directory.
 fn run_while_stopped(shop: &ShopServer, line: &str) {
@@ -43,7 +45,8 @@ fn take_running_snapshot(shop: &ShopServer) {
 }
 
 /// Returns to the snapshot under the same postmaster, whose start time stays as in a virtual machine's memory.
-fn resume_from_snapshot(shop: &ShopServer) {
+fn roll_back_with_memory(shop: &ShopServer) {
+    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
     let started_at = shop.sql("SELECT pg_postmaster_start_time()");
     let swap = "kill -KILL $CHILDREN
         find $DATA -mindepth 1 ! -name postmaster.pid -delete && cp -a snapshot/. $DATA";
@@ -52,12 +55,6 @@ fn resume_from_snapshot(shop: &ShopServer) {
     wait_until("the server is back", || {
         shop.server.try_psql("shop", ask).as_ref() == Ok(&started_at)
     });
-}
-
-/// Resumes from the snapshot, and writes WAL beyond every position that the server had reached.
-fn roll_back_with_memory(shop: &ShopServer) {
-    let reached = shop.sql("SELECT pg_current_wal_insert_lsn()");
-    resume_from_snapshot(shop);
     write_beyond(&shop.server, &reached);
 }
 
@@ -121,7 +118,9 @@ fn check_incrementals(options: &str) {
 
     // The new history has no commit in this database.
     roll_back(&shop, "SELECT");
-    assert_ends(&shop.types(APPEND), 4, WENT_BACK);
+    let refused = shop.types(APPEND);
+    assert_ends(&refused, 4, WENT_BACK);
+    assert_ends(&refused, 4, "--start-chain");
     assert_restores(&shop, "before", "90 rows");
 }
 
@@ -165,6 +164,36 @@ fn an_incremental_notices_a_rollback_without_a_restart() {
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
 }
 
+#[test]
+fn an_undo_refuses_a_transaction_that_the_server_has_lost() {
+    let shop = start_chain("");
+    let commit = |sql: &str| {
+        shop.sql(&format!(
+            "BEGIN; {sql}; SELECT pg_current_xact_id(); COMMIT"
+        ))
+    };
+    let kept = commit("DELETE FROM orders WHERE id = 100");
+    shop.types("rm -r snapshot").assert_ok();
+    take_snapshot(&shop);
+    shop.sql("SELECT pg_switch_wal()");
+    let insertion = "INSERT INTO orders VALUES (0)";
+    let lost = commit(insertion);
+    shop.types(&format!("{APPEND} --revision-history"))
+        .assert_ok();
+    run_while_stopped(&shop, "rm -r $DATA && cp -a snapshot $DATA");
+    // The undo allows for a second's difference between a commit's time and its position.
+    shop.sql("SELECT pg_sleep(1)");
+    shop.types("holdfast backup $SERVER/shop INTO ./c --start-chain")
+        .assert_ok();
+    commit(insertion);
+
+    let undo = "holdfast undo ./c --to $SERVER/shop --yes --transaction";
+    assert_ends(&shop.types(&format!("{undo} {lost}")), 4, WENT_BACK);
+    let undone = shop.types(&format!("{undo} {kept}"));
+    assert_ends(&undone, 0, "the server was restarted since");
+    assert_eq!(shop.sql("SELECT count(*) FROM orders"), "101");
+}
+
 #[tokio::test]
 async fn an_incremental_without_a_cluster_notices_that_the_collected_log_was_undone() {
     let shop = ShopServer::new(ORDERS);
@@ -188,17 +217,15 @@ async fn an_incremental_without_a_cluster_notices_that_the_collected_log_was_und
 #[test]
 fn a_rollback_that_a_publication_does_not_show_is_refused_or_backed_up_exactly() {
     let shop = ShopServer::new(&format!("{ORDERS}; SELECT lo_from_bytea(7000, 'first')"));
-    let use_ids =
-        "DO $$ BEGIN FOR n IN 1..50 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
     shop.types("holdfast backup $SERVER/shop INTO ./c --start-chain --publication")
         .assert_ok();
     take_snapshot(&shop);
-    shop.sql(use_ids);
+    shop.sql(USE_IDS);
     shop.sql("SELECT lo_put(7000, 0, 'undone')");
     shop.types(APPEND).assert_ok();
     roll_back(&shop, "SELECT lo_put(7000, 0, 'newest')");
-    shop.sql(use_ids);
-    shop.sql(use_ids);
+    shop.sql(USE_IDS);
+    shop.sql(USE_IDS);
     shop.types(APPEND).assert_ok();
     assert_restores(&shop, "after", "100 rows");
     let restored = shop
@@ -214,20 +241,17 @@ fn a_rollback_that_a_publication_does_not_show_is_refused_or_backed_up_exactly()
     assert_ends(&shop.types(APPEND), 4, WENT_BACK);
 }
 
-/// Starts a full, takes a snapshot, and lets the full store rows that are newer. Then the full waits for the
-/// returned session, whose open transaction has run `obstacle`.
-async fn outrun_snapshot(obstacle: &str) -> (ShopServer, Process, Client) {
+/// Starts a full, takes a snapshot, and kills the full when it has stored rows that are newer.
+async fn outrun_snapshot() -> ShopServer {
     let shop = ShopServer::new(
         "CREATE TABLE orders (id int PRIMARY KEY, note text);
-        INSERT INTO orders SELECT generate_series(1, 2000), repeat('x', 1000);
-        CREATE TABLE refunds (LIKE orders INCLUDING ALL);
-        INSERT INTO refunds SELECT * FROM orders WHERE id <= 1500",
+        INSERT INTO orders SELECT generate_series(1, 2000), repeat('x', 1000)",
     );
-    // An open transaction holds the backup up at its slot.
+    // An open transaction holds the backup up: first at its slot, and then at its final snapshot.
     let open = connect(&shop.server, "shop").await;
     let begin = "BEGIN; SELECT pg_current_xact_id()";
     open.batch_execute(begin).await.expect("a transaction");
-    let backup = start_command(&shop, &make_backup_line(&shop));
+    let mut backup = start_command(&shop, &make_backup_line(&shop));
     let slot = "FROM pg_replication_slots WHERE NOT temporary";
     wait_for_sql(&shop.server, "shop", &format!("count(*) = 1 {slot}")).await;
     backup.freeze(true);
@@ -236,37 +260,43 @@ async fn outrun_snapshot(obstacle: &str) -> (ShopServer, Process, Client) {
 
     take_running_snapshot(&shop);
     shop.sql("DELETE FROM orders WHERE id <= 10");
-    let begin = format!("BEGIN; {obstacle}");
-    open.batch_execute(&begin).await.expect("a transaction");
+    open.batch_execute(begin).await.expect("a transaction");
     backup.freeze(false);
     wait_until("the rows are stored", || {
         !shop.files("c", ".hft").is_empty()
     });
-    (shop, backup, open)
+    backup.kill();
+    shop
+}
+
+/// Uses up the transaction ids that the server has lost, and goes on with the killed full.
+fn resume_full(shop: &ShopServer) -> Output {
+    shop.sql(USE_IDS);
+    shop.types(&format!("holdfast {}", make_backup_line(shop)))
 }
 
 #[tokio::test]
 async fn a_full_refuses_rows_that_a_rollback_has_undone() {
-    let (shop, mut backup, _open) = outrun_snapshot("SELECT pg_current_xact_id()").await;
-    backup.kill();
+    let shop = outrun_snapshot().await;
     roll_back(&shop, "SELECT");
-    let again = format!("holdfast {}", make_backup_line(&shop));
-    assert_ends(&shop.types(&again), 4, WENT_BACK);
+    // After a clean restart, the server no longer knows where its recovery ended.
+    run_while_stopped(&shop, "true");
+    assert_ends(&resume_full(&shop), 4, WENT_BACK);
 }
 
 #[tokio::test]
-async fn a_full_notices_a_rollback_without_a_restart_before_it_reads_on() {
-    let lock = "LOCK TABLE refunds";
-    let (shop, mut backup, _open) = outrun_snapshot(lock).await;
-    backup.freeze(true);
-    resume_from_snapshot(&shop);
-    // The full must not wait for its last step, because the WAL may have caught up by then.
-    let open = connect(&shop.server, "shop").await;
-    let begin = format!("BEGIN; {lock}");
-    open.batch_execute(&begin).await.expect("a lock");
-    backup.freeze(false);
-    assert_eq!(backup.wait(Duration::from_secs(120)), 4);
-    assert!(backup.log().contains(WENT_BACK), "{}", backup.log());
+async fn a_full_notices_a_rollback_without_a_restart() {
+    let shop = outrun_snapshot().await;
+    roll_back_with_memory(&shop);
+    assert_ends(&resume_full(&shop), 4, WENT_BACK);
+}
+
+#[tokio::test]
+async fn a_full_takes_no_crash_for_a_rollback() {
+    let shop = outrun_snapshot().await;
+    crash(&shop);
+    resume_full(&shop).assert_ok();
+    assert_restores(&shop, "after", "1990 rows");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
