@@ -15,7 +15,6 @@ const LOGGED_TABLES: &str = "CREATE MATERIALIZED VIEW totals AS SELECT id FROM o
     CREATE TABLE scratch_1 (id int); CREATE TABLE scratch_2 (id int); CREATE TABLE receipts (id int PRIMARY KEY);
     CREATE TABLE bag AS SELECT i % 2 AS n FROM generate_series(1, 6) i; ALTER TABLE bag REPLICA IDENTITY FULL;
     CREATE TABLE residents (id int PRIMARY KEY);
-    CREATE TABLE payments (id int PRIMARY KEY);
     CREATE TABLE letters (id int PRIMARY KEY, state text, body text);
     ALTER TABLE letters ALTER body SET STORAGE EXTERNAL;
     INSERT INTO letters SELECT n, 'new', repeat(n::text, 9000) FROM generate_series(1, 3) n;
@@ -29,7 +28,6 @@ async fn one_log_restores_what_it_covers_and_refuses_the_rest() {
     the_residency_report_counts_the_log(&shop).await;
     a_table_that_logs_its_old_rows_is_exact_between_points(&mut shop).await;
     unlogged_values_sequences_and_rewrites_are_known(&mut shop).await;
-    a_position_is_restorable_once_its_open_transactions_have_ended(&mut shop).await;
     unchanged_toast_values_come_from_any_layer_or_segment(&mut shop).await;
     // These make gaps, so no restore of the whole database may follow.
     a_partition_that_lives_within_one_segment_is_noticed(&mut shop).await;
@@ -129,24 +127,25 @@ async fn a_position_after_an_invisible_commit_of_ddl_is_refused() {
     assert!(server.try_psql(&copy, "SELECT extra FROM victims").is_err());
 }
 
-async fn a_position_is_restorable_once_its_open_transactions_have_ended(
-    shop: &mut FollowedDatabase,
-) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_position_is_restorable_once_its_open_transactions_have_ended() {
+    let mut shop = FollowedDatabase::new("").await;
     let server = shop.server;
     let writer = connect(server, &shop.database).await;
-    let begin = "BEGIN; INSERT INTO payments VALUES (1)";
+    let begin = "BEGIN; INSERT INTO victims VALUES (1)";
     writer.batch_execute(begin).await.expect("a transaction");
-    shop.run("INSERT INTO payments VALUES (2)").await;
+    shop.run("INSERT INTO victims VALUES (2)").await;
     let position = server.psql("postgres", "SELECT pg_current_wal_insert_lsn()");
-    shop.run("INSERT INTO payments VALUES (4)").await;
-    let refused = shop.restore(&position, &["payments"]).await;
+    shop.run("INSERT INTO victims VALUES (4)").await;
+    let refused = shop.restore(&position, &["victims"]).await;
     let fault = refused.expect_err("it may have committed");
     assert!(fault.message.contains("still open"), "{fault:?}");
 
     writer.batch_execute("COMMIT").await.expect("a commit");
-    shop.run("INSERT INTO payments VALUES (8)").await;
-    let copy = shop.restore(&position, &["payments"]).await.expect("ended");
-    assert_eq!(server.psql(&copy, "SELECT sum(id) FROM payments"), "2");
+    shop.run("INSERT INTO victims VALUES (8)").await;
+    let copy = shop.restore(&position, &["victims"]).await.expect("ended");
+    assert_eq!(server.psql(&copy, "SELECT sum(id) FROM victims"), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

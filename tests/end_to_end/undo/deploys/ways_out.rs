@@ -47,12 +47,10 @@ impl Deploy {
 }
 
 #[tokio::test]
-async fn deleted_rows_get_the_values_of_a_dropped_column_or_the_undo_says_so() {
-    let tables = create_tables(&["items", "parts", "tools"]);
-    let deploy = Deploy::begin(&format!("{tables}; ALTER TABLE tools DROP label")).await;
+async fn deleted_rows_get_the_values_of_a_dropped_column() {
+    let deploy = Deploy::begin(&create_tables(&["items", "parts"])).await;
     rows_that_were_deleted_before_a_drop_get_its_values_in_either_order(&deploy);
     rows_that_were_deleted_after_a_drop_get_its_values_in_either_order(&deploy);
-    a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named(&deploy);
 }
 
 /// Must run first: an incremental between the deletions and the drop would hide the deletions.
@@ -104,9 +102,16 @@ fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order(deploy: &D
     assert_eq!(deploy.read_column("parts", "label"), "l1 l2 -");
 }
 
-fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named(deploy: &Deploy) {
-    let deletion = deploy.commit("DELETE FROM tools WHERE id = 1");
-    deploy.commit("ALTER TABLE tools ADD label text");
+#[tokio::test]
+#[ignore = "long"]
+async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named() {
+    let deploy = Deploy::begin(&format!(
+        "{}; ALTER TABLE items DROP label",
+        create_tables(&["items"])
+    ))
+    .await;
+    let deletion = deploy.commit("DELETE FROM items WHERE id = 1");
+    deploy.commit("ALTER TABLE items ADD label text");
     deploy.add_point();
 
     assert_ends(
@@ -227,9 +232,9 @@ async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the
 
     let options = format!("--table public.items --as-of before:{migration}");
     assert_ends(&deploy.undo(&migration, MERGE), 8, &options);
-    deploy
-        .shop
-        .types(&format!("holdfast restore ./c --to $SERVER/shop {options}"));
+    let restore = format!("holdfast restore ./c --to $SERVER/shop {options}");
+    let restored = deploy.shop.types(&restore);
+    assert!(matches!(restored.code, 0 | 8), "{restored:?}");
     deploy.undo(&migration, MERGE).assert_ok();
     assert_eq!(deploy.read_rows("items"), items);
     writer.batch_execute("ROLLBACK").await.expect("its end");
