@@ -17,14 +17,16 @@ jobs:
       fail-fast: false
       matrix:
         task:
-          - ci --long --part 1/8
-          - ci --long --part 2/8
-          - ci --long --part 3/8
-          - ci --long --part 4/8
-          - ci --long --part 5/8
-          - ci --long --part 6/8
-          - ci --long --part 7/8
-          - ci --long --part 8/8
+          - ci --long --part 1/10
+          - ci --long --part 2/10
+          - ci --long --part 3/10
+          - ci --long --part 4/10
+          - ci --long --part 5/10
+          - ci --long --part 6/10
+          - ci --long --part 7/10
+          - ci --long --part 8/10
+          - ci --long --part 9/10
+          - ci --long --part 10/10
           - hunt --minutes 20
     container:
       # The checks install the packages of Debian 12.

@@ -36,7 +36,7 @@ use truth::Truth;
 
 /// Every other seed also runs DDL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn restored_databases_are_the_truth_whatever_is_killed() {
     for seed in seeds() {
         run(seed, seed.is_multiple_of(2)).await;

@@ -46,7 +46,7 @@ fn whole_databases_come_back_as_they_were_and_never_worse_than_with_pg_restore()
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 fn databases_that_open_early_end_no_worse_than_with_pg_restore() {
     compare_restores(Some("opens_first"));
 }

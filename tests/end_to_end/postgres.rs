@@ -71,7 +71,7 @@ async fn live(server: &Server, database: &str) -> Vec<Truth> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn a_bank_through_kills_to_five_instants() {
     let (server, bank) = server_with_bank(10);
     let mut cluster = cluster(1).await;
@@ -173,7 +173,7 @@ async fn a_bank_through_kills_to_five_instants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn a_server_is_killed_and_jobs_are_paused() {
     let server = Server::start(Options::default().set("fsync", "on"));
     let bank = server.create_database("bank");
@@ -234,7 +234,7 @@ async fn a_server_is_killed_and_jobs_are_paused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn a_fleet_is_cut_at_one_time_and_restored_onto_others() {
     let west = Server::start(Options::default());
     let east = Server::start(Options::default());

@@ -55,8 +55,9 @@ pub(crate) async fn wait_for_time(
 
 /// A followed database, and the server of its standby. The role there is no superuser.
 struct StandbyPair {
-    source: ShopServer,
+    /// Dropped first, so that a failed test can still print its log.
     follower: Process,
+    source: ShopServer,
     spare: Server,
 }
 
@@ -518,7 +519,7 @@ async fn a_crash_in_a_promotion_loses_no_row_of_an_unlogged_table() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn a_promotion_that_needs_more_locks_than_the_server_has_goes_on_in_parts() {
     let shop = StandbyPair::new().await;
     for _ in 0..12 {

@@ -27,7 +27,7 @@ fn a_chain_without_a_cluster() {
 
 /// Without a snapshot, each command would replay the raft log of all earlier ones.
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 fn a_long_chain_goes_on_from_a_snapshot_of_its_state() {
     let server = Server::start(Options::default());
     let shop = server.create_database("shop");

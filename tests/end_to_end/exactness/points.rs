@@ -16,7 +16,7 @@ use crate::exactness::truth::Truth;
 const INSTANTS: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn complete_points_are_exact_whatever_is_killed() {
     for seed in seeds() {
         compare_with_steps(seed).await;

@@ -91,7 +91,7 @@ fn every_kind_of_object_is_exported_as_well_as_by_pg_dump() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 4 min"]
 fn no_export_is_worse_than_that_of_pg_dump() {
     // With several jobs, `pg_restore` grants privileges in any order, also from an archive of pg_dump.
     let wrong = compare_exports(&databases(), &["directory", "custom", "plain"], "-j1");

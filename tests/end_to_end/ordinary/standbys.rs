@@ -18,7 +18,7 @@ DO $$ DECLARE sql text; BEGIN
 END $$";
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 4 min"]
 async fn a_promoted_standby_equals_a_restore() {
     let [source, spare, restored] = [(); 3].map(|()| server());
     let mut wrong = Vec::new();

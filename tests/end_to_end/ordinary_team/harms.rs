@@ -92,7 +92,7 @@ async fn a_concurrent_index_build_does_not_wait_for_the_follower() {
 /// An index build that sees the follower's transaction during one of its queries waits for the transaction's
 /// end. This many builds meet several queries.
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn index_builds_that_meet_a_query_of_the_follower_do_not_wait_for_its_transaction() {
     let server = start_server();
     let application = Application::start(&server);

@@ -356,13 +356,13 @@ async fn the_application_moves_from_rds_to_cloud_sql() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn the_application_moves_from_cloud_sql_to_rds() {
     move_between(Provider::CloudSql, Provider::Rds).await;
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn the_application_moves_from_azure_to_neon() {
     move_between(Provider::Azure, Provider::Neon).await;
 }

@@ -129,7 +129,7 @@ fn the_application_comes_back_from_neon() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 fn the_application_comes_back_to_its_own_provider() {
     for provider in [
         Provider::Rds,

@@ -47,7 +47,7 @@ fn open_idle_connections(address: &str) -> Vec<Child> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 fn a_schedule_lives_through_a_reboot_and_the_loss_of_both_machines() {
     let [store, first_home, second_home] = [(); 3].map(|()| TestDirectory::create());
     let collection = store.path("shop");

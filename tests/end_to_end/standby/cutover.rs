@@ -149,7 +149,7 @@ async fn a_cutover_under_pgbench_loses_no_acknowledged_commit() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn the_old_database_goes_on_after_whatever_stops_a_cutover() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&[]);

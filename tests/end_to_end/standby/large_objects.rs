@@ -79,7 +79,7 @@ impl StandbyPair {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 1 min"]
 async fn steps_between_points_write_only_the_pages_that_have_changed() {
     for seed in seeds() {
         let mut random = StdRng::seed_from_u64(seed);

@@ -36,7 +36,7 @@ impl StandbyPair {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 4 min"]
 async fn odd_changes_reload_only_the_tables_that_they_must() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&["--reader", "analyst"]);

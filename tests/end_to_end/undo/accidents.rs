@@ -77,7 +77,7 @@ async fn common_accidents_in_deploys_are_undone_exactly() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 4 min"]
 async fn of_forty_accidents_none_is_undone_wrongly() {
     let inexact = try_all_accidents(Identity::Default).await;
     assert!(inexact.len() <= 9, "{inexact:?}");
@@ -86,7 +86,7 @@ async fn of_forty_accidents_none_is_undone_wrongly() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[ignore = "long: 4 min"]
 async fn with_replica_identities_nearly_all_accidents_are_undone_exactly() {
     let mut inexact = try_all_accidents(Identity::Advised).await;
     inexact.retain(|name| !INEXACT.contains(&name.as_str()));

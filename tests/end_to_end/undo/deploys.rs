@@ -19,15 +19,16 @@ const TABLES: &str = "CREATE ROLE owner LOGIN; GRANT ALL ON DATABASE shop TO own
 
 /// A followed database.
 struct Deploy {
-    shop: ShopServer,
+    /// Dropped first, so that a failed test can still print its log.
     follower: Process,
+    shop: ShopServer,
 }
 
 impl Deploy {
     async fn begin(more_tables: &str) -> Self {
         let shop = ShopServer::new(&format!("{TABLES}; {more_tables}"));
         let follower = shop.follow().await;
-        Self { shop, follower }
+        Self { follower, shop }
     }
 
     /// Runs one transaction, and returns its number.

@@ -85,7 +85,11 @@ pub(crate) fn run(root: &Path, targets: &str, choice: Choice<'_>) -> Result<()> 
     if has_nextest(root) {
         let line = format!("nextest run --locked {targets} --test-threads {threads} --config");
         command.args(line.split_whitespace());
-        command.args([&test_times::make_runner_setting()?, "--"]);
+        command.arg(test_times::make_runner_setting()?);
+        if matches!(choice, Choice::Ignored(_)) {
+            command.args(["--profile", "long"]);
+        }
+        command.arg("--");
     } else {
         let line = format!("test --locked --no-fail-fast {targets} -- --test-threads {threads}");
         command.args(line.split_whitespace());

@@ -61,7 +61,7 @@ mod tests {
     use crate::tree::Tree;
 
     /// The number of parts that `.github/workflows/nightly.yml` runs.
-    const NIGHTLY_PARTS: usize = 8;
+    const NIGHTLY_PARTS: usize = 10;
 
     #[test]
     fn a_part_is_one_of_its_count() {

@@ -112,7 +112,7 @@ async fn load(server: &'static Server, database: String, seed: u64, is_over: Arc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long"]
+#[ignore = "long: 2 min"]
 async fn layers_under_load_are_exact_at_their_ends() {
     let server = Server::of_test();
     let database = server.create_database("load");
