@@ -34,6 +34,7 @@ mod postgres;
 mod protect;
 mod purge;
 mod release_costs;
+mod released_collection;
 mod restore_test;
 mod retention;
 mod scenarios;
