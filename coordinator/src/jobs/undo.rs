@@ -1,10 +1,12 @@
 //! Plans and submits undos, and finds the state on either side of a transaction.
 
+use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::{ChangeQuery, v1};
 use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
 use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPlan};
 use holdfast_types::{
-    ErrorCode, Fault, Hlc, JobSpec, Lsn, Millis, SourceName, Target, Timestamp, UndoExtent,
+    ErrorCode, Fault, Hlc, JobSpec, LostCommits, Lsn, Millis, SourceName, Target, Timestamp,
+    UndoExtent,
 };
 
 use crate::access::call;
@@ -78,6 +80,10 @@ impl ResolvedUndo {
         }
         let mut member = join_chains(chains)?;
         member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
+        if !undo.allows_other_database {
+            core.replica
+                .read(|ledger| check_not_lost(ledger, &member, &undo))?;
+        }
         member.connect_to(core, &request.into_source, check_right)?;
         Ok(Self {
             member,
@@ -98,6 +104,29 @@ impl ResolvedUndo {
         spec.job_options.undo = Some(Box::new(self.undo.clone()));
         JobSpec::Restore(spec)
     }
+}
+
+/// Refuses changes that begin or end among the commits that an incremental has found to be lost.
+fn check_not_lost(ledger: &Ledger, member: &ChainMember, undo: &Undo) -> Result<(), Fault> {
+    let is_of_collection = |job: &&Job| {
+        let spec = job.spec().as_backup();
+        spec.is_some_and(|spec| spec.collection == member.spec.collection)
+    };
+    let jobs = ledger.jobs().filter(is_of_collection);
+    for (name, LostCommits { first, last, .. }) in jobs.flat_map(Job::list_lost_commits) {
+        // A period begins just before its first commit.
+        let begins_there = (first.minus(Millis(1))..last).contains(&undo.scope.since);
+        let ends_there = (first..=last).contains(&undo.scope.until);
+        if name == member.name() && (begins_there || ends_there) {
+            let message = format!(
+                "the server went back in time, and has lost the commits from {first} to {last}, so they cannot be undone"
+            );
+            return Err(Fault::precondition(message).hint(
+                "choose changes before or after that time; a newer transaction may have the same number",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a request has options that release 0.3.0 lacks, and would ignore.

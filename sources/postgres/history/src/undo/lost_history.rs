@@ -9,12 +9,16 @@ use holdfast_types::{ErrorCode, Fault};
 use super::undone_changes::UndoneChanges;
 use crate::windows::{CLOCK_SLACK, DatabaseHistory};
 
-/// Refuses commits that a later full backup lacks, and adds a note if the server may have lost them before it.
+/// Refuses commits that a later full backup lacks, or that the server may have lost before it. A restored copy
+/// may have them, so whoever allows another database decides.
 pub(super) fn check(
-    changes: &mut UndoneChanges<'_>,
+    changes: &UndoneChanges<'_>,
     chains: &[Vec<DatabaseHistory<'_>>],
     undo: &Undo,
 ) -> Result<(), Fault> {
+    if undo.allows_other_database {
+        return Ok(());
+    }
     let own = changes.history.last();
     let identify = |history: &DatabaseHistory<'_>| (history.newest().system_id, history.id);
     let histories = chains.iter().flatten();
@@ -37,13 +41,15 @@ pub(super) fn check(
         ));
     }
     if let Some(next) = later_fulls.first()
-        && undo.commit.is_some()
         && own.kept_until() < next.ended_at
         && own.newest().server_started_at != next.server_started_at
     {
-        changes.notes.push(format!(
-            "the chain ends at {}, and the server was restarted since; if it went back in time, a newer transaction may have the same number, so check this one's time",
+        let message = format!(
+            "the server may have lost these changes: their chain ends at {}, and the server was restarted before the next one began",
             own.kept_until()
+        );
+        return Err(Fault::new(ErrorCode::FailedPrecondition, message).hint(
+            "if the server has not gone back to before them, by a snapshot or a failover, add --other-database",
         ));
     }
     Ok(())

@@ -69,7 +69,7 @@ impl PreparedUndo {
         let names = TableNames::read(&history, &session).await?;
         let live = LiveDatabase { server, name };
         let mut changes = Box::pin(UndoneChanges::find(history, names, undo, live)).await?;
-        lost_history::check(&mut changes, chains, undo)?;
+        lost_history::check(&changes, chains, undo)?;
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
         left_out::check_patterns(&changes, patterns)?;
         let mut schema = Box::pin(changes.add_migrations(undo, &session)).await?;
