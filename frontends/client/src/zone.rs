@@ -152,7 +152,7 @@ impl Zone {
     /// As [`Self::read`].
     pub fn last_shown(&self, text: &str, now: Timestamp) -> Result<Option<Timestamp>, Fault> {
         let text = tidy(text);
-        let is_of_clock = |letter: char| letter.is_ascii_digit() || letter == ':';
+        let is_of_clock = |letter: char| letter.is_ascii_digit() || ":.".contains(letter);
         if !text.contains(':') || !text.chars().all(is_of_clock) {
             return Ok(None);
         }
@@ -357,6 +357,7 @@ mod tests {
             ("6:15", Some("2026-12-22 06:15:00+01")),
             ("06:30:00", Some("2026-12-22 06:30:00+01")),
             ("06:31", Some("2026-12-21 06:31:00+01")),
+            ("06:15:00.634196", Some("2026-12-22 06:15:00.634196+01")),
             ("25:00", None),
             ("-10:00", None),
             ("12", None),
