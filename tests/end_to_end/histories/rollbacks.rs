@@ -189,8 +189,10 @@ fn an_undo_refuses_a_transaction_that_the_server_has_lost() {
 
     let undo = "holdfast undo ./c --to $SERVER/shop --yes --transaction";
     assert_ends(&shop.types(&format!("{undo} {lost}")), 4, WENT_BACK);
-    let undone = shop.types(&format!("{undo} {kept}"));
-    assert_ends(&undone, 0, "the server was restarted since");
+    let unsure = shop.types(&format!("{undo} {kept}"));
+    assert_ends(&unsure, 4, "may have lost these changes");
+    shop.types(&format!("{undo} {kept} --other-database"))
+        .assert_ok();
     assert_eq!(shop.sql("SELECT count(*) FROM orders"), "101");
 }
 
@@ -289,6 +291,37 @@ async fn a_full_notices_a_rollback_without_a_restart() {
     let shop = outrun_snapshot().await;
     roll_back_with_memory(&shop);
     assert_ends(&resume_full(&shop), 4, WENT_BACK);
+}
+
+#[test]
+fn a_backup_does_not_take_its_databases_from_two_histories() {
+    let shop = ShopServer::new(ORDERS);
+    shop.server.psql("postgres", "CREATE DATABASE crm");
+    let line = make_backup_line(&shop).replace("/shop ", " ");
+    shop.types(&format!("holdfast {line} --start-chain"))
+        .assert_ok();
+    shop.server.psql("crm", ORDERS);
+    take_snapshot(&shop);
+    shop.sql("DELETE FROM orders WHERE id <= 10");
+
+    // Only the changed definitions of `crm` need a dump in the last step, and that one never ends.
+    let programs = shop.server.binaries().display().to_string();
+    let stall = format!(
+        r#"mkdir tools; ln -s {programs}/pg_restore {programs}/pg_dumpall tools
+        printf '%s\n' '#!/bin/sh' 'case "$*" in *--snapshot*) exec sleep 180;; esac' \
+            'exec {programs}/pg_dump "$@"' >tools/pg_dump; chmod +x tools/pg_dump"#
+    );
+    shop.types(&stall).assert_ok();
+    let tools = shop.directory.path("tools");
+    let mut backup = start_command(&shop, &format!("{line} --append --pg-tools {tools}"));
+    wait_until("`shop` is finished", || {
+        let marks = shop.types("find c -path '*read-marks*' -type f").stdout;
+        !marks.is_empty()
+    });
+    backup.kill();
+    roll_back(&shop, USE_IDS);
+    let resumed = shop.types(&format!("holdfast {line} --append"));
+    assert_ends(&resumed, 4, "went back in time during this backup");
 }
 
 #[tokio::test]

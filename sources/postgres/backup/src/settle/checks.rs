@@ -6,7 +6,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
 use holdfast_postgres_server::session::{Session, sql_state};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, Target};
 use tokio_postgres::error::SqlState;
 
 use super::hold_guard::HoldGuard;
@@ -15,7 +15,7 @@ use crate::PostgresMember;
 use crate::begin::system;
 use crate::holds::needed_from;
 use crate::plan::DatabasePlan;
-use crate::rollback::{check_history, check_read_marks};
+use crate::rollback::{check_history, check_read_marks, leave_read_mark};
 
 /// Reads the server's system id in the same way as planning did. A managed service may deny access
 /// to the SQL function.
@@ -97,6 +97,25 @@ pub(super) async fn check_source(
         check_read_marks(source.backup, &source.session).await?;
     }
     guard.check_wal_budget().await
+}
+
+/// Lets the backup's other databases notice if the server loses commits that this finished one has.
+pub(super) async fn mark_for_others(
+    source: &SourceDatabase<'_>,
+    catalog: &DatabaseCatalog,
+) -> Result<(), Fault> {
+    let is_alone = matches!(&source.backup.target, Target::Databases(names) if names.len() == 1);
+    if is_alone || source.plan.log.is_none() {
+        return Ok(());
+    }
+    let has_commit = catalog
+        .last_commit
+        .is_some_and(|last| last.commit >= catalog.start);
+    // A publication does not show every commit.
+    if !has_commit && !catalog.plugin().needs_publication() {
+        return Ok(());
+    }
+    leave_read_mark(source.member, source.backup, &source.session, catalog.end).await
 }
 
 /// Ends the chain if an error shows that the log passes a time without the publication. The

@@ -19,7 +19,7 @@ use super::attempt::{Attempt, PendingLog};
 use super::balances::BalanceCheck;
 use super::change_reader::ChangeReader;
 use super::changes::{self, ChangeCollector, WindowChanges};
-use super::checks::{check_publication, check_source};
+use super::checks::{check_publication, check_source, mark_for_others};
 use super::comparison::ChainComparison;
 use super::doubts::DoubtFinder;
 use super::early_tables::{
@@ -286,6 +286,7 @@ impl<'a> Settler<'a> {
         }
         Box::pin(estimate_rows(source, window, &mut catalog, &net_rows)).await?;
         self.lacks.record_in(&mut catalog);
+        Box::pin(mark_for_others(source, &catalog)).await?;
         writer.catalog(catalog.encode()?).await?;
         writer.advance(None, ByteCount(read)).await?;
         let settled = catalog.settled_as(&source.plan.name, |entry| {
