@@ -61,7 +61,7 @@ const ACCEPTED: [Acceptance; 10] = [
     Acceptance {
         reason: "a transaction is in no log if none of its tables is",
         texts: &["has no transaction"],
-        applies: |check, _| check.needs_log && check.logged_groups.is_empty(),
+        applies: |check, _| check.needs_log && !check.has_logged_write(),
     },
     Acceptance {
         reason: "an undo needs rows that the server can read back and compare",
@@ -108,6 +108,8 @@ pub(super) struct Circumstances {
     is_latest: bool,
     /// The groups whose tables are all of a kind that the log must have.
     logged_groups: BTreeSet<Group>,
+    /// The groups that the transaction before the moment has written to, if that is known.
+    written_groups: Option<BTreeSet<Group>>,
     /// The groups that have DDL between the backup before the moment, and the backup or point after it.
     changed_groups: BTreeSet<Group>,
     /// The groups that have got a constraint as `NOT VALID`.
@@ -141,6 +143,10 @@ impl Circumstances {
             needs_log: mark.needs_log(),
             is_latest: mark.address == Some(Address::Latest),
             logged_groups: mark.truths[0].logged_groups.clone(),
+            written_groups: mark.transaction.as_ref().and_then(|transaction| {
+                let tables = transaction.writes.keys();
+                tables.map(|table| Group::named_in(table)).collect()
+            }),
             changed_groups: BTreeSet::new(),
             unvalidated_groups: unvalidated.filter_map(Step::group).collect(),
             has_general_change: false,
@@ -177,6 +183,14 @@ impl Circumstances {
     /// Whether the log must have all changes to a group's rows.
     pub(super) fn is_logged(&self, group: Option<Group>) -> bool {
         group.is_some_and(|group| self.logged_groups.contains(&group)) && !self.has_ddl(group)
+    }
+
+    /// Whether the transaction may have written to a group that the log must have.
+    fn has_logged_write(&self) -> bool {
+        let written = self.written_groups.as_ref();
+        !written
+            .unwrap_or(&self.logged_groups)
+            .is_disjoint(&self.logged_groups)
     }
 
     /// Whether a group had DDL. Without a group, whether any had.
@@ -230,6 +244,7 @@ mod tests {
             needs_log: false,
             is_latest,
             logged_groups: BTreeSet::new(),
+            written_groups: None,
             changed_groups: BTreeSet::new(),
             unvalidated_groups: BTreeSet::new(),
             has_general_change: false,
