@@ -72,7 +72,7 @@ async fn the_commits_that_a_promoted_standby_lacks_are_listed() {
     let lost = lose_commits(&machine, &shop.server, &standby, &address).await;
     let warning = wait_for_warning(&machine).await;
     assert_eq!(list_lost(&machine, &warning), lost);
-    let numbers = Vec::from_iter(lost).join(",");
+    let numbers = lost.into_iter().collect::<Vec<_>>().join(",");
     let undo = format!("holdfast undo '{collection}' --transaction {numbers} --yes");
     machine.expect(&undo, 4, "has lost the commits from");
     let id = warning["id"].as_str().expect("an id");
