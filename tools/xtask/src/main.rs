@@ -12,6 +12,7 @@ mod hunt;
 mod ledger_fuzz;
 mod long_checks;
 mod package;
+mod pgbouncer;
 mod postgres;
 mod processor_time;
 mod servers;
@@ -24,6 +25,7 @@ mod test_functions;
 mod test_times;
 mod tidy;
 mod tree;
+mod unpacker;
 mod upgrade;
 mod week;
 

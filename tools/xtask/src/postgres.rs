@@ -2,13 +2,14 @@
 //! packages, unpacked below `target/`.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::package::{output, run_command};
+use crate::package::output;
 use crate::step::succeeds;
+use crate::unpacker::Unpacker;
 
 /// Where `tests/support/postgres/` looks first.
 const DEBIAN: &str = "/usr/lib/postgresql/15/bin";
@@ -82,67 +83,22 @@ fn parse_major(text: &str) -> Option<u32> {
         .ok()
 }
 
-/// Downloads the distribution's PostgreSQL and the libraries that this machine lacks, and unpacks
-/// them into `directory`. apt verifies them as usual.
+/// Unpacks the distribution's PostgreSQL into `directory`.
 fn unpack_packages(directory: &Path) -> Result<()> {
-    let apt = directory.join("apt");
-    let files = directory.join("files");
-    for partial in ["lists/partial", "archives/partial"] {
-        fs::create_dir_all(apt.join(partial))?;
-    }
-    let private_apt = |program: &str, arguments: &str| {
-        let mut command = Command::new(program);
-        command
-            .arg(format!("-oDir::State::Lists={}/lists", apt.display()))
-            .arg(format!("-oDir::Cache={}", apt.display()))
-            .args(["-oDebug::NoLocking=1", "-q"])
-            .args(arguments.split(' '));
-        command
-    };
-    run_command(&mut private_apt("apt-get", "update"))?;
-    let needs = output(&mut private_apt("apt-cache", "depends postgresql"))?;
-    let major: u32 = needs
+    let unpacker = Unpacker::begin(directory)?;
+    let major: u32 = unpacker
+        .describe_dependencies("postgresql")?
         .split_whitespace()
         .find_map(|word| word.strip_prefix("postgresql-")?.parse().ok())
         .ok_or("the distribution has no PostgreSQL")?;
-    let download = format!(
-        "install --download-only --reinstall --no-install-recommends -y postgresql-{major} postgresql-client-{major}"
-    );
-    run_command(&mut private_apt("apt-get", &download))?;
-    for entry in fs::read_dir(apt.join("archives"))? {
-        let package = entry?.path();
-        if package.extension().is_some_and(|ending| ending == "deb") {
-            output(Command::new("dpkg-deb").arg("-x").args([&package, &files]))?;
-        }
-    }
-    fs::remove_dir_all(&apt)?;
-    write_launchers(directory, major)?;
+    unpacker.unpack(
+        &format!("postgresql-{major} postgresql-client-{major}"),
+        &format!("usr/lib/postgresql/{major}/bin"),
+    )?;
     if !is_usable(&directory.join("bin")) {
         return Err(format!("the distribution's PostgreSQL {major} cannot be used").into());
     }
     Ok(())
-}
-
-/// Writes a script for each unpacked program that starts it with the unpacked libraries. Holdfast
-/// gives `pg_dump` a clean environment, so a variable would not reach it.
-fn write_launchers(directory: &Path, major: u32) -> Result<()> {
-    let files = directory.join("files");
-    let staged = directory.join("staged");
-    let libraries = format!("lib/{}-linux-gnu", std::env::consts::ARCH);
-    let programs = format!("usr/lib/postgresql/{major}/bin");
-    let quoted = files.to_string_lossy().replace('\'', r"'\''");
-    fs::create_dir(&staged)?;
-    for entry in fs::read_dir(files.join(&programs))? {
-        let name = entry?.file_name();
-        let script = format!(
-            "#!/bin/sh\nfiles='{quoted}'\n\
-             LD_LIBRARY_PATH=\"$files/usr/{libraries}:$files/{libraries}\" exec \"$files/{programs}/{}\" \"$@\"\n",
-            name.display()
-        );
-        fs::write(staged.join(&name), script)?;
-        fs::set_permissions(staged.join(&name), fs::Permissions::from_mode(0o755))?;
-    }
-    Ok(fs::rename(staged, directory.join("bin"))?)
 }
 
 #[cfg(test)]

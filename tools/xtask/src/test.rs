@@ -1,11 +1,11 @@
 //! `cargo xtask test`, the short test run of README.md. It is plain `cargo test`, with what cargo has
-//! no place for: PostgreSQL is found or fetched before the build, and the end says what was left out.
+//! no place for: PostgreSQL and PgBouncer are found or fetched before the build, and the end says what was left out.
 
 use crate::step::{Steps, execute};
 use crate::suites::{self, Choice};
 use crate::test_functions::{TestKind, list_tests};
 use crate::tree::{self, Tree};
-use crate::{Result, command_coverage, postgres, test_times};
+use crate::{Result, command_coverage, pgbouncer, postgres, test_times};
 
 /// Runs the tests, and prints what they leave out.
 pub(crate) fn run() -> Result<()> {
@@ -23,6 +23,7 @@ pub(crate) fn run_steps(steps: &mut Steps) -> Result<()> {
     command_coverage::clear_log()?;
     test_times::clear_log()?;
     steps.run("PostgreSQL", || postgres::provide(&root))?;
+    steps.run("PgBouncer", || pgbouncer::provide(&root))?;
     steps.command("build", &root, "cargo test --locked --no-run")?;
     steps.run("tests", || {
         if !suites::has_nextest(&root) {

@@ -30,7 +30,10 @@ if [ "$(id -u)" = 0 ]; then
   chmod o+x "$HOME"
   chown -R nobody pooler
 fi
-/usr/sbin/pgbouncer "$HOME/pooler/pgbouncer.ini" &
+# `cargo xtask test` unpacks PgBouncer into the last of these directories, if the machine has none.
+pgbouncer=$(PATH=$PATH:/usr/sbin:$STAGES/../../../../target/servers/pgbouncer/bin type -P pgbouncer) ||
+  { echo 'this page needs PgBouncer: run `cargo xtask test`, which fetches it' >&2 && exit 1; }
+"$pgbouncer" "$HOME/pooler/pgbouncer.ini" &
 
 head() { run_translated "$(type -P head)" "$@"; }
 
