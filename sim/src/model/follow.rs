@@ -46,6 +46,10 @@ impl ModelFollower {
         layer_reader: &dyn LayerReader,
     ) -> Result<Self, Fault> {
         client.server.gate().await?;
+        if client.server.confirmed(follow.hold)? > WalPosition(follow.start) {
+            let message = "the slot no longer has the changes from the start";
+            return Err(Fault::new(ErrorCode::HistoryGone, message));
+        }
         let mut follower = Self {
             client: client.clone(),
             hold: follow.hold,
