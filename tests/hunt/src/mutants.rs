@@ -1,5 +1,5 @@
-//! Tests the hunt itself. Each mutant removes one rule from the PostgreSQL source, so some seed must
-//! have a finding that it does not have without the mutant.
+//! Tests the hunt itself. Each mutant removes one rule from the PostgreSQL source, so some seed or
+//! script must have a finding that it does not have without the mutant.
 
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use crate::generate::{Limits, generate};
 use crate::group::Group;
 use crate::play::play;
 use crate::program::Program;
-use crate::record::Record;
+use crate::record::{CLOSED, EXTENSION, Record};
 use crate::rehearsal::rehearse;
 use crate::script::{Reader, Script, Step};
 use crate::shrink::keep_check;
@@ -30,6 +30,17 @@ pub(crate) const MUTANTS: [&str; 12] = [
     "keeps-removed-rows",
     "scan-skips-new-rows",
     "undo-sets-one-column",
+];
+
+/// The mutants that need a course of events which few seeds have, each with a closed script that has it.
+const SCRIPTED: [(&str, &str); 4] = [
+    (
+        "trusts-open-transactions",
+        "open-transaction-across-a-backup-and-swapped-labels",
+    ),
+    ("trusts-identities", "key-update-without-an-identity"),
+    ("trusts-new-files", "rules-of-incrementals"),
+    ("scan-skips-new-rows", "points-of-scanned-tables"),
 ];
 
 /// The number of seeds within which each mutant must be caught.
@@ -51,7 +62,13 @@ pub(crate) fn catch_all(
 ) -> Result<bool> {
     program.mutate(&MUTANTS).check_mutants()?;
     let seeds = Mutex::new(1..=SEEDS);
-    let free = Mutex::new(MUTANTS.to_vec());
+    let mut are_scripted_caught = true;
+    for (mutant, name) in SCRIPTED {
+        are_scripted_caught &= catch_by_script(program, mutant, name)?;
+    }
+    let mut unscripted = MUTANTS.to_vec();
+    unscripted.retain(|mutant| SCRIPTED.iter().all(|(scripted, _)| scripted != mutant));
+    let free = Mutex::new(unscripted);
     crate::run_in_threads(jobs, || {
         loop {
             let mutants = free.lock().clone();
@@ -70,7 +87,20 @@ pub(crate) fn catch_all(
     for mutant in &free {
         println!("mutant {mutant}: not caught in {SEEDS} seeds");
     }
-    Ok(free.is_empty())
+    Ok(are_scripted_caught && free.is_empty())
+}
+
+/// Returns whether a closed script has a finding with a mutant, and none without it.
+fn catch_by_script(program: &Program, mutant: &'static str, name: &str) -> Result<bool> {
+    let path = Path::new(CLOSED).join(name).with_extension(EXTENSION);
+    let script = rehearse(&Record::read(&path)?.script)?;
+    let is_caught = !play(&script, &program.mutate(&[mutant]))?
+        .findings
+        .is_empty()
+        && play(&script, program)?.findings.is_empty();
+    let verdict = if is_caught { "caught" } else { "not caught" };
+    println!("mutant {mutant}: {verdict} by {name}");
+    Ok(is_caught)
 }
 
 /// Plays a script once with all `mutants`. Only the groups that have a finding are played again.

@@ -15,7 +15,7 @@ pub(crate) const OPEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/open");
 
 pub(crate) const CLOSED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/closed");
 
-const EXTENSION: &str = "hunt";
+pub(crate) const EXTENSION: &str = "hunt";
 
 const SYMPTOM: &str = "# symptom: ";
 
