@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
 use crate::export::PostgresExporter;
-use crate::history::PostgresHistory;
 use crate::server::dsn::Dsn;
+use crate::undo::PostgresHistory;
 
 /// The maximum number of cached clients. The least recently used is evicted first, but tasks that
 /// hold it can still use it.

@@ -13,15 +13,15 @@ use crate::windows::{DatabaseHistory, HistoryWindow};
 /// The history of a database in one or more chains, oldest first. If two chains have the same commit, the
 /// commit is read from the older chain.
 #[derive(Clone)]
-pub(crate) struct JoinedHistory<'a> {
+pub struct JoinedHistory<'a> {
     histories: Vec<&'a DatabaseHistory<'a>>,
 }
 
 /// A window, and the range of its commits that no older chain has.
-pub(crate) struct OwnWindow<'a> {
-    pub(crate) history: &'a DatabaseHistory<'a>,
-    pub(crate) window: &'a HistoryWindow,
-    pub(crate) commits: Range<WalPosition>,
+pub struct OwnWindow<'a> {
+    pub history: &'a DatabaseHistory<'a>,
+    pub window: &'a HistoryWindow,
+    pub commits: Range<WalPosition>,
 }
 
 impl DatabaseHistory<'_> {
@@ -33,7 +33,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns the time until which this chain has kept the changes.
-    pub(crate) fn kept_until(&self) -> Timestamp {
+    pub fn kept_until(&self) -> Timestamp {
         self.windows
             .last()
             .map_or(self.newest().ended_at, |window| window.until)
@@ -41,7 +41,7 @@ impl DatabaseHistory<'_> {
 }
 
 impl<'a> JoinedHistory<'a> {
-    pub(crate) fn of(only: &'a DatabaseHistory<'a>) -> Self {
+    pub fn of(only: &'a DatabaseHistory<'a>) -> Self {
         Self {
             histories: vec![only],
         }
@@ -49,10 +49,7 @@ impl<'a> JoinedHistory<'a> {
 
     /// Joins the histories of the database `chosen` in all `chains`. A chain that adds no later changes is
     /// left out, such as a plain full backup beside a followed chain.
-    pub(crate) fn join(
-        chosen: &'a DatabaseHistory<'a>,
-        chains: &'a [Vec<DatabaseHistory<'a>>],
-    ) -> Self {
+    pub fn join(chosen: &'a DatabaseHistory<'a>, chains: &'a [Vec<DatabaseHistory<'a>>]) -> Self {
         let identify = |history: &DatabaseHistory<'_>| (history.newest().system_id, history.id);
         let all = chains.iter().flatten();
         let mut histories: Vec<_> = all
@@ -65,7 +62,7 @@ impl<'a> JoinedHistory<'a> {
     }
 
     /// Leaves out the chains before the newest one that has the changes at a time.
-    pub(crate) fn starting_at(mut self, time: Timestamp) -> Self {
+    pub fn starting_at(mut self, time: Timestamp) -> Self {
         let has_time = |history: &&DatabaseHistory<'_>| {
             history
                 .windows
@@ -77,20 +74,20 @@ impl<'a> JoinedHistory<'a> {
         self
     }
 
-    pub(crate) fn histories(&self) -> &[&'a DatabaseHistory<'a>] {
+    pub fn histories(&self) -> &[&'a DatabaseHistory<'a>] {
         &self.histories
     }
 
-    pub(crate) fn first(&self) -> &'a DatabaseHistory<'a> {
+    pub fn first(&self) -> &'a DatabaseHistory<'a> {
         self.histories[0]
     }
 
-    pub(crate) fn last(&self) -> &'a DatabaseHistory<'a> {
+    pub fn last(&self) -> &'a DatabaseHistory<'a> {
         self.histories[self.histories.len() - 1]
     }
 
     /// Returns the oldest chain that has the changes until a time, or else the last.
-    pub(crate) fn reaching(&self, time: Timestamp) -> &'a DatabaseHistory<'a> {
+    pub fn reaching(&self, time: Timestamp) -> &'a DatabaseHistory<'a> {
         let found = self
             .histories
             .iter()
@@ -110,7 +107,7 @@ impl<'a> JoinedHistory<'a> {
     }
 
     /// Lists the windows that have some of `commits`.
-    pub(crate) fn list_windows(&self, commits: &Range<WalPosition>) -> Vec<OwnWindow<'a>> {
+    pub fn list_windows(&self, commits: &Range<WalPosition>) -> Vec<OwnWindow<'a>> {
         let mut found = Vec::new();
         for (history, first) in self.list_starts() {
             for window in &history.windows {
@@ -129,7 +126,7 @@ impl<'a> JoinedHistory<'a> {
     }
 
     /// Lists each layer that a window follows.
-    pub(crate) fn list_catalogs(&self) -> impl Iterator<Item = &'a DatabaseCatalog> {
+    pub fn list_catalogs(&self) -> impl Iterator<Item = &'a DatabaseCatalog> {
         self.histories.iter().flat_map(|history| {
             history
                 .windows
@@ -139,14 +136,14 @@ impl<'a> JoinedHistory<'a> {
     }
 
     /// See [`DatabaseHistory::list_layouts`].
-    pub(crate) fn list_layouts(&self) -> impl Iterator<Item = &'a Layout> {
+    pub fn list_layouts(&self) -> impl Iterator<Item = &'a Layout> {
         self.histories
             .iter()
             .flat_map(|history| history.list_layouts())
     }
 
     /// See [`DatabaseHistory::walk`]. A summary may repeat transactions of the chain before.
-    pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
+    pub async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
         let mut notes = Vec::new();
         let starts: Vec<_> = self.list_starts().collect();
         for (history, start) in starts.into_iter().rev() {
@@ -156,7 +153,7 @@ impl<'a> JoinedHistory<'a> {
     }
 
     /// Describes the parts of a period whose changes were not kept.
-    pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
+    pub fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
         let inside = self.histories.iter();
         let mut holes: Vec<_> = inside
             .flat_map(|history| history.describe_holes(since, until))

@@ -18,12 +18,12 @@ use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// The stored rows to which a table's logged changes are applied.
 #[derive(Debug, Clone)]
-pub(crate) struct RowBase {
-    pub(crate) state: WholeState,
+pub struct RowBase {
+    pub state: WholeState,
     /// `None` if the table was created later, and so has no rows.
-    pub(crate) entry: Option<RelationEntry>,
+    pub entry: Option<RelationEntry>,
     /// The values that these rows have in the columns which came later.
-    pub(crate) added: Vec<AddedValue>,
+    pub added: Vec<AddedValue>,
 }
 
 impl From<WholeTable> for RowBase {
@@ -47,13 +47,13 @@ impl RowBase {
 
 /// A course, and the rows at its start.
 #[derive(Debug, Clone)]
-pub(crate) struct BasedCourse {
-    pub(crate) base: RowBase,
-    pub(crate) course: TableCourse,
+pub struct BasedCourse {
+    pub base: RowBase,
+    pub course: TableCourse,
 }
 
 impl BasedCourse {
-    pub(crate) fn bind(&self, layout: Layout, needs: NeededValues) -> BoundTable {
+    pub fn bind(&self, layout: Layout, needs: NeededValues) -> BoundTable {
         BoundTable {
             layout: Arc::new(layout),
             binding: Arc::new(self.course.binding()),
@@ -62,7 +62,7 @@ impl BasedCourse {
     }
 
     /// Returns the labels of the table's enum types.
-    pub(crate) fn labels(&self) -> StampedLabels {
+    pub fn labels(&self) -> StampedLabels {
         let of_base = self.base.entry.as_ref().map(|entry| &entry.standing.labels);
         let labels = self.course.labels.as_ref().or(of_base);
         labels.cloned().unwrap_or_default()
@@ -72,7 +72,7 @@ impl BasedCourse {
 impl DatabaseHistory<'_> {
     /// Follows a table from a window's layer, through the DDL that may precede `end`. Returns `None` if
     /// the window has no DDL on the table, or if that was not recorded.
-    pub(crate) fn follow_layer(
+    pub fn follow_layer(
         &self,
         window: &HistoryWindow,
         table: Oid,
@@ -109,7 +109,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Like [`Self::follow_layer`], and goes on after each break that a complete point follows. Oldest first.
-    pub(crate) async fn list_courses(
+    pub async fn list_courses(
         &self,
         window: &HistoryWindow,
         table: Oid,
@@ -152,7 +152,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Lists the tables of a window, each with all the columns that it had there.
-    pub(crate) fn list_window_layouts(&self, window: &HistoryWindow) -> Vec<Layout> {
+    pub fn list_window_layouts(&self, window: &HistoryWindow) -> Vec<Layout> {
         let layer = &self.layers[window.place];
         let revised = window.courses.iter().flat_map(|all| all.list_tables());
         let new = revised.filter(|table| layer.relation(*table).is_none());

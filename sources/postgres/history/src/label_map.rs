@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 /// The renamed labels of one column.
 #[derive(Debug)]
-pub(crate) struct LabelMap {
+pub struct LabelMap {
     /// The present text for each former one.
-    pub(crate) texts: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub texts: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) is_array: bool,
 }
 
 impl LabelMap {
     /// Returns `None` for a value that stays as it is, or is malformed.
-    pub(crate) fn rename(&self, value: &[u8]) -> Option<Vec<u8>> {
+    pub fn rename(&self, value: &[u8]) -> Option<Vec<u8>> {
         if !self.is_array {
             return self.texts.get(value).cloned();
         }

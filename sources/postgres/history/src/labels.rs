@@ -19,7 +19,7 @@ use crate::label_map::LabelMap;
 use crate::windows::DatabaseHistory;
 
 /// Why the rows of a table cannot be used.
-pub(crate) const UNFOLLOWED: &str =
+pub const UNFOLLOWED: &str =
     "a label of its enum type was renamed since, and cannot be followed in all its rows";
 
 /// Selects all labels of the enum types to which the labels `$1` belong, in their order.
@@ -32,13 +32,13 @@ const ENCODED: &str = "SELECT convert_to(label, getdatabaseencoding())
 const ENUM_TYPE: &str = include_str!("labels/enum_type.sql");
 
 /// [`holdfast_postgres_layer::catalog::RelationStamp::labels`].
-pub(crate) type StampedLabels = BTreeMap<String, String>;
+pub type StampedLabels = BTreeMap<String, String>;
 
 type Texts = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// What has happened to the labels of a table.
 #[derive(Default)]
-pub(crate) struct LabelChanges {
+pub struct LabelChanges {
     /// For the enum types whose former texts are known, the present text of each.
     renames: BTreeMap<Oid, Texts>,
     /// The present texts of the labels that were added or renamed, if any was renamed.
@@ -48,7 +48,7 @@ pub(crate) struct LabelChanges {
 impl LabelChanges {
     /// Compares the live labels with `stamped`, which comes from a layer before the stored rows. `is_exact`
     /// says that no label changed while those rows were written.
-    pub(crate) async fn find(
+    pub async fn find(
         session: &Session,
         history: &DatabaseHistory<'_>,
         table: Oid,
@@ -117,7 +117,7 @@ impl LabelChanges {
     }
 
     /// Returns the renamed labels of a column, if it has an enum type or an array of one.
-    pub(crate) async fn find_map(
+    pub async fn find_map(
         &self,
         session: &Session,
         column: &Column,
@@ -135,12 +135,12 @@ impl LabelChanges {
     }
 
     /// Whether the values of a column without a [map](Self::find_map) must be [searched](Self::is_taken).
-    pub(crate) fn may_affect(&self, column: &Column) -> bool {
+    pub fn may_affect(&self, column: &Column) -> bool {
         !self.written.is_empty() && column.type_oid >= FIRST_USER_OID
     }
 
     /// Whether a value may have a text that another label has taken.
-    pub(crate) fn is_taken(&self, field: Field<'_>) -> bool {
+    pub fn is_taken(&self, field: Field<'_>) -> bool {
         match field {
             Field::Value(value) => self
                 .written

@@ -1,13 +1,12 @@
-//! Lists the changes that a chain has kept, and undoes them.
+//! Lists the changes that a chain has kept, and reads their rows.
 //!
 //! * `windows` finds where a database's changes are stored: in the collected log, or in layers with history.
 //!   `chains` joins the windows of several chains.
 //! * `walk` visits the summaries of transactions, from which `listing` selects. `row_versions` follows one key.
 //!   `lost_commits` finds those that the server no longer has.
-//! * `states` selects the rows at a moment as a restore does, and `difference` compares two states.
+//! * `states` selects the rows at a moment as a restore does.
 //! * `stretches` finds the ranges of commits in which all rows of a table are known. `lines` reads the changes
 //!   there, `trails` adds the old row to each change, and `row_filter` tests the result.
-//! * `undo` reverses a difference, and writes it to the live database.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -19,181 +18,26 @@
 //! | fold | a sorter of rows that spills to a scratch directory |
 //! | "Blocking." | the function uses the disk, and must run off the event loop |
 
-mod availability;
-mod chains;
-mod courses;
-mod difference;
-mod label_map;
-mod labels;
-mod lines;
-mod listing;
-mod live_database;
+pub mod availability;
+pub mod chains;
+pub mod courses;
+pub mod label_map;
+pub mod labels;
+pub mod lines;
+pub mod listing;
+pub mod live_database;
 mod lost_commits;
-mod patterns;
-mod row_filter;
-mod row_versions;
-mod same_values;
-mod states;
-mod stretches;
-mod table_rows;
-mod trails;
-mod transaction_test;
-mod undo;
-mod values;
-mod walk;
-mod windows;
-
-use async_trait::async_trait;
-use holdfast_env::Env;
-use holdfast_postgres_log::scratch_dirs::ScratchDirs;
-use holdfast_postgres_server::dsn::Dsn;
-use holdfast_postgres_state::moment::ChainReader;
-use holdfast_source::{ChangeHistory, LayerReader, LogReader, Notes, Steps};
-use holdfast_types::changes::{ChangeFilter, ChangeList, RowHistory, RowQuery};
-use holdfast_types::undo::{PlanExtras, Undo, UndoPlan};
-use holdfast_types::{Fault, RowCount};
-use std::sync::Arc;
-use std::time::Duration;
+pub mod patterns;
+pub mod row_filter;
+pub mod row_versions;
+pub mod same_values;
+pub mod states;
+pub mod stretches;
+pub mod table_rows;
+pub mod trails;
+pub mod transaction_test;
+pub mod values;
+pub mod walk;
+pub mod windows;
 
 pub use self::lost_commits::{HistoryFork, find_lost_commits};
-use self::undo::{PreparedUndo, UndoRequest};
-use self::windows::DatabaseHistory;
-
-/// How long an undo waits for the log to reach the end of its period, or for a complete point.
-const MAX_LOG_WAIT: Duration = Duration::from_secs(20);
-const LOG_POLL: Duration = Duration::from_secs(1);
-
-/// Reads the changes of one server from a chain.
-#[derive(Debug)]
-pub struct PostgresHistory {
-    env: Env,
-    /// `None` if there is only the collection.
-    server: Option<Dsn>,
-    scratch_dirs: Arc<ScratchDirs>,
-}
-
-impl PostgresHistory {
-    /// Creates a reader. Rows that do not fit in memory go into `scratch_dirs`.
-    #[must_use]
-    pub fn new(env: Env, server: Option<Dsn>, scratch_dirs: Arc<ScratchDirs>) -> Self {
-        Self {
-            env,
-            server,
-            scratch_dirs,
-        }
-    }
-
-    fn chain<'a>(
-        &'a self,
-        layer_reader: &'a dyn LayerReader,
-        log: Option<&'a dyn LogReader>,
-    ) -> Result<ChainReader<'a>, Fault> {
-        let log = log.ok_or_else(|| Fault::internal("the chain has no layers"))?;
-        Ok(ChainReader {
-            layer_reader,
-            log,
-            scratch_dirs: &self.scratch_dirs,
-        })
-    }
-
-    async fn prepare(
-        &self,
-        undo: &Undo,
-        chains: &[Arc<dyn LayerReader>],
-        steps: &Steps,
-    ) -> Result<PreparedUndo, Fault> {
-        let server = self
-            .server
-            .as_ref()
-            .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
-        let logs: Vec<_> = chains.iter().map(|reader| reader.whole_log()).collect();
-        let began = self.env.clock.now();
-        let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
-        loop {
-            let mut opened = Vec::new();
-            for (layer_reader, log) in chains.iter().zip(&logs) {
-                let chain = self.chain(layer_reader.as_ref(), log.as_deref())?;
-                opened.push(DatabaseHistory::open_all(chain, &undo.scope).await?);
-            }
-            // A period may end now, which the collected log has yet to reach.
-            let until = undo.scope.until;
-            let databases = || opened.iter().flatten();
-            let is_reached = |own: &DatabaseHistory<'_>| {
-                databases().any(|database| database.id == own.id && until <= database.kept_until())
-            };
-            let is_awaited =
-                databases().any(|database| database.will_reach(until) && !is_reached(database));
-            let is_behind = undo.commit.is_none() && is_awaited;
-            let has_time = self.env.clock.monotonic() < deadline;
-            if !(is_behind && has_time) {
-                let now = self.env.clock.now();
-                let request = UndoRequest {
-                    env: &self.env,
-                    server,
-                    undo,
-                    steps,
-                    began,
-                    may_await_point: has_time && databases().any(|own| own.will_reach(now)),
-                };
-                if let Some(prepared) = Box::pin(PreparedUndo::new(request, &opened)).await? {
-                    return Ok(prepared);
-                }
-            }
-            tokio::time::sleep(LOG_POLL).await;
-        }
-    }
-}
-
-#[async_trait]
-impl ChangeHistory for PostgresHistory {
-    async fn list(
-        &self,
-        filter: &ChangeFilter,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<ChangeList, Fault> {
-        let log = layer_reader.whole_log();
-        let databases =
-            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &filter.scope)
-                .await?;
-        Box::pin(listing::list(&databases, filter, self.server.as_ref())).await
-    }
-
-    async fn show_row(
-        &self,
-        query: &RowQuery,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<RowHistory, Fault> {
-        let log = layer_reader.whole_log();
-        let databases =
-            DatabaseHistory::open_all(self.chain(layer_reader, log.as_deref())?, &query.scope)
-                .await?;
-        Box::pin(row_versions::find(
-            &self.env,
-            self.server.as_ref(),
-            &databases,
-            query,
-        ))
-        .await
-    }
-
-    async fn plan_undo(
-        &self,
-        undo: &Undo,
-        extras: PlanExtras,
-        chains: &[Arc<dyn LayerReader>],
-    ) -> Result<UndoPlan, Fault> {
-        let prepared = self.prepare(undo, chains, &Steps::default()).await?;
-        Box::pin(prepared.plan(extras)).await
-    }
-
-    async fn undo(
-        &self,
-        undo: &Undo,
-        chains: &[Arc<dyn LayerReader>],
-        notes: &Notes,
-        steps: &Steps,
-    ) -> Result<RowCount, Fault> {
-        let prepared = self.prepare(undo, chains, steps).await?;
-        Box::pin(prepared.apply(notes, steps)).await
-    }
-}

@@ -23,14 +23,14 @@ const BATCH_EVENTS: usize = 8192;
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Takes changes, off the event loop.
-pub(crate) trait ChangeSink: Send + 'static {
+pub trait ChangeSink: Send + 'static {
     /// [`Event::Reshaped`] says that changes of a table are missing.
     fn take(&mut self, event: Event) -> Result<(), Fault>;
 }
 
 /// Which values are read from a change whose columns differ from the table's layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reshaped {
+pub enum Reshaped {
     Nothing,
     Key,
     /// The key, and the columns that have kept their names.
@@ -38,21 +38,21 @@ pub(crate) enum Reshaped {
 }
 
 /// Says whether a transaction is wanted. One from a layer's history has neither a time nor a number.
-pub(crate) type CommitTest<'a> = &'a (dyn Fn(&Transaction) -> bool + Sync);
+pub type CommitTest<'a> = &'a (dyn Fn(&Transaction) -> bool + Sync);
 
 /// The changes to read in a window.
-pub(crate) struct LineRequest<'a> {
-    pub(crate) layouts: Vec<Arc<Layout>>,
+pub struct LineRequest<'a> {
+    pub layouts: Vec<Arc<Layout>>,
     /// Further tables, whose names or columns DDL has changed within the window. Only the log can be read for
     /// these tables.
-    pub(crate) bound: Vec<BoundTable>,
-    pub(crate) commits: Range<WalPosition>,
-    pub(crate) is_wanted: CommitTest<'a>,
-    pub(crate) reshaped: Reshaped,
+    pub bound: Vec<BoundTable>,
+    pub commits: Range<WalPosition>,
+    pub is_wanted: CommitTest<'a>,
+    pub reshaped: Reshaped,
 }
 
 impl DatabaseHistory<'_> {
-    pub(crate) async fn read_lines<S: ChangeSink>(
+    pub async fn read_lines<S: ChangeSink>(
         &self,
         window: &HistoryWindow,
         request: &LineRequest<'_>,

@@ -15,7 +15,7 @@ use crate::walk::{HistoryPart, Visitor};
 use crate::windows::{CLOCK_SLACK, DatabaseHistory};
 
 /// See [`holdfast_source::ChangeHistory::list`]. It returns up to the limit for each database.
-pub(crate) async fn list(
+pub async fn list(
     databases: &[DatabaseHistory<'_>],
     filter: &ChangeFilter,
     server: Option<&Dsn>,

@@ -22,14 +22,14 @@ const OF_LITERALS: [&str; 6] = [
 
 /// A database of a server.
 #[derive(Clone, Copy)]
-pub(crate) struct LiveDatabase<'a> {
-    pub(crate) server: &'a Dsn,
-    pub(crate) name: &'a str,
+pub struct LiveDatabase<'a> {
+    pub server: &'a Dsn,
+    pub name: &'a str,
 }
 
 /// Returns whether the session is in the database that was backed up, or in a physical copy of it.
 /// Returns `None` if the role may not ask.
-pub(crate) async fn is_same_database(
+pub async fn is_same_database(
     session: &Session,
     catalog: &DatabaseCatalog,
 ) -> Result<Option<bool>, Fault> {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::chains::JoinedHistory;
 
 /// Some patterns, applied to one database.
-pub(crate) struct TablePatterns {
+pub struct TablePatterns {
     database: String,
     patterns: Vec<NamePattern>,
     /// The partitions of the tables that match, and perhaps their other names.
@@ -17,7 +17,7 @@ pub(crate) struct TablePatterns {
 }
 
 impl TablePatterns {
-    pub(crate) fn new(history: &JoinedHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
+    pub fn new(history: &JoinedHistory<'_>, patterns: &[String]) -> Result<Self, Fault> {
         let mut own = Self {
             database: history.last().name.clone(),
             patterns: patterns
@@ -45,7 +45,7 @@ impl TablePatterns {
     }
 
     /// Also selects the other names of the tables that match, unless several tables had such a name.
-    pub(crate) fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
+    pub fn follow_renames(&mut self, history: &JoinedHistory<'_>) {
         if self.patterns.is_empty() {
             return;
         }
@@ -67,22 +67,22 @@ impl TablePatterns {
     }
 
     /// Whether a pattern matches a table.
-    pub(crate) fn has(&self, table: &QualifiedName) -> bool {
+    pub fn has(&self, table: &QualifiedName) -> bool {
         let parts = [self.database.as_str(), &table.schema, &table.name];
         self.others.contains(table) || self.patterns.iter().any(|pattern| pattern.matches(&parts))
     }
 
     /// Like [`Self::has`], but no pattern at all selects every table.
-    pub(crate) fn selects(&self, table: &QualifiedName) -> bool {
+    pub fn selects(&self, table: &QualifiedName) -> bool {
         self.patterns.is_empty() || self.has(table)
     }
 
-    pub(crate) fn selects_all(&self) -> bool {
+    pub fn selects_all(&self) -> bool {
         self.patterns.is_empty()
     }
 
     /// Whether the patterns select any table whose name a summary prints as `printed`.
-    pub(crate) fn may_select(&self, printed: &str) -> bool {
+    pub fn may_select(&self, printed: &str) -> bool {
         self.patterns.is_empty()
             || QualifiedName::list_readings(printed).any(|table| self.has(&table))
     }

@@ -20,12 +20,12 @@ use crate::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
 
 /// The transactions of one database whose rows pass a filter.
 #[derive(Debug, Default)]
-pub(crate) struct RowMatches {
-    pub(crate) commits: BTreeSet<u64>,
+pub struct RowMatches {
+    pub commits: BTreeSet<u64>,
     /// A note for each table in which some transactions could not be tested.
-    pub(crate) unread: Vec<String>,
+    pub unread: Vec<String>,
     /// A message, if the filter fits none of the changed tables.
-    pub(crate) misfit: Option<String>,
+    pub misfit: Option<String>,
 }
 
 /// The commits of a table that were tested.
@@ -84,7 +84,7 @@ fn rename_columns(layout: &Layout, other: &Layout) -> Layout {
 }
 
 /// Tests the rows of the transactions that pass `test`. A condition needs `server`.
-pub(crate) async fn find_matches(
+pub async fn find_matches(
     history: &JoinedHistory<'_>,
     test: &TransactionTest<'_>,
     server: Option<LiveDatabase<'_>>,

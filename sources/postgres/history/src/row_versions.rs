@@ -142,7 +142,7 @@ impl KeyVersions<'_> {
 }
 
 /// See [`holdfast_source::ChangeHistory::show_row`].
-pub(crate) async fn find(
+pub async fn find(
     env: &Env,
     server: Option<&Dsn>,
     databases: &[DatabaseHistory<'_>],

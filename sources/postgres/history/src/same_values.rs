@@ -12,13 +12,13 @@ use holdfast_types::Fault;
 
 /// The shapes of the columns of some rows.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct SameValues {
+pub struct SameValues {
     /// Empty if each value has only one form.
     shapes: Vec<ValueShape>,
 }
 
 impl SameValues {
-    pub(crate) fn of(columns: &[Column], catalog: &DatabaseCatalog) -> Self {
+    pub fn of(columns: &[Column], catalog: &DatabaseCatalog) -> Self {
         let find_shape = |column| ValueShape::of_column(column, catalog.shapes.as_ref());
         let mut shapes: Vec<_> = columns.iter().map(find_shape).collect();
         if shapes.iter().all(|shape| *shape == ValueShape::Plain) {
@@ -28,7 +28,7 @@ impl SameValues {
     }
 
     /// Returns a row in the form that all rows with its values share.
-    pub(crate) fn make_canonical(&self, row: &Tuple) -> Result<Tuple, Fault> {
+    pub fn make_canonical(&self, row: &Tuple) -> Result<Tuple, Fault> {
         if self.shapes.is_empty() {
             return Ok(row.clone());
         }
@@ -42,7 +42,7 @@ impl SameValues {
     }
 
     /// Rewrites each value of `row` that equals the value in `model`, so that their bytes are equal too.
-    pub(crate) fn spell_like(&self, row: Tuple, model: &Tuple) -> Result<Tuple, Fault> {
+    pub fn spell_like(&self, row: Tuple, model: &Tuple) -> Result<Tuple, Fault> {
         let pairs = || row.fields().zip(model.fields()).zip(&self.shapes);
         if !pairs().any(|((own, other), shape)| is_respelt(shape, own, other)) {
             return Ok(row);

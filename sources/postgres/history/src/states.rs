@@ -20,7 +20,7 @@ use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A place among a database's commits.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Cut {
+pub enum Cut {
     /// After the commits that precede this position.
     Position(WalPosition),
     Time(Timestamp),
@@ -28,24 +28,24 @@ pub(crate) enum Cut {
 
 /// A state of which the chain has every table: the end of a layer, or a complete point.
 #[derive(Debug, Clone)]
-pub(crate) struct WholeState {
-    pub(crate) time: Timestamp,
+pub struct WholeState {
+    pub time: Timestamp,
     /// The state includes no commit at or after this position.
-    pub(crate) end: WalPosition,
+    pub end: WalPosition,
     /// The index of the layer that ends at this state, or that this point continues.
-    pub(crate) place: usize,
+    pub place: usize,
     /// A point's segment and snapshot.
     point: Option<(SegmentId, SnapshotIds)>,
 }
 
 impl WholeState {
     /// Whether it includes a transaction.
-    pub(crate) fn has(&self, transaction: &TransactionSummary) -> bool {
+    pub fn has(&self, transaction: &TransactionSummary) -> bool {
         let commit = transaction.commit.map(WalPosition);
         commit.is_some_and(|commit| self.has_commit(commit, transaction.number))
     }
 
-    pub(crate) fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
+    pub fn has_commit(&self, commit: WalPosition, number: Option<u32>) -> bool {
         let is_seen =
             |(_, snapshot): &(_, SnapshotIds)| number.is_some_and(|xid| snapshot.sees(xid));
         commit < self.end && self.point.as_ref().is_none_or(is_seen)
@@ -54,13 +54,13 @@ impl WholeState {
 
 /// A table in a whole state.
 #[derive(Debug, Clone)]
-pub(crate) struct WholeTable {
-    pub(crate) state: WholeState,
-    pub(crate) entry: RelationEntry,
+pub struct WholeTable {
+    pub state: WholeState,
+    pub entry: RelationEntry,
 }
 
 /// Like [`StateTest`], given a table's entry in the state.
-pub(crate) type EntryTest<'a> = &'a (dyn Fn(&WholeState, Option<&RelationEntry>) -> bool + Sync);
+pub type EntryTest<'a> = &'a (dyn Fn(&WholeState, Option<&RelationEntry>) -> bool + Sync);
 
 /// Tests whether a whole state is late enough. For a binary search, the test must be false up to some state,
 /// and true from there on.
@@ -68,7 +68,7 @@ pub(crate) type StateTest<'a> = &'a (dyn Fn(&WholeState) -> bool + Sync);
 
 impl DatabaseHistory<'_> {
     /// Selects the rows at exactly a cut. Returns `None` if the chain has not kept the changes there.
-    pub(crate) async fn select_at(
+    pub async fn select_at(
         &self,
         cut: Cut,
         is_wanted: TableTest<'_>,
@@ -132,7 +132,7 @@ impl DatabaseHistory<'_> {
         }
     }
 
-    pub(crate) async fn select_whole(
+    pub async fn select_whole(
         &self,
         state: &WholeState,
         is_wanted: TableTest<'_>,
@@ -153,7 +153,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns the last whole state that is not late enough, and the first that is.
-    pub(crate) async fn find_whole_states(
+    pub async fn find_whole_states(
         &self,
         is_late: StateTest<'_>,
     ) -> Result<[Option<WholeState>; 2], Fault> {
@@ -186,7 +186,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns `time` if the database was quiet between it and a whole state, and else that state's time.
-    pub(crate) async fn date_state(
+    pub async fn date_state(
         &self,
         state: &WholeState,
         time: Timestamp,
@@ -203,7 +203,7 @@ impl DatabaseHistory<'_> {
         Ok(if is_same { time } else { state.time })
     }
 
-    pub(crate) fn end_of(&self, place: usize) -> WholeState {
+    pub fn end_of(&self, place: usize) -> WholeState {
         WholeState {
             time: self.catalog(place).ended_at,
             end: self.catalog(place).end,
@@ -213,7 +213,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns the transactions that a whole state has, if that was recorded.
-    pub(crate) fn find_snapshot(&self, state: &WholeState) -> Option<SnapshotIds> {
+    pub fn find_snapshot(&self, state: &WholeState) -> Option<SnapshotIds> {
         match &state.point {
             Some((_, snapshot)) => Some(snapshot.clone()),
             None => self
@@ -227,7 +227,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Reads the catalog of a whole state.
-    pub(crate) async fn read_catalog(&self, state: &WholeState) -> Result<LayerCatalog, Fault> {
+    pub async fn read_catalog(&self, state: &WholeState) -> Result<LayerCatalog, Fault> {
         let Some((segment, _)) = &state.point else {
             return Ok(self.layers[state.place].clone());
         };
@@ -236,7 +236,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns a table in a whole state.
-    pub(crate) async fn find_in_state(
+    pub async fn find_in_state(
         &self,
         state: &WholeState,
         table: Oid,
@@ -249,7 +249,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns a table at the end of a layer.
-    pub(crate) fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
+    pub fn find_in_layer(&self, place: usize, table: Oid) -> Option<WholeTable> {
         Some(WholeTable {
             state: self.end_of(place),
             entry: self.layers[place].relation(table)?.clone(),
@@ -258,7 +258,7 @@ impl DatabaseHistory<'_> {
 
     /// Like [`Self::find_whole_states`], for a table in the points that continue a layer and that some
     /// segments name. A point that lacks the table gives `None`.
-    pub(crate) async fn find_in_points(
+    pub async fn find_in_points(
         &self,
         place: usize,
         segments: &[SegmentId],
@@ -290,7 +290,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Returns a table's stamp in the last segment that ended before a time.
-    pub(crate) async fn find_stamp_before(
+    pub async fn find_stamp_before(
         &self,
         time: Timestamp,
         table: Oid,
@@ -312,7 +312,7 @@ impl DatabaseHistory<'_> {
     }
 
     /// Opens a table of a whole state for reading.
-    pub(crate) async fn open_whole(
+    pub async fn open_whole(
         &self,
         table: &WholeTable,
     ) -> Result<Availability<Arc<TableReader>>, Fault> {
@@ -345,14 +345,14 @@ impl DatabaseHistory<'_> {
             .map(Available)
     }
 
-    pub(crate) fn row_lookup(&self) -> RowLookup<'_> {
+    pub fn row_lookup(&self) -> RowLookup<'_> {
         RowLookup {
             scratch_dirs: self.chain.scratch_dirs,
             layer_reader: self.chain.layer_reader,
         }
     }
 
-    pub(crate) async fn open_table(
+    pub async fn open_table(
         &self,
         state: &DatabaseState,
         relation: &SelectedRelation,

@@ -25,26 +25,26 @@ use crate::trails::{RowTrails, StepTest, TrailBuilder};
 use crate::windows::{DatabaseHistory, HistoryWindow};
 
 /// A table in a whole state, and the changes that continue it.
-pub(crate) struct TableStretch<'a> {
-    pub(crate) history: &'a DatabaseHistory<'a>,
+pub struct TableStretch<'a> {
+    pub history: &'a DatabaseHistory<'a>,
     base: RowBase,
     /// It has every column that the table had in the stretch.
     layout: Arc<Layout>,
     /// `None` if the lines have the names of the layout.
     binding: Option<Arc<LineBinding>>,
     /// The labels of its enum types.
-    pub(crate) labels: StampedLabels,
+    pub labels: StampedLabels,
     /// The windows from the base to the end of the stretch.
     windows: Vec<&'a HistoryWindow>,
     /// The commits that the caller has asked for and that this stretch covers.
-    pub(crate) commits: Range<WalPosition>,
+    pub commits: Range<WalPosition>,
 }
 
 /// The stretches of a table, oldest first.
-pub(crate) struct TableStretches<'a>(pub(crate) Vec<TableStretch<'a>>);
+pub struct TableStretches<'a>(pub Vec<TableStretch<'a>>);
 
 impl<'a> TableStretches<'a> {
-    pub(crate) async fn find(
+    pub async fn find(
         joined: &JoinedHistory<'a>,
         table: Oid,
         commits: &Range<WalPosition>,
@@ -79,12 +79,12 @@ impl<'a> TableStretches<'a> {
     }
 
     /// Whether the stretches cover a range of commits without a gap.
-    pub(crate) fn cover(&self, commits: &Range<WalPosition>) -> bool {
+    pub fn cover(&self, commits: &Range<WalPosition>) -> bool {
         is_covered(commits, self.0.iter().map(|stretch| &stretch.commits))
     }
 
     /// Adds other stretches of the table, and trims all stretches so that they do not overlap.
-    pub(crate) fn append(&mut self, others: &mut Self) {
+    pub fn append(&mut self, others: &mut Self) {
         self.0.append(&mut others.0);
         self.0.sort_by_key(|stretch| stretch.commits.start);
         let mut reached = WalPosition::ZERO;
@@ -95,7 +95,7 @@ impl<'a> TableStretches<'a> {
         self.0.retain(|stretch| !stretch.commits.is_empty());
     }
 
-    pub(crate) fn has(&self, commit: u64) -> bool {
+    pub fn has(&self, commit: u64) -> bool {
         self.0
             .iter()
             .any(|stretch| stretch.commits.contains(&WalPosition(commit)))
@@ -266,12 +266,12 @@ impl<'a> OwnWindow<'a> {
 }
 
 impl TableStretch<'_> {
-    pub(crate) fn layout(&self) -> &Layout {
+    pub fn layout(&self) -> &Layout {
         &self.layout
     }
 
     /// Whether its table had a name in some of its commits.
-    pub(crate) fn has_name(&self, name: &QualifiedName) -> bool {
+    pub fn has_name(&self, name: &QualifiedName) -> bool {
         let Some(binding) = &self.binding else {
             return self.layout.qualified_name() == *name;
         };
@@ -283,7 +283,7 @@ impl TableStretch<'_> {
     }
 
     /// Returns the binding with which the changes must be read, if DDL has changed the table.
-    pub(crate) fn bind(&self) -> Option<BoundTable> {
+    pub fn bind(&self) -> Option<BoundTable> {
         Some(BoundTable {
             layout: Arc::clone(&self.layout),
             binding: Arc::clone(self.binding.as_ref()?),
@@ -316,7 +316,7 @@ impl TableStretch<'_> {
     }
 
     /// Reads the trails of the rows that the wanted commits of this stretch have changed.
-    pub(crate) async fn read(&self, is_wanted: StepTest) -> Result<Availability<RowTrails>, Fault> {
+    pub async fn read(&self, is_wanted: StepTest) -> Result<Availability<RowTrails>, Fault> {
         let history = self.history;
         let own = self.commits.clone();
         let is_wanted = Arc::new(move |commit| own.contains(&commit) && is_wanted(commit));

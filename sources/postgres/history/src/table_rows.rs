@@ -12,19 +12,19 @@ use holdfast_types::Fault;
 use std::sync::Arc;
 
 /// Takes rows, off the event loop.
-pub(crate) trait RowSink: Send + 'static {
+pub trait RowSink: Send + 'static {
     fn take(&mut self, row: Tuple) -> Result<(), Fault>;
 }
 
 /// A sink after it has taken all rows of a table.
-pub(crate) enum FilledSink<S> {
+pub enum FilledSink<S> {
     Exact(S),
     /// The rows differ from what the chain knows of them, in this way.
     Inexact(Fault),
 }
 
 /// Passes on every row of a table.
-pub(crate) async fn read_all<S: RowSink>(
+pub async fn read_all<S: RowSink>(
     chain: ChainReader<'_>,
     table: &Arc<TableReader>,
     sink: S,
@@ -46,7 +46,7 @@ pub(crate) async fn read_all<S: RowSink>(
 }
 
 /// Passes the items of a table to a sink, while the next ones are read.
-pub(crate) async fn fill<S: Send + 'static, T: Send + 'static>(
+pub async fn fill<S: Send + 'static, T: Send + 'static>(
     env: &Env,
     mut items: BoxStream<'_, Result<TableItem<T>, Fault>>,
     mut sink: S,

@@ -36,24 +36,24 @@ pub(crate) type StepTest = Arc<dyn Fn(WalPosition) -> bool + Send + Sync>;
 
 /// A row under its key in the log.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyedRow {
-    pub(crate) key: Key,
-    pub(crate) row: Tuple,
+pub struct KeyedRow {
+    pub key: Key,
+    pub row: Tuple,
 }
 
 /// One change of one row. In a table without a key, an update is a deletion and an insertion.
 #[derive(Debug)]
-pub(crate) struct RowStep {
-    pub(crate) position: ChangePosition,
-    pub(crate) old: Option<KeyedRow>,
-    pub(crate) new: Option<KeyedRow>,
-    pub(crate) is_truncation: bool,
+pub struct RowStep {
+    pub position: ChangePosition,
+    pub old: Option<KeyedRow>,
+    pub new: Option<KeyedRow>,
+    pub is_truncation: bool,
     /// In a table without a key, the number of equal rows after the change.
-    pub(crate) copies: u64,
+    pub copies: u64,
 }
 
 /// Sorts changes into trails.
-pub(crate) struct TrailBuilder {
+pub struct TrailBuilder {
     layout: Layout,
     versions: Fold,
     /// The trails with a wanted change.
@@ -89,7 +89,7 @@ fn has_same_key(one: &Layout, other: &Layout) -> bool {
 }
 
 impl TrailBuilder {
-    pub(crate) async fn new(
+    pub async fn new(
         chain: ChainReader<'_>,
         layout: &Layout,
         is_wanted: StepTest,
@@ -115,7 +115,7 @@ impl TrailBuilder {
     }
 
     /// Gives every row of the base a trail.
-    pub(crate) fn with_all_rows(self) -> Self {
+    pub fn with_all_rows(self) -> Self {
         Self {
             needs_all_rows: true,
             ..self
@@ -170,7 +170,7 @@ impl TrailBuilder {
     }
 
     /// Adds the rows of the base that the wanted changes need, and sorts the trails.
-    pub(crate) async fn finish(
+    pub async fn finish(
         self,
         history: &DatabaseHistory<'_>,
         base: &RowBase,
@@ -284,7 +284,7 @@ impl RowSink for BaseRows {
 }
 
 /// The trails of one table in one stretch. Dropping it removes its files.
-pub(crate) struct RowTrails {
+pub struct RowTrails {
     versions: History,
     is_wanted: StepTest,
     has_key: bool,
@@ -307,13 +307,13 @@ type StepSink<'a> = &'a mut dyn FnMut(RowStep) -> Result<(), Fault>;
 
 impl RowTrails {
     /// Passes on the wanted changes, those of one row in their order. Blocking.
-    pub(crate) fn pass_steps(&self, take: StepSink<'_>) -> Result<(), Fault> {
+    pub fn pass_steps(&self, take: StepSink<'_>) -> Result<(), Fault> {
         self.walk(take, &mut |_| Ok(()))
     }
 
     /// Passes on the last version of each row. A row lacks the values that none of its versions has.
     /// Blocking.
-    pub(crate) fn pass_rows(
+    pub fn pass_rows(
         &self,
         take: &mut dyn FnMut(KeyedRow) -> Result<(), Fault>,
     ) -> Result<(), Fault> {

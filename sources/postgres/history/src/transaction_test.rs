@@ -15,11 +15,7 @@ use crate::patterns::TablePatterns;
 use crate::walk::{HistoryPart, Visitor};
 
 /// Whether a transaction, or any time of a stand-in, lies in a period.
-pub(crate) fn is_in_period(
-    transaction: &TransactionSummary,
-    since: Timestamp,
-    until: Timestamp,
-) -> bool {
+pub fn is_in_period(transaction: &TransactionSummary, since: Timestamp, until: Timestamp) -> bool {
     since < transaction.time
         && transaction
             .since
@@ -27,18 +23,15 @@ pub(crate) fn is_in_period(
 }
 
 /// A filter, applied to one database. It does not look at rows.
-pub(crate) struct TransactionTest<'a> {
-    pub(crate) filter: &'a ChangeFilter,
-    pub(crate) tables: TablePatterns,
+pub struct TransactionTest<'a> {
+    pub filter: &'a ChangeFilter,
+    pub tables: TablePatterns,
     /// The only transactions that can pass, if there is such a list.
-    pub(crate) ids: Option<BTreeSet<TransactionId>>,
+    pub ids: Option<BTreeSet<TransactionId>>,
 }
 
 impl<'a> TransactionTest<'a> {
-    pub(crate) fn new(
-        history: &JoinedHistory<'_>,
-        filter: &'a ChangeFilter,
-    ) -> Result<Self, Fault> {
+    pub fn new(history: &JoinedHistory<'_>, filter: &'a ChangeFilter) -> Result<Self, Fault> {
         let ids: BTreeSet<_> = filter
             .transactions
             .iter()
@@ -55,11 +48,11 @@ impl<'a> TransactionTest<'a> {
     }
 
     /// Lets only the transactions with these commits pass.
-    pub(crate) fn narrow_to(&mut self, commits: &BTreeSet<u64>) {
+    pub fn narrow_to(&mut self, commits: &BTreeSet<u64>) {
         self.ids = Some(commits.iter().copied().map(TransactionId::Commit).collect());
     }
 
-    pub(crate) fn counts(&self, kind: ChangeKind) -> bool {
+    pub fn counts(&self, kind: ChangeKind) -> bool {
         self.filter.kinds.is_empty() || self.filter.kinds.contains(&kind)
     }
 
@@ -144,7 +137,7 @@ impl<'a> TransactionTest<'a> {
     }
 
     /// Passes on every transaction and stand-in that it selects, in any order.
-    pub(crate) async fn pass_all(
+    pub async fn pass_all(
         &self,
         history: &JoinedHistory<'_>,
         take: &mut (dyn FnMut(TransactionSummary) + Send),
@@ -184,10 +177,10 @@ impl Visitor for EveryMatch<'_> {
 
 /// The first and last commits that changed each table.
 #[derive(Debug, Default)]
-pub(crate) struct ChangedRanges(pub(crate) BTreeMap<String, Range<WalPosition>>);
+pub struct ChangedRanges(pub BTreeMap<String, Range<WalPosition>>);
 
 impl ChangedRanges {
-    pub(crate) fn add(&mut self, transaction: &TransactionSummary) {
+    pub fn add(&mut self, transaction: &TransactionSummary) {
         let Some(commit) = transaction.commit.map(WalPosition) else {
             return;
         };
@@ -200,14 +193,14 @@ impl ChangedRanges {
 
 /// Counts transactions, and remembers when they were.
 #[derive(Debug, Default)]
-pub(crate) struct TransactionTally {
-    pub(crate) count: u64,
+pub struct TransactionTally {
+    pub count: u64,
     /// The earliest time, and the latest.
     times: Option<[Timestamp; 2]>,
 }
 
 impl TransactionTally {
-    pub(crate) fn add(&mut self, transaction: &TransactionSummary) {
+    pub fn add(&mut self, transaction: &TransactionSummary) {
         let since = transaction.since.unwrap_or(transaction.time);
         let until = transaction.time;
         let [first, last] = self.times.unwrap_or([since, until]);

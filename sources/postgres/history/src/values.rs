@@ -19,10 +19,10 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use crate::live_database::adopt_settings;
 
 /// The number of characters of a value that are shown.
-pub(crate) const MAX_SHOWN: usize = 500;
+pub const MAX_SHOWN: usize = 500;
 
 /// Cuts a long value, and marks that.
-pub(crate) fn shorten(mut text: String) -> String {
+pub fn shorten(mut text: String) -> String {
     if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
         text.replace_range(end.., "…");
     }
@@ -246,7 +246,7 @@ impl<'a> ValueConverter<'a> {
 }
 
 /// Returns an `int8` column of a temporary table.
-pub(crate) fn number_column(name: &str) -> Column {
+pub fn number_column(name: &str) -> Column {
     Column {
         attnum: 0,
         name: name.to_owned(),
@@ -264,7 +264,7 @@ pub(crate) fn number_column(name: &str) -> Column {
 ///
 /// # Errors
 /// The fault itself, if it has another cause.
-pub(crate) async fn describe_unreadable(session: &Session, fault: Fault) -> Result<String, Fault> {
+pub async fn describe_unreadable(session: &Session, fault: Fault) -> Result<String, Fault> {
     const DATA_EXCEPTION: &str = "22";
     match sql_state(&fault) {
         // A range can have bounds that the server cannot compare.

@@ -25,16 +25,16 @@ const AT_ONCE: usize = 32;
 
 /// A part of the history.
 #[derive(Debug, Clone)]
-pub(crate) struct HistoryPart {
-    pub(crate) commits: Range<WalPosition>,
-    pub(crate) since: Timestamp,
-    pub(crate) until: Timestamp,
+pub struct HistoryPart {
+    pub commits: Range<WalPosition>,
+    pub since: Timestamp,
+    pub until: Timestamp,
     /// Whether it consists of several segments, which have summaries too.
     pub(crate) is_rollup: bool,
 }
 
 /// Receives transactions and stand-ins, each once. Those of one part come in any order.
-pub(crate) trait Visitor: Send {
+pub trait Visitor: Send {
     /// Whether anything in a part can still matter.
     fn needs(&self, part: &HistoryPart) -> bool;
 
@@ -52,7 +52,7 @@ pub(crate) trait Visitor: Send {
 
 impl HistoryPart {
     /// Whether it may have a change in a period.
-    pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
+    pub fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
         since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
     }
 
@@ -108,7 +108,7 @@ type SegmentPart = (SegmentId, HistoryPart);
 
 impl DatabaseHistory<'_> {
     /// Visits the windows. Returns notes on what their counts lack.
-    pub(crate) async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
+    pub async fn walk(&self, visitor: &mut dyn Visitor) -> Result<Vec<String>, Fault> {
         let mut notes = Vec::new();
         for window in self.join_windows().iter().rev() {
             let part = HistoryPart {

@@ -19,52 +19,49 @@ const LOOK_BACK: Millis = Millis(15 * 60_000);
 const MAX_LAG: Millis = Millis(60_000);
 
 /// How much the time of a commit may differ from that of its segment or layer.
-pub(crate) const CLOCK_SLACK: Millis = Millis(1000);
+pub const CLOCK_SLACK: Millis = Millis(1000);
 
 /// The layers of one database, and the changes between them.
-pub(crate) struct DatabaseHistory<'a> {
-    pub(crate) chain: ChainReader<'a>,
-    pub(crate) id: RelationId,
-    pub(crate) name: String,
+pub struct DatabaseHistory<'a> {
+    pub chain: ChainReader<'a>,
+    pub id: RelationId,
+    pub name: String,
     /// Oldest first.
-    pub(crate) layers: Vec<LayerCatalog>,
+    pub layers: Vec<LayerCatalog>,
     /// One for each layer from about the scope's start on, oldest first.
-    pub(crate) windows: Vec<HistoryWindow>,
+    pub windows: Vec<HistoryWindow>,
     /// The logs of former primaries, each after the last layer of its timeline. They may end with commits
     /// that the promoted server never had, so they are only listed.
     pub(crate) former_logs: Vec<HistoryWindow>,
     /// The names of the chain's other databases.
-    pub(crate) others: Vec<String>,
+    pub others: Vec<String>,
 }
 
 /// The changes from the end of one layer to the end of the next, as far as they were kept.
 #[derive(Debug, Clone)]
-pub(crate) struct HistoryWindow {
+pub struct HistoryWindow {
     /// The index of the layer that the window follows.
-    pub(crate) place: usize,
-    pub(crate) commits: Range<WalPosition>,
-    pub(crate) since: Timestamp,
+    pub place: usize,
+    pub commits: Range<WalPosition>,
+    pub since: Timestamp,
     /// The window has every commit until this time.
-    pub(crate) until: Timestamp,
+    pub until: Timestamp,
     /// The segments of the log with the changes, or `None` if the next layer's history has them.
-    pub(crate) segments: Option<Vec<SegmentId>>,
+    pub segments: Option<Vec<SegmentId>>,
     /// The DDL in the window, if the segments have recorded it.
-    pub(crate) courses: Option<Arc<Courses>>,
+    pub courses: Option<Arc<Courses>>,
 }
 
 impl HistoryWindow {
     /// Whether it may have a commit in a period.
-    pub(crate) fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
+    pub fn overlaps(&self, since: Timestamp, until: Timestamp) -> bool {
         since <= self.until.plus(CLOCK_SLACK) && self.since <= until.plus(CLOCK_SLACK)
     }
 }
 
 impl<'a> DatabaseHistory<'a> {
     /// Opens the databases in a scope.
-    pub(crate) async fn open_all(
-        chain: ChainReader<'a>,
-        scope: &ChangeScope,
-    ) -> Result<Vec<Self>, Fault> {
+    pub async fn open_all(chain: ChainReader<'a>, scope: &ChangeScope) -> Result<Vec<Self>, Fault> {
         let all = read_all(chain.layer_reader).await?;
         let name = |layers: &Vec<LayerCatalog>| Some(layers.last()?.catalog.facts.name.clone());
         let names: Vec<_> = all.values().filter_map(name).collect();
@@ -102,16 +99,16 @@ impl<'a> DatabaseHistory<'a> {
         Ok(databases)
     }
 
-    pub(crate) fn catalog(&self, place: usize) -> &DatabaseCatalog {
+    pub fn catalog(&self, place: usize) -> &DatabaseCatalog {
         &self.layers[place].catalog
     }
 
-    pub(crate) fn newest(&self) -> &DatabaseCatalog {
+    pub fn newest(&self) -> &DatabaseCatalog {
         self.catalog(self.layers.len() - 1)
     }
 
     /// Lists the relations of each layer that a window follows, and those that DDL has made of them.
-    pub(crate) fn list_layouts(&self) -> impl Iterator<Item = &Layout> {
+    pub fn list_layouts(&self) -> impl Iterator<Item = &Layout> {
         self.windows.iter().flat_map(|window| {
             let entries = self.catalog(window.place).relations.iter();
             let revised = window.courses.iter().flat_map(|all| all.list_layouts());
@@ -120,7 +117,7 @@ impl<'a> DatabaseHistory<'a> {
     }
 
     /// Whether the log has a line for every change in some commits, even in a table without a key.
-    pub(crate) fn has_all_lines(&self, commits: &Range<WalPosition>) -> bool {
+    pub fn has_all_lines(&self, commits: &Range<WalPosition>) -> bool {
         let has_some = |window: &&HistoryWindow| {
             window.commits.start < commits.end && commits.start < window.commits.end
         };
@@ -130,7 +127,7 @@ impl<'a> DatabaseHistory<'a> {
     }
 
     /// Whether its log is about to reach a time.
-    pub(crate) fn will_reach(&self, time: Timestamp) -> bool {
+    pub fn will_reach(&self, time: Timestamp) -> bool {
         self.windows.last().is_some_and(|last| {
             let is_followed = last
                 .segments
@@ -176,7 +173,7 @@ impl<'a> DatabaseHistory<'a> {
     }
 
     /// Describes the parts of a period between the layers whose changes were not kept.
-    pub(crate) fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
+    pub fn describe_holes(&self, since: Timestamp, until: Timestamp) -> Vec<String> {
         find_holes(&self.windows, since, until)
             .into_iter()
             .map(|hole| self.describe_hole(hole.start, hole.end))

@@ -442,6 +442,7 @@ impl TableCourse {
             certain: commits.end..commits.end,
             possible: commits,
             first_value: None,
+            other_type: None,
         };
         let definition = None;
         self.columns

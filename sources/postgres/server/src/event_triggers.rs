@@ -36,6 +36,17 @@ pub async fn off_setting(session: &Session) -> Result<Option<&'static str>, Faul
     Ok(is_allowed.then_some("session_replication_role = replica"))
 }
 
+/// Keeps event triggers from firing in a session, as far as its role may prevent that.
+///
+/// # Errors
+/// Any server error.
+pub async fn turn_off(session: &Session) -> Result<(), Fault> {
+    match off_setting(session).await? {
+        Some(setting) => session.execute(&format!("SET {setting}")).await,
+        None => Ok(()),
+    }
+}
+
 /// Runs DDL without firing event triggers, as far as the role may prevent that.
 ///
 /// # Errors

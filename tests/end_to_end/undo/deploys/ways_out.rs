@@ -327,3 +327,31 @@ fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period(deploy: &
     deploy.restore_as_advised(&refused, "`", "items");
     assert_eq!(deploy.read_rows("copy"), items);
 }
+
+#[tokio::test]
+async fn a_label_comes_back_that_an_orm_removed_by_swapping_its_enum() {
+    let deploy = Deploy::begin(
+        "CREATE TYPE rank AS ENUM ('user', 'editor');
+        CREATE TABLE members (id int PRIMARY KEY, rank rank NOT NULL, visits int DEFAULT 0);
+        INSERT INTO members VALUES (1, 'user'), (2, 'editor'), (3, 'editor')",
+    )
+    .await;
+    // The follower reads this write only once its type's name belongs to another type.
+    deploy.freeze_follower();
+    deploy.commit("UPDATE members SET visits = 1 WHERE id = 2");
+    let migration = deploy.migrate(
+        2,
+        "UPDATE members SET rank = 'user';
+        CREATE TYPE rank_new AS ENUM ('user');
+        ALTER TABLE members ALTER rank TYPE rank_new USING rank::text::rank_new;
+        DROP TYPE rank;
+        ALTER TYPE rank_new RENAME TO rank",
+    );
+    deploy.add_point();
+    deploy.follow_advice(&deploy.undo(&migration, MERGE));
+    deploy.undo(&migration, MERGE).assert_ok();
+    assert_eq!(
+        deploy.read_rows("members"),
+        "(1,user,0) (2,editor,1) (3,editor,0)"
+    );
+}

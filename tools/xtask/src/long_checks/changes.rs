@@ -16,6 +16,7 @@ const SHARED: [&str; 5] = ["Cargo.", "base/", "proto/", "tests/src/", "tests/sup
 const BACKUP: &str = "sources/postgres/backup/";
 const RESTORE: &str = "sources/postgres/restore/";
 const HISTORY: &str = "sources/postgres/history/";
+const UNDO: &str = "sources/postgres/undo/";
 const POSTGRES: &str = "sources/postgres/";
 
 /// For the tests in these modules, the beginnings of the paths that they check.
@@ -65,7 +66,7 @@ const SUBJECTS: [(&[&str], &[&str]); 17] = [
     (&["tests/end_to_end/console"], &["frontends/console/"]),
     (&["tests/end_to_end/sql"], &["frontends/sql/"]),
     (&["tests/end_to_end/encryption"], &["storage/"]),
-    (&["tests/end_to_end/undo"], &[HISTORY]),
+    (&["tests/end_to_end/undo"], &[HISTORY, UNDO]),
     (
         &["tests/end_to_end/standby", "tests/end_to_end/coming_back"],
         &[RESTORE, "cli/src/commands/standby"],
@@ -184,7 +185,7 @@ mod tests {
             seconds: 1,
         };
         for (file, is_chosen) in [
-            ("sources/postgres/history/src/undo.rs", true),
+            ("sources/postgres/undo/src/lib.rs", true),
             ("tests/end_to_end/undo/rows.rs", true),
             ("tests/end_to_end/undo.rs", true),
             ("base/types/src/lib.rs", true),

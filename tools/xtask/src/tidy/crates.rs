@@ -96,7 +96,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
 
 /// The parts of the PostgreSQL source, and last the crate that joins them. Each may depend on those
 /// before it, and on [`BELOW_POSTGRES`].
-const POSTGRES: [&str; 10] = [
+const POSTGRES: [&str; 11] = [
     "postgres-server",
     "postgres-schema",
     "postgres-log",
@@ -104,6 +104,7 @@ const POSTGRES: [&str; 10] = [
     "postgres-state",
     "postgres-restore",
     "postgres-history",
+    "postgres-undo",
     "postgres-export",
     "postgres-backup",
     "postgres",

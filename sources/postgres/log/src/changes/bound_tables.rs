@@ -189,17 +189,19 @@ impl BoundTable {
         if self.needs == NeededValues::All && found.iter().any(|(span, _)| is_left_out(span)) {
             return None;
         }
-        let places: BTreeMap<i16, usize> = found
-            .iter()
-            .map(|(span, place)| (span.attnum, *place))
+        let places: BTreeMap<i16, (&ColumnSpan, usize)> = found
+            .into_iter()
+            .map(|(span, place)| (span.attnum, (span, place)))
             .collect();
         let mut sources = Vec::with_capacity(self.layout.columns.len());
         for (index, column) in self.layout.columns.iter().enumerate() {
             let is_key = self.layout.key.contains(&index);
+            let has_form = |span: &ColumnSpan, place: usize| {
+                let logged = line.columns[place].type_oid;
+                keeps_form(logged, column.type_oid) || span.other_type == Some(logged)
+            };
             let source = match places.get(&column.attnum) {
-                Some(place) if keeps_form(line.columns[*place].type_oid, column.type_oid) => {
-                    CellSource::At(*place)
-                }
+                Some((span, place)) if has_form(span, *place) => CellSource::At(*place),
                 _ if is_key => return None,
                 Some(_) if self.needs == NeededValues::Key => CellSource::Fixed(Cell::Unchanged),
                 Some(_) => return None,

@@ -6,7 +6,7 @@
 //! ranges, and a line is only bound if it can be read in exactly one way.
 
 use bytes::Bytes;
-use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::pgoutput::Relation;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use std::collections::BTreeSet;
@@ -39,6 +39,8 @@ pub struct ColumnSpan {
     pub certain: Range<WalPosition>,
     /// The column's value in the rows that are older than the column. `None` is null.
     pub first_value: Option<Bytes>,
+    /// Another type that lines may name for the column, and whose values have the same form.
+    pub other_type: Option<Oid>,
 }
 
 /// All that is needed to read the lines of one table.
@@ -188,6 +190,7 @@ impl ColumnSpan {
             possible: ALWAYS,
             certain: ALWAYS,
             first_value: None,
+            other_type: None,
         }
     }
 

@@ -1,0 +1,141 @@
+//! Names what the rows of an undo depend on outside their tables, and what depends on them.
+//!
+//! The server checks constraints, and [`super::sequences`] moves the sequences of columns. The rest is left to the
+//! user: large objects that are gone, other sequences that were set back, and materialized views.
+
+use holdfast_postgres_server::event_triggers;
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_state::segment::SegmentState;
+use holdfast_types::undo::UndoPlan;
+use holdfast_types::{Fault, Timestamp, count_of};
+use std::collections::BTreeSet;
+use tokio_postgres::types::Type;
+
+use super::report::{Remarks, ask};
+use super::undone_changes::list;
+use super::{UndoTable, UndoWork};
+use holdfast_postgres_history::chains::JoinedHistory;
+
+/// The number of segments whose sequences are read. A follower reads the sequences after a segment's end, so the
+/// last segment before an accident may already show its values.
+const SEQUENCE_READINGS: usize = 3;
+
+/// Adds to a plan what needs no comparison of rows.
+pub(crate) async fn describe(
+    session: &Session,
+    history: &JoinedHistory<'_>,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    if work.tables.is_empty() {
+        return Ok(());
+    }
+    plan.problems
+        .extend(describe_reset_sequences(session, history, work).await?);
+    plan.notes.extend(describe_views(session, work).await?);
+    if work.event_triggers_off.is_none() && event_triggers::exist(session).await? {
+        plan.notes.push(format!(
+            "the database's event triggers fire for the undo's temporary tables, because role {} may not set session_replication_role",
+            session.info().user
+        ));
+    }
+    Ok(())
+}
+
+async fn describe_views(session: &Session, work: &UndoWork) -> Result<Option<String>, Fault> {
+    let tables = work.tables.iter().flat_map(|table| &table.live.ancestors);
+    let tables: Vec<u32> = tables.copied().collect();
+    let sql = include_str!("dependents/materialized_views.sql");
+    let rows = session.query(sql, &[&tables]).await?;
+    let views = list(rows.iter().map(|row| row.get::<_, String>("name")));
+    Ok((!rows.is_empty()).then(|| {
+        format!("refresh these materialized views afterwards, because they read the rows: {views}")
+    }))
+}
+
+/// Reads the values that sequences have issued, as the last segments before a time have them.
+async fn read_stored_sequences(
+    history: &JoinedHistory<'_>,
+    time: Timestamp,
+) -> Result<BTreeSet<(Oid, i64)>, Fault> {
+    let history = history.reaching(time);
+    let windows = history.windows.iter();
+    let segments = windows.flat_map(|window| window.segments.iter().flatten());
+    let mut issued = BTreeSet::new();
+    for segment in segments
+        .rev()
+        .filter(|id| id.until < time)
+        .take(SEQUENCE_READINGS)
+    {
+        let state = SegmentState::read(history.chain.log, history.id, *segment).await?;
+        for (sequence, (value, was_issued)) in state.description.sequences_with(&state.details) {
+            issued.extend(was_issued.then_some((sequence, value)));
+        }
+    }
+    Ok(issued)
+}
+
+/// Names the sequences that no column declares, and that are behind their values from before the changes. An ORM such
+/// as Hibernate takes its keys from such sequences.
+async fn describe_reset_sequences(
+    session: &Session,
+    history: &JoinedHistory<'_>,
+    work: &UndoWork,
+) -> Result<Vec<String>, Fault> {
+    let loses_rows =
+        |table: &UndoTable| table.live.is_original && table.difference.counts.deleted > 0;
+    if !work.tables.iter().any(loses_rows) {
+        return Ok(Vec::new());
+    }
+    let stored = read_stored_sequences(history, work.period.since).await?;
+    let stored = stored
+        .into_iter()
+        .map(|(sequence, value)| (sequence.0, value));
+    let (sequences, values): (Vec<u32>, Vec<i64>) = stored.unzip();
+    let sql = include_str!("dependents/reset_sequences.sql");
+    let rows = session.query(sql, &[&sequences, &values]).await?;
+    let problems = rows.iter().map(|row| {
+        let name: &str = row.get("name");
+        let value: i64 = row.get("stored_value");
+        format!(
+            "sequence {name} was set back, and may issue the keys of rows that come back: if so, run `SELECT setval({}, {value});`, or use their highest key if that is higher",
+            literal(name)
+        )
+    });
+    Ok(problems.collect())
+}
+
+impl UndoTable {
+    /// Describes the target rows that refer to large objects which no longer exist.
+    pub(crate) async fn check_large_objects(
+        &self,
+        session: &Session,
+        remarks: &mut Remarks,
+    ) -> Result<(), Fault> {
+        for live in &self.live.columns {
+            let name = &live.column.name;
+            let is_oid = live.column.type_oid.0 == Type::OID.oid()
+                || live.base_type.as_deref() == Some(Type::OID.name());
+            if !is_oid || self.columns.place_of(name).is_none() {
+                continue;
+            }
+            let sql = format!(
+                include_str!("dependents/missing_large_objects.sql"),
+                target = self.target(),
+                column = quote(name)
+            );
+            for row in ask(session, &sql).await? {
+                if let missing @ 1.. = row.number("missing")? {
+                    remarks.problems.push(format!(
+                        "column {name} of {} names a large object that does not exist in {}: restore the database beside the live one, and copy those objects",
+                        self.live.name,
+                        count_of(missing, "row")
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,324 @@
+//! Undoes changes in the live database.
+//!
+//! The rows that differ between the states before and after the changes go into temporary tables.
+//! The server then compares them with the live rows. A row that is still as after the changes is set
+//! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
+//! twice changes nothing, and no record of the first run is needed. The later log shows the rows that
+//! only look untouched (`departures`, `repairs`, `later_rows`), or only look undone (`old_values`).
+//!
+//! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
+//! problem by name (`dependents`, `later_migrations`, `later_rewrites`).
+//!
+//! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
+//!
+//! The plan, the job and the script all run the same statements (`checks`, `writes`).
+//!
+//! The terms are those of [`holdfast_postgres_history`].
+
+mod actions;
+mod cells;
+mod change_history;
+mod checks;
+mod column_repair;
+mod columns;
+mod compared_tables;
+mod comparison;
+mod conflict_list;
+mod constraint_checks;
+mod count_rules;
+mod deleted_parents;
+mod departures;
+mod dependents;
+mod difference;
+mod dropped_columns;
+mod groups;
+mod json_merge;
+mod last_commits;
+mod later_migrations;
+mod later_rewrites;
+mod later_rows;
+mod left_out;
+mod live_constraints;
+mod live_tables;
+mod lost_columns;
+mod lost_history;
+mod merge_rules;
+mod merge_statements;
+mod migrations;
+mod moves;
+mod net_steps;
+mod newer_columns;
+mod old_values;
+mod own_keys;
+mod preparation;
+mod repairs;
+mod report;
+mod returned_columns;
+mod reversal;
+mod revived_rows;
+mod rights;
+mod row_course;
+mod row_marks;
+mod schema_work;
+mod script;
+mod sequences;
+mod staging;
+mod state_pairs;
+mod table_names;
+mod transaction_set;
+mod triggers;
+mod undone_changes;
+mod unnamed_deletions;
+mod unpublished_tables;
+mod writes;
+mod yielding;
+
+use holdfast_env::Env;
+use holdfast_postgres_restore::{set_path, without_values};
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
+use holdfast_postgres_server::text_row::run;
+use holdfast_source::{Notes, Steps};
+use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
+use holdfast_types::{Fault, Millis, RowCount};
+
+pub use self::change_history::PostgresHistory;
+
+use self::column_repair::ColumnRepair;
+use self::columns::ColumnMatch;
+use self::dropped_columns::StaleState;
+use self::live_constraints::ForeignKey;
+use self::live_tables::LiveTable;
+use self::merge_rules::AccidentPeriod;
+use self::returned_columns::ReturnedColumn;
+use self::triggers::TriggerMode;
+use crate::difference::TableDifference;
+
+/// The ratio between the time for which an undo locks its rows and the time that a plan takes to compare
+/// them. BENCHMARKS.md has the measurement.
+const LOCK_TIME_FACTOR: u32 = 2;
+
+const CONTEXT: &str = "cannot undo the changes";
+
+/// One table with rows to compare.
+struct UndoTable {
+    /// The suffix in the names of this table's temporary tables.
+    number: usize,
+    live: LiveTable,
+    columns: ColumnMatch,
+    difference: TableDifference,
+    /// Whether the undo has all columns of its rows, and so can put one back.
+    has_whole_rows: bool,
+    /// A problem to report, if the comparison is not exact.
+    doubt: Option<String>,
+    /// The problems to report if it writes rows, because a later migration may have converted or moved a column.
+    conversions: Vec<String>,
+    /// The problems to report if rows come back, because a later migration may have changed the other rows.
+    missed_migrations: Vec<String>,
+    /// Whether the next complete point would show what a later migration has done.
+    awaits_point: bool,
+    /// The statements that bring back the columns that a migration has dropped or rewritten.
+    repair: ColumnRepair,
+    returned_columns: Vec<ReturnedColumn>,
+    /// The state that has the dropped values, if it is older than the drop.
+    stale: Option<StaleState>,
+}
+
+/// The tables and options from which the undo's statements are built.
+struct UndoWork {
+    tables: Vec<UndoTable>,
+    foreign_keys: Vec<ForeignKey>,
+    on_conflict: OnConflict,
+    period: AccidentPeriod,
+    triggers: TriggerMode,
+    /// The setting that stops the database's event triggers, if it has any and the role may. The undo's session
+    /// has this setting, except while it writes.
+    event_triggers_off: Option<&'static str>,
+    /// The search path under which the functions of defaults, constraints and indexes run.
+    search_path: String,
+}
+
+/// An undo whose rows the live server has in temporary tables.
+pub(crate) struct PreparedUndo {
+    env: Env,
+    /// The address of the live database.
+    dsn: Dsn,
+    session: Session,
+    work: UndoWork,
+    /// The plan so far, with only the database, the blockers, the problems and the notes.
+    plan: UndoPlan,
+    /// The rights that the role lacks. They block a job, but not a script, which another role may run.
+    missing_rights: Vec<String>,
+}
+
+/// How one attempt to write has ended.
+enum Attempt {
+    Committed(report::AttemptPlan),
+    /// The server has refused a statement that finishes a column, as when a newer row breaks its constraint.
+    Refused {
+        statement: String,
+        fault: Fault,
+    },
+}
+
+/// Whether a statement has failed because the application was in the way.
+fn is_contention(fault: &Fault) -> bool {
+    matches!(
+        sql_state(fault),
+        Some("55P03" | "40001" | "40P01" | "57014")
+    )
+}
+
+impl PreparedUndo {
+    /// Begins the transaction in which the rows are compared. It yields to the application's locks,
+    /// and ends if this process freezes.
+    async fn begin(&self, isolation: &str) -> Result<(), Fault> {
+        let wait = self.session.wait_briefly();
+        let path = set_path(&self.work.search_path);
+        let sql = format!(
+            "BEGIN ISOLATION LEVEL {isolation}; {wait} SET LOCAL idle_in_transaction_session_timeout = '15s'; {path}"
+        );
+        run(&self.session, CONTEXT, &sql).await
+    }
+
+    fn refuse_blockers(&self) -> Result<(), Fault> {
+        if self.plan.blockers.is_empty() {
+            return Ok(());
+        }
+        let blockers = self.plan.blockers.join("; ");
+        Err(Fault::precondition(format!("{CONTEXT}: {blockers}")))
+    }
+
+    /// Compares the rows under one snapshot, without locking any.
+    pub(crate) async fn plan(mut self, extras: PlanExtras) -> Result<UndoPlan, Fault> {
+        if extras.with_script {
+            self.refuse_blockers()?;
+        }
+        self.plan.blockers.append(&mut self.missing_rights);
+        let views = self.work.look_through_views();
+        let mut backoff = LockBackoff::default();
+        loop {
+            self.begin("REPEATABLE READ").await?;
+            let began = self.env.clock.monotonic();
+            let compare = views.clone() + &checks::compare_rows(&self.work, false);
+            match self
+                .yield_to_migrations(run(&self.session, CONTEXT, &compare))
+                .await
+            {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(()) => {
+                    let estimate =
+                        self.env.clock.monotonic().saturating_sub(began) * LOCK_TIME_FACTOR;
+                    self.plan.lock_time = Millis(
+                        u64::try_from(estimate.as_millis())
+                            .unwrap_or(u64::MAX)
+                            .max(1),
+                    );
+                    break;
+                }
+            }
+        }
+        report::add_rows(
+            &self.session,
+            &self.work,
+            extras.conflicts_after,
+            &mut self.plan,
+        )
+        .await?;
+        run(&self.session, CONTEXT, "ROLLBACK").await?;
+        self.work.look_at_tables();
+        self.plan.statements = self.work.list_statements().cloned().collect();
+        if extras.with_script {
+            self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
+        }
+        Ok(self.plan)
+    }
+
+    /// Compares the rows under locks, and writes them in the same transaction.
+    pub(crate) async fn apply(mut self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
+        self.plan.blockers.append(&mut self.missing_rights);
+        self.refuse_blockers()?;
+        steps.begin("setting the rows back", 0, 0);
+        let mut backoff = LockBackoff::default();
+        let outcome = loop {
+            match self.yield_to_migrations(Box::pin(self.write())).await {
+                Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
+                Ok(Attempt::Committed(outcome)) => break outcome,
+                Ok(Attempt::Refused { statement, fault }) => {
+                    run(&self.session, CONTEXT, "ROLLBACK").await?;
+                    self.work.give_up(&statement, &fault, &mut self.plan);
+                }
+            }
+        };
+        steps.clear();
+        for statement in self.work.list_statements() {
+            notes.add(format!("ran {statement}"));
+        }
+        for note in &self.plan.notes {
+            notes.add(note);
+        }
+        for problem in &self.plan.problems {
+            notes.warn(problem);
+        }
+        outcome.note(notes)
+    }
+
+    async fn write(&self) -> Result<Attempt, Fault> {
+        let session = &self.session;
+        let work = &self.work;
+        self.begin("READ COMMITTED").await?;
+        let settings = work.allow_event_triggers() + &work.stop_triggers().unwrap_or_default();
+        if !settings.is_empty() {
+            run(session, CONTEXT, &settings).await?;
+        }
+        for statement in work.list_opening() {
+            run(session, CONTEXT, statement)
+                .await
+                .map_err(without_values)?;
+        }
+        run(session, CONTEXT, &checks::compare_rows(work, true)).await?;
+        let outcome = report::AttemptPlan::read(session, work).await?;
+        if work.on_conflict == OnConflict::Stop {
+            outcome.refuse_conflicts()?;
+        }
+        let writing = writes::write_rows(work, "") + &work.restart_triggers();
+        run(session, CONTEXT, &writing)
+            .await
+            .map_err(without_values)?;
+        for statement in work.list_finishing() {
+            match session.execute(statement).await {
+                Ok(()) => {}
+                Err(fault) if is_contention(&fault) || fault.is_retryable() => return Err(fault),
+                Err(fault) => {
+                    return Ok(Attempt::Refused {
+                        statement: statement.clone(),
+                        fault: without_values(fault),
+                    });
+                }
+            }
+        }
+        run(session, CONTEXT, "COMMIT")
+            .await
+            .map_err(without_values)?;
+        Ok(Attempt::Committed(outcome))
+    }
+
+    /// Rolls back after `fault`. If the application was in the way, this pauses and lets the caller try
+    /// again, until the backoff is used up.
+    async fn yield_or_fail(&self, fault: Fault, backoff: &mut LockBackoff) -> Result<(), Fault> {
+        let rollback = self.session.execute("ROLLBACK").await;
+        if rollback.is_err() || !is_contention(&fault) {
+            return Err(fault);
+        }
+        if backoff.pause().await {
+            return Ok(());
+        }
+        let tables: Vec<_> = self
+            .work
+            .tables
+            .iter()
+            .map(|table| table.live.oid.0)
+            .collect();
+        Err(name_holders(&self.session, &tables, fault).await)
+    }
+}

@@ -1,0 +1,573 @@
+//! Tells the user what an undo does. Only a plan has values, because more people may see a job.
+
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::text_row::{LONG_DEADLINE, TextRow, ask_within};
+use holdfast_source::Notes;
+use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
+use holdfast_types::undo::{OnConflict, TableUndo, UndoPlan};
+use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
+
+use super::conflict_list::add_conflicts;
+use super::live_constraints::RuleIndex;
+use super::newer_columns::{ColumnFill, NewerColumn};
+use super::staging::text_of;
+use super::triggers::TriggerMode;
+use super::writes::UndoAction;
+use super::{CONTEXT, UndoTable, UndoWork};
+use holdfast_postgres_history::values::{MAX_SHOWN, shorten};
+
+/// How the user of a job gets the rows that it has only counted.
+const LISTING_HINT: &str =
+    "a new plan of the undo lists such rows, and --all-conflicts lists every row";
+
+/// The number of sample rows for each action on a table, and for a whole plan.
+const SAMPLES_PER_ACTION: usize = 3;
+const MAX_SAMPLES: usize = 60;
+
+/// Adds what follows from the definitions of the tables alone.
+pub(crate) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
+    for table in &work.tables {
+        let live = &table.live;
+        let mut absent = table.columns.dropped.clone();
+        absent.retain(|name| {
+            table
+                .returned_columns
+                .iter()
+                .all(|column| column.name != *name)
+        });
+        if !absent.is_empty() {
+            plan.notes.push(format!(
+                "{} no longer has these columns: {}; if you undo their drop later, repeat this undo afterwards",
+                live.name,
+                absent.join(", ")
+            ));
+        }
+        if table.repair.has_statements() {
+            plan.notes.push(format!(
+                "all use of {} waits while the undo runs, because the undo alters that table; the undo gives way if a statement waits for half a second",
+                live.name
+            ));
+        }
+        for column in &table.repair.required {
+            plan.notes.push(format!(
+                "column {column} of {} loses the migration's default, so insertions without a value for it may fail: first deploy code that fills it",
+                live.name
+            ));
+        }
+        if !table.has_whole_rows && table.repair.is_empty() {
+            plan.notes.push(format!(
+                "only the values of {} come back: afterwards, give their column its default, constraints and indexes again",
+                live.name
+            ));
+        }
+        if live.has_triggers() {
+            let fire = if work.fires_triggers() {
+                "fire"
+            } else {
+                "do not fire, because what they wrote is undone too"
+            };
+            plan.notes
+                .push(format!("the triggers and rules of {} {fire}", live.name));
+        }
+        if live.has_replica_triggers && !work.fires_triggers() {
+            plan.notes.push(format!(
+                "{} has triggers or rules that are enabled ALWAYS or for REPLICA, and may fire",
+                live.name
+            ));
+        }
+        if live.has_triggers() && work.triggers == TriggerMode::Disabled {
+            plan.notes.push(format!(
+                "all writes to {} wait while the undo runs, because the role must disable its triggers; the undo gives way if a write waits for half a second",
+                live.name
+            ));
+        }
+        if table.needs_lock(work) {
+            plan.notes.push(format!(
+                "all writes to {} wait while the undo runs, because it has a deferrable constraint and triggers do not fire",
+                live.name
+            ));
+        }
+        if table.may(UndoAction::Insert, work) {
+            describe_new_columns(table, work, plan);
+        }
+    }
+    if work.silences_triggers() {
+        for key in work.foreign_keys.iter().filter(|key| key.has_period) {
+            plan.blockers.push(format!(
+                "the foreign key of {} has a period, and can only be checked if triggers fire: let them",
+                key.child.name
+            ));
+        }
+    }
+}
+
+/// Describes the columns for which the rows that come back have no values.
+fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan) {
+    let own = &table.live.name;
+    for new in table.newer_columns() {
+        let name = &new.column.name;
+        let mut keys = work
+            .foreign_keys
+            .iter()
+            .filter(|key| table.is_at(&key.child));
+        let is_deferred = |index: &RuleIndex| {
+            index.is_deferrable
+                && index
+                    .parts
+                    .iter()
+                    .any(|part| [0, new.column.attnum].contains(&part.attnum))
+        };
+        let needs_triggers = keys.any(|key| key.child.columns.contains(name))
+            || table.live.indexes.iter().any(is_deferred);
+        let column = NewerColumn {
+            not_null: new.column.not_null,
+            has_default: new.has_default,
+            has_added_value: new.added_value.is_some(),
+            has_skipped_constraint: needs_triggers && work.silences_triggers(),
+        };
+        match column.choose_fill() {
+            ColumnFill::AddedValue => plan.notes.push(format!(
+                "column {name} of {own} is new: \
+                 rows that come back get the value that it was added with"
+            )),
+            ColumnFill::Default => plan.notes.push(format!(
+                "column {name} of {own} is new: rows that come back get its default"
+            )),
+            ColumnFill::NeedsTriggers => plan.blockers.push(format!(
+                "a constraint on the new column {name} of {own} \
+                 can only be checked if triggers fire: let them"
+            )),
+            ColumnFill::NeedsValue => {
+                // A default is no remedy for a returned column: the undo of the drop would take the default for
+                // a later write.
+                let mut returned = table.returned_columns.iter();
+                let remedy = if returned.any(|column| column.name == *name) {
+                    "drop its NOT NULL until the rows have their values"
+                } else {
+                    "give it a default"
+                };
+                plan.blockers.push(format!(
+                    "column {name} of {own} is new, and has neither a default nor nulls: {remedy}"
+                ));
+            }
+        }
+    }
+}
+
+pub(crate) async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
+    ask_within(LONG_DEADLINE, session, CONTEXT, sql).await
+}
+
+/// Counts the target rows of each table.
+pub(crate) async fn count_rows(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<TableUndo>, Fault> {
+    let mut tables = Vec::new();
+    for table in &work.tables {
+        let sql = format!(
+            include_str!("report/counts.sql"),
+            conflicts = table.select_conflicts(work),
+            target = table.target()
+        );
+        for row in ask(session, &sql).await? {
+            let rows = RowCounts {
+                inserted: row.number("inserted")?,
+                updated: row.number("updated")?,
+                deleted: row.number("deleted")?,
+                truncations: 0,
+            };
+            tables.push(TableUndo {
+                table: table.live.name.to_string(),
+                rows,
+                conflicts: row.number("conflicts")?,
+                samples: Vec::new(),
+            });
+        }
+    }
+    Ok(tables)
+}
+
+/// Whether an undo writes anything to a table, or has a conflict there.
+pub(crate) fn has_rows(table: &TableUndo) -> bool {
+    table.rows.weight() + table.conflicts > 0
+}
+
+/// Describes the later deletions that a merge keeps.
+pub(crate) async fn describe_kept(
+    session: &Session,
+    work: &UndoWork,
+) -> Result<Vec<String>, Fault> {
+    let mut notes = Vec::new();
+    let merged = work.tables.iter().filter(|table| {
+        work.on_conflict == OnConflict::Merge
+            && table.difference.counts.updated > 0
+            && table.has_whole_rows
+    });
+    for table in merged {
+        let name = &table.live.name;
+        for row in ask(session, &table.count_deleted_since()).await? {
+            if let deleted @ 1.. = row.number(0)? {
+                notes.push(format!(
+                    "{name}: deleted since, and not put back: {}",
+                    count_of(deleted, "row")
+                ));
+            }
+        }
+    }
+    Ok(notes)
+}
+
+/// Describes the later values that a merge keeps, and that may have built on wrong ones.
+async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<String>, Fault> {
+    let mut problems = Vec::new();
+    for table in &work.tables {
+        let Some(kept) = table.find_kept(work) else {
+            continue;
+        };
+        let sql = format!(
+            "SELECT count(*), (SELECT string_agg(DISTINCT n.name, ', ') FROM {kept} k, unnest(k.holdfast_columns) n (name)) FROM {kept}"
+        );
+        for row in ask(session, &sql).await? {
+            let rows: u64 = row.number(0)?;
+            if rows > 0 && table.repair.may_lack_left_values() {
+                problems.push(format!(
+                    "{}: the values of {} stay in {}, because Holdfast cannot tell whether the \
+                     migration or a later write set them; --on-conflict overwrite gives all of \
+                     those rows their old values",
+                    table.live.name,
+                    row.text(1),
+                    count_of(rows, "row")
+                ));
+            } else if rows > 0 {
+                problems.push(format!(
+                    "{}: later values of {} are kept in {}; a value that was computed from a \
+                     wrong value, such as a counter, stays wrong",
+                    table.live.name,
+                    row.text(1),
+                    count_of(rows, "row")
+                ));
+            }
+        }
+    }
+    Ok(problems)
+}
+
+/// What the user is told about the rows that an undo writes.
+#[derive(Default)]
+pub(crate) struct Remarks {
+    pub(crate) notes: Vec<String>,
+    pub(crate) problems: Vec<String>,
+}
+
+/// Checks what the target rows lack or depend on. `counted` has all tables of `work`.
+async fn check_target_rows(
+    session: &Session,
+    work: &UndoWork,
+    counted: &[TableUndo],
+) -> Result<Remarks, Fault> {
+    let mut remarks = Remarks::default();
+    for (table, TableUndo { rows, .. }) in work.tables.iter().zip(counted) {
+        if rows.weight() == 0 {
+            continue;
+        }
+        if rows.inserted > 0 {
+            let missing = table.describe_missing_values(rows.inserted);
+            remarks.problems.extend(missing);
+            remarks.problems.extend_from_slice(&table.missed_migrations);
+        }
+        remarks.problems.extend_from_slice(&table.conversions);
+        table
+            .check_sequences(session, work, rows.inserted, &mut remarks)
+            .await?;
+        table.check_derived_values(session, &mut remarks).await?;
+        table.check_large_objects(session, &mut remarks).await?;
+    }
+    Ok(remarks)
+}
+
+/// How values are sent to a plan.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ValueTransfer {
+    Plain,
+    /// Bytes outside ASCII are escaped, because the connection's encoding may lack their characters.
+    Escaped,
+}
+
+impl ValueTransfer {
+    pub(crate) fn spell(self, text: &str) -> String {
+        let text = format!("left({text}, {})", MAX_SHOWN + 1);
+        match self {
+            Self::Plain => text,
+            Self::Escaped => format!("encode(convert_to({text}, getdatabaseencoding()), 'escape')"),
+        }
+    }
+}
+
+impl UndoTable {
+    /// Returns the text that names the target row `t`.
+    pub(crate) fn row_name(&self) -> String {
+        let parts = self
+            .key_names()
+            .map(|name| format!("format('%s=%s', {}, t.{})", literal(name), quote(name)));
+        if self.columns.has_key() {
+            format!("concat_ws(', ', {})", parts.collect::<Vec<_>>().join(", "))
+        } else {
+            text_of("t.", self.names())
+        }
+    }
+
+    async fn read_samples(
+        &self,
+        session: &Session,
+        kind: ChangeKind,
+        spelling: ValueTransfer,
+    ) -> Result<Vec<RowDifference>, Fault> {
+        let values = |alias: &str| {
+            let value = |name: &String| {
+                format!(
+                    "CASE WHEN num_nulls({alias}.{0}) = 0 THEN format('%s', {alias}.{0}) END",
+                    quote(name)
+                )
+            };
+            format!(
+                "to_json(ARRAY[{}])",
+                self.names()
+                    .map(|name| spelling.spell(&value(name)))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            )
+        };
+        let sql = format!(
+            include_str!("report/samples.sql"),
+            row_name = spelling.spell(&self.row_name()),
+            live_values = values("l"),
+            target_values = values("t"),
+            target = self.target(),
+            action = kind.as_str(),
+            SAMPLES_PER_ACTION = SAMPLES_PER_ACTION,
+            table = self.live.quoted
+        );
+        let read = |row: TextRow| {
+            let [live, target]: [Vec<Option<String>>; 2] = [
+                from_json(row.text("live_values").as_bytes())?,
+                from_json(row.text("target_values").as_bytes())?,
+            ];
+            let columns = self
+                .names()
+                .zip(live)
+                .zip(target)
+                .map(|((name, before), after)| ColumnChange {
+                    name: name.clone(),
+                    before: before.map(shorten),
+                    after: if kind == ChangeKind::Delete {
+                        None
+                    } else {
+                        after.map(shorten)
+                    },
+                });
+            Ok(RowDifference {
+                kind,
+                key: shorten(row.text("row_name")),
+                columns: columns
+                    .filter(|change| change.before != change.after)
+                    .collect(),
+            })
+        };
+        ask(session, &sql).await?.into_iter().map(read).collect()
+    }
+}
+
+/// Adds the tables to a plan, with their samples and conflicts.
+pub(crate) async fn add_rows(
+    session: &Session,
+    work: &UndoWork,
+    conflicts_after: Option<u64>,
+    plan: &mut UndoPlan,
+) -> Result<(), Fault> {
+    plan.tables = count_rows(session, work).await?;
+    let remarks = check_target_rows(session, work, &plan.tables).await?;
+    plan.notes.extend(remarks.notes);
+    plan.problems.extend(remarks.problems);
+    plan.problems.extend(describe_doubts(session, work).await?);
+    plan.notes.extend(describe_kept(session, work).await?);
+    let is_encoded = session.info().server_encoding != "SQL_ASCII";
+    let spellings: &[ValueTransfer] = if is_encoded {
+        &[ValueTransfer::Plain, ValueTransfer::Escaped]
+    } else {
+        &[ValueTransfer::Escaped]
+    };
+    let mut is_listed = false;
+    for &spelling in spellings {
+        let mut with_values = plan.clone();
+        let adding = async {
+            add_samples(session, work, &mut with_values, spelling).await?;
+            add_conflicts(session, work, conflicts_after, spelling, &mut with_values).await
+        };
+        match session.attempt(adding).await {
+            Ok(Ok(())) => {
+                *plan = with_values;
+                is_listed = true;
+                break;
+            }
+            Err(fault) if fault.code != ErrorCode::Corrupted => return Err(fault),
+            _ => {}
+        }
+    }
+    if !is_listed {
+        plan.notes.push(
+            "no rows are listed, because the server cannot print some of their values".to_owned(),
+        );
+    }
+    plan.tables.retain(has_rows);
+    Ok(())
+}
+
+async fn add_samples(
+    session: &Session,
+    work: &UndoWork,
+    plan: &mut UndoPlan,
+    spelling: ValueTransfer,
+) -> Result<(), Fault> {
+    let mut samples = 0;
+    for (counted, table) in plan.tables.iter_mut().zip(&work.tables) {
+        let kinds = [
+            (ChangeKind::Insert, counted.rows.inserted),
+            (ChangeKind::Update, counted.rows.updated),
+            (ChangeKind::Delete, counted.rows.deleted),
+        ];
+        for (kind, _) in kinds
+            .into_iter()
+            .filter(|(_, rows)| *rows > 0 && samples < MAX_SAMPLES)
+        {
+            counted
+                .samples
+                .extend(table.read_samples(session, kind, spelling).await?);
+        }
+        samples += counted.samples.len();
+    }
+    Ok(())
+}
+
+/// What one attempt of a job is about to write.
+pub(crate) struct AttemptPlan {
+    tables: Vec<TableUndo>,
+    /// The conflicts by table and reason, each with whether they are overwritten.
+    conflicts: Vec<(String, bool)>,
+    /// See [`describe_kept`].
+    kept: Vec<String>,
+    /// See [`describe_doubts`].
+    doubts: Vec<String>,
+    remarks: Remarks,
+    /// Whether some rows need nothing.
+    is_partly_done: bool,
+}
+
+impl AttemptPlan {
+    pub(crate) async fn read(session: &Session, work: &UndoWork) -> Result<Self, Fault> {
+        let mut tables = count_rows(session, work).await?;
+        let remarks = check_target_rows(session, work, &tables).await?;
+        tables.retain(has_rows);
+        let mut conflicts = Vec::new();
+        for table in &work.tables {
+            let sql = format!(
+                "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
+                table.target()
+            );
+            let describe = |row: TextRow| {
+                (
+                    format!(
+                        "{} of {} ({})",
+                        count_of(row.number::<u64>(2).unwrap_or_default(), "row"),
+                        table.live.name,
+                        row.text(0)
+                    ),
+                    row.flag(1),
+                )
+            };
+            conflicts.extend(ask(session, &sql).await?.into_iter().map(describe));
+        }
+        let changed: u64 = work
+            .tables
+            .iter()
+            .map(|table| table.difference.counts.weight())
+            .sum();
+        let is_partly_done = tables
+            .iter()
+            .map(|table| table.rows.weight() + table.conflicts)
+            .sum::<u64>()
+            < changed;
+        Ok(Self {
+            tables,
+            conflicts,
+            kept: describe_kept(session, work).await?,
+            doubts: describe_doubts(session, work).await?,
+            remarks,
+            is_partly_done,
+        })
+    }
+
+    pub(crate) fn refuse_conflicts(&self) -> Result<(), Fault> {
+        if self.conflicts.is_empty() {
+            return Ok(());
+        }
+        let conflicts = self
+            .conflicts
+            .iter()
+            .take(20)
+            .map(|(text, _)| text.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
+        let done = if self.is_partly_done {
+            "; other rows were already as before, perhaps by an earlier attempt"
+        } else {
+            ""
+        };
+        Err(Fault::precondition(format!(
+            "conflicts have stopped the undo: {conflicts}{done}"
+        ))
+        .hint("the undo's plan lists the conflicts; merge, skip or overwrite them"))
+    }
+
+    /// Reports what was committed, and returns the number of rows.
+    pub(crate) fn note(self, notes: &Notes) -> Result<RowCount, Fault> {
+        for TableUndo { table, rows, .. } in
+            self.tables.iter().filter(|table| table.rows.weight() > 0)
+        {
+            let parts = [
+                (rows.inserted, "put back"),
+                (rows.updated, "set back"),
+                (rows.deleted, "removed"),
+            ];
+            let parts = parts
+                .into_iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
+            notes.add(format!("{table}: {}", parts.collect::<Vec<_>>().join(", ")));
+        }
+        for note in self.kept.iter().chain(&self.remarks.notes) {
+            notes.add(note);
+        }
+        if self.tables.is_empty() && self.kept.is_empty() {
+            notes.add("every row is already as it was before the changes");
+        }
+        for problem in &self.remarks.problems {
+            notes.warn(problem);
+        }
+        for doubt in self.doubts {
+            notes.problem(doubt, Some(LISTING_HINT))?;
+        }
+        for (conflicts, is_overwritten) in self.conflicts {
+            if is_overwritten {
+                notes.add(format!("overwritten: {conflicts}"));
+            } else {
+                notes.problem(format!("not undone: {conflicts}"), Some(LISTING_HINT))?;
+            }
+        }
+        Ok(RowCount(
+            self.tables.iter().map(|table| table.rows.weight()).sum(),
+        ))
+    }
+}

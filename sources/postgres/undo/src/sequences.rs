@@ -1,0 +1,150 @@
+//! Moves sequences past the rows that an undo writes, so that the application's next insertion finds a free key.
+//!
+//! A sequence is behind those rows after `TRUNCATE … RESTART IDENTITY`, or after a seed script has set it back.
+
+use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::session::Session;
+use holdfast_types::Fault;
+
+use super::report::{Remarks, ask};
+use super::{UndoTable, UndoWork};
+
+/// Up to this distance, a sequence is advanced by taking its values, which can never set it back.
+const MAX_STEPS: u32 = 100_000;
+
+/// A sequence from which a column takes its values.
+#[derive(Debug)]
+pub(crate) struct ColumnSequence {
+    column: String,
+    /// Quoted and qualified.
+    pub(crate) name: String,
+    increment: i64,
+    first_value: i64,
+    /// The last value that both the sequence and the column allow.
+    end_value: i64,
+    /// Whether the session's role may call `pg_sequence_last_value`, `nextval` and `setval`.
+    may_read: bool,
+    may_take: bool,
+    may_set: bool,
+}
+
+impl ColumnSequence {
+    /// Reads the sequences of a table, given the table and those that it is a partition of.
+    pub(crate) async fn read_all(session: &Session, tables: &[u32]) -> Result<Vec<Self>, Fault> {
+        let sql = include_str!("sequences/of_columns.sql");
+        let rows = session.query(sql, &[&tables]).await?.into_iter();
+        let sequences = rows.map(|row| Self {
+            column: row.get("column_name"),
+            name: row.get("name"),
+            increment: row.get("increment"),
+            first_value: row.get("first_value"),
+            end_value: row.get("end_value"),
+            may_read: row.get("may_read"),
+            may_take: row.get("may_take"),
+            may_set: row.get("may_set"),
+        });
+        Ok(sequences.collect())
+    }
+
+    fn regclass(&self) -> String {
+        format!("{}::regclass", literal(&self.name))
+    }
+
+    /// Names the aggregate that finds the furthest of its values.
+    fn name_furthest(&self) -> &'static str {
+        if self.increment > 0 { "max" } else { "min" }
+    }
+
+    /// Returns the query for the furthest value that is written to `target`, if the sequence is behind that value.
+    fn select_lag(&self, target: &str) -> String {
+        let increment = self.increment;
+        // A row with a key like 2147483647 did not get it from the sequence, and must not use the sequence up.
+        let leaves_half = format!(
+            "abs(furthest - reached) <= abs({} - reached) / 2",
+            self.end_value
+        );
+        let may_advance = if self.may_set {
+            leaves_half
+        } else if self.may_take {
+            format!("{leaves_half} AND (furthest - reached) / {increment} <= {MAX_STEPS}")
+        } else {
+            "false".to_owned()
+        };
+        format!(
+            include_str!("sequences/lag.sql"),
+            may_advance = may_advance,
+            furthest = self.name_furthest(),
+            column = quote(&self.column),
+            sequence = self.regclass(),
+            target = target,
+            first_value = format_args!("({})", self.first_value),
+            increment = format_args!("({increment})")
+        )
+    }
+}
+
+impl UndoTable {
+    /// Lists the sequences of the columns whose values the undo may write.
+    fn list_sequences(&self, work: &UndoWork) -> impl Iterator<Item = &ColumnSequence> {
+        let writes_values = self.writes_values(work);
+        let sequences = self.live.sequences.iter();
+        sequences.filter(move |sequence| {
+            writes_values && self.columns.place_of(&sequence.column).is_some()
+        })
+    }
+
+    /// Returns the statements of PL/pgSQL that advance the table's sequences.
+    pub(crate) fn advance_sequences(&self, work: &UndoWork) -> String {
+        let advance = |sequence: &ColumnSequence| {
+            format!(
+                include_str!("sequences/advance.sql"),
+                lag = sequence.select_lag(&self.target()),
+                sequence = sequence.regclass(),
+                increment = sequence.increment,
+                MAX_STEPS = MAX_STEPS
+            )
+        };
+        let sequences = self.list_sequences(work);
+        let readable = sequences.filter(|sequence| sequence.may_read);
+        readable.map(advance).collect()
+    }
+
+    /// Describes the sequences that are behind the target rows, or may be. `inserted` counts those that come back.
+    pub(crate) async fn check_sequences(
+        &self,
+        session: &Session,
+        work: &UndoWork,
+        inserted: u64,
+        remarks: &mut Remarks,
+    ) -> Result<(), Fault> {
+        let table = &self.live.name;
+        for sequence in self.list_sequences(work) {
+            let name = &sequence.name;
+            if !sequence.may_read {
+                if inserted > 0 {
+                    remarks.notes.push(format!(
+                        "sequence {name} is not checked, because role {} may not read it: if it was set back, move it past the rows of {table}",
+                        session.info().user
+                    ));
+                }
+                continue;
+            }
+            for row in ask(session, &sequence.select_lag(&self.target())).await? {
+                if row.flag("may_advance") {
+                    remarks.notes.push(format!(
+                        "sequence {name} moves past the rows that come back in {table}"
+                    ));
+                } else {
+                    remarks.problems.push(format!(
+                        "sequence {name} stays behind the rows that come back in {table}, so an insertion may find its key taken: if those rows got their keys from it, run `SELECT setval({}, {}({})) FROM {};`",
+                        literal(name),
+                        sequence.name_furthest(),
+                        quote(&sequence.column),
+                        self.live.quote_name()
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}

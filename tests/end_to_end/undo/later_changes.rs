@@ -1,0 +1,206 @@
+//! The stored rows no longer fit the database, or what is around their table. The undo repairs that, or names it.
+
+use holdfast_tests::{Output, assert_ends};
+
+use crate::exactness::followed_database::FollowedDatabase;
+
+const TABLES: &str = "
+CREATE TABLE seeded (id serial PRIMARY KEY);
+CREATE SEQUENCE shared_ids;
+CREATE TABLE shared (id int PRIMARY KEY DEFAULT nextval('shared_ids'));
+INSERT INTO seeded SELECT FROM generate_series(1, 30);
+INSERT INTO shared SELECT FROM generate_series(1, 30);
+CREATE TABLE guests (id serial PRIMARY KEY);
+INSERT INTO guests VALUES (2147483647);
+CREATE SEQUENCE entity_ids;
+CREATE TABLE entities (id int PRIMARY KEY, body oid);
+INSERT INTO entities SELECT nextval('entity_ids'), lo_from_bytea(0, 'body') FROM generate_series(1, 3);
+CREATE MATERIALIZED VIEW entity_count AS SELECT count(*) FROM entities;
+
+CREATE TABLE posts (id int PRIMARY KEY, comments int);
+CREATE TABLE comments (id int PRIMARY KEY, post int REFERENCES posts);
+CREATE TABLE stock (id int PRIMARY KEY, amount int);
+CREATE TABLE likes (id int PRIMARY KEY, amount int, updated_at timestamptz);
+INSERT INTO likes VALUES (1, 10);
+INSERT INTO posts VALUES (1, 1);
+INSERT INTO comments VALUES (1, 1);
+INSERT INTO stock SELECT n, 1 FROM generate_series(1, 5) n;
+
+CREATE TABLE payments (id int PRIMARY KEY, amount int);
+INSERT INTO payments SELECT n, n FROM generate_series(1, 30) n;
+CREATE TABLE same_type (LIKE payments INCLUDING ALL);
+CREATE TABLE widened (LIKE payments INCLUDING ALL);
+CREATE TABLE filled (LIKE payments INCLUDING ALL);
+CREATE TABLE split (LIKE payments INCLUDING ALL);
+INSERT INTO same_type TABLE payments;
+INSERT INTO widened TABLE payments;
+INSERT INTO filled TABLE payments;
+INSERT INTO split TABLE payments;
+CREATE TABLE derived (LIKE payments INCLUDING ALL);
+CREATE TABLE converted (LIKE payments INCLUDING ALL);
+INSERT INTO derived TABLE payments;
+INSERT INTO converted TABLE payments;
+CREATE TABLE schema_migrations (version text PRIMARY KEY);
+CREATE TABLE amounts (LIKE payments INCLUDING ALL);
+
+CREATE TABLE ddl_log (id serial PRIMARY KEY, query text);
+CREATE FUNCTION log_ddl() RETURNS event_trigger LANGUAGE plpgsql
+    AS 'BEGIN INSERT INTO public.ddl_log (query) VALUES (current_query()); END'";
+
+impl FollowedDatabase {
+    fn merge(&self, transaction: &str) -> Output {
+        self.undo(transaction, &["--yes", "--on-conflict", "merge"])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_repairs_or_names_what_has_changed_around_its_rows() {
+    let shop = FollowedDatabase::new(TABLES).await;
+    shop.run_to_point("").await;
+    an_old_value_that_the_application_wrote_is_a_conflict(&shop).await;
+    sequences_move_past_the_rows_or_are_named(&shop).await;
+    a_later_migration_is_a_problem_unless_it_kept_the_values(&shop).await;
+}
+
+async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDatabase) {
+    let deletion = shop
+        .commit("DELETE FROM comments; UPDATE posts SET comments = 0")
+        .await;
+    let sellout = shop.commit("UPDATE stock SET amount = 0").await;
+    shop.commit("INSERT INTO comments VALUES (2, 1); UPDATE posts SET comments = comments + 1")
+        .await;
+    shop.commit("UPDATE stock SET amount = amount + 1 WHERE id = 1")
+        .await;
+    let dislike = shop.commit("UPDATE likes SET amount = amount - 1").await;
+    shop.commit("UPDATE likes SET amount = amount + 1, updated_at = now()")
+        .await;
+    let why = "it was written since, and has its old value again";
+    for accident in [&deletion, &sellout, &dislike] {
+        assert_ends(&shop.undo(accident, &["--yes"]), 4, why);
+    }
+    assert_ends(
+        &shop.merge(&deletion),
+        8,
+        "later values of comments are kept in 1 row",
+    );
+    assert_eq!(shop.psql("SELECT count(*) FROM comments"), "2");
+
+    // The rows that an undo has set back are no conflict for the next one.
+    shop.undo(&sellout, &["--yes", "--on-conflict", "overwrite"])
+        .assert_ok();
+    shop.run("").await;
+    assert_ends(&shop.undo(&sellout, &["--yes"]), 0, "nothing to undo");
+    // A row that came back stays undone, whatever the application has done to it since.
+    let removal = shop.commit("DELETE FROM likes").await;
+    shop.merge(&removal).assert_ok();
+    shop.run("UPDATE likes SET amount = 0").await;
+    assert_ends(&shop.merge(&removal), 0, "nothing to undo");
+}
+
+async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
+    shop.run_to_point("CREATE EVENT TRIGGER logged ON ddl_command_end EXECUTE FUNCTION log_ddl()")
+        .await;
+    let reseed = "DELETE FROM seeded; DELETE FROM shared; PERFORM setval('seeded_id_seq', 1), setval('shared_ids', 1, false)";
+    let reseed = shop.commit(&format!("DO $$ BEGIN {reseed}; END $$")).await;
+    assert_ends(
+        &shop.undo(&reseed, &["--yes"]),
+        0,
+        "shared_ids moves past the rows",
+    );
+    let insertions = "INSERT INTO seeded DEFAULT VALUES RETURNING id; INSERT INTO shared DEFAULT VALUES RETURNING id";
+    assert_eq!(shop.psql(insertions), "31\n31");
+    assert_eq!(shop.psql("TABLE ddl_log"), "");
+    shop.run_to_point("DROP EVENT TRIGGER logged").await;
+
+    let guest = shop.commit("DELETE FROM guests").await;
+    assert_ends(
+        &shop.undo(&guest, &["--yes"]),
+        8,
+        "guests_id_seq stays behind",
+    );
+    assert_eq!(
+        shop.psql("INSERT INTO guests DEFAULT VALUES RETURNING id"),
+        "1"
+    );
+
+    let purge = "PERFORM lo_unlink(body) FROM entities WHERE id = 1; DELETE FROM entities; PERFORM setval('entity_ids', 1)";
+    let purge = shop.commit(&format!("DO $$ BEGIN {purge}; END $$")).await;
+    let undone = shop.undo(&purge, &["--yes"]);
+    for expected in [
+        "SELECT setval('public.entity_ids', 3)",
+        "names a large object that does not exist in 1 row",
+        "public.entity_count",
+    ] {
+        assert_ends(&undone, 8, expected);
+    }
+    shop.psql("SELECT setval('entity_ids', 3)");
+}
+
+async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &FollowedDatabase) {
+    let tables = [
+        "payments",
+        "same_type",
+        "widened",
+        "filled",
+        "split",
+        "converted",
+    ];
+    let deletions = tables.map(|table| {
+        shop.psql(&super::numbered(&format!(
+            "DELETE FROM {table} WHERE id <= 10"
+        )))
+    });
+    let [payments, same_type, widened, filled, split, converted] = &deletions;
+    let spoiling = shop.psql(&super::numbered("UPDATE derived SET amount = 0"));
+    shop.run_to_point("").await;
+    for table in ["filled", "derived"] {
+        shop.psql(&format!("ALTER TABLE {table} ADD twice int"));
+        shop.psql(&format!("UPDATE {table} SET twice = 2 * amount"));
+    }
+    shop.psql("BEGIN; UPDATE converted SET amount = amount * 100; INSERT INTO schema_migrations VALUES (1); COMMIT");
+    shop.run_to_point(
+        "BEGIN;
+         ALTER TABLE payments ALTER amount TYPE int8 USING amount * 100;
+         ALTER TABLE same_type ALTER amount TYPE int USING amount * 100;
+         ALTER TABLE widened ALTER id TYPE int8, ALTER amount TYPE int8;
+         INSERT INTO amounts TABLE split;
+         ALTER TABLE split DROP amount;
+         COMMIT",
+    )
+    .await;
+    for deletion in [payments, same_type] {
+        assert_ends(
+            &shop.undo(deletion, &["--yes"]),
+            8,
+            "the values of amount changed",
+        );
+    }
+    assert_eq!(shop.psql("SELECT min(amount) FROM payments"), "1100");
+    assert_ends(
+        &shop.merge(payments),
+        8,
+        "convert them in the rows that come back",
+    );
+    assert_eq!(shop.psql("SELECT count(*) FROM payments"), "30");
+    shop.merge(widened).assert_ok();
+    assert_ends(
+        &shop.merge(converted),
+        8,
+        "updated 20 rows of public.converted",
+    );
+    assert_ends(
+        &shop.merge(&spoiling),
+        8,
+        "twice of public.derived keeps its value in 30 rows",
+    );
+    assert_ends(
+        &shop.merge(filled),
+        8,
+        "have values in the new column twice",
+    );
+    assert_ends(
+        &shop.merge(split),
+        8,
+        "dropped column amount of public.split, and wrote public.amounts",
+    );
+}
