@@ -44,6 +44,7 @@ mod server_address;
 mod sql;
 mod standby;
 mod stores;
+mod surroundings;
 mod undo;
 mod upgrade;
 mod week;

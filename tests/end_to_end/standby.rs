@@ -2,6 +2,7 @@
 
 mod cutover;
 mod large_objects;
+mod poolers;
 mod random;
 mod reading_functions;
 mod scheduled_jobs;
@@ -68,8 +69,12 @@ impl StandbyPair {
 
     /// The source runs `more` before its first backup.
     async fn with(more: &str) -> Self {
+        Self::with_spare(more, Options::default()).await
+    }
+
+    async fn with_spare(more: &str, options: Options) -> Self {
         let source = ShopServer::new(&format!("{SHOP}; {more}"));
-        let spare = Server::start(Options::default());
+        let spare = Server::start(options);
         let roles = "CREATE ROLE app LOGIN; CREATE ROLE analyst LOGIN; CREATE ROLE keeper LOGIN CREATEDB IN ROLE app, analyst";
         spare.psql("postgres", roles);
         Self {

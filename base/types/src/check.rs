@@ -35,6 +35,9 @@ pub struct MemberCheck {
     /// [`Self::list_roles_without_password`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roles_without_password: Option<Vec<String>>,
+    /// For a restore, the objects among the findings that it would leave out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_objects: Vec<String>,
 }
 
 /// A schedule for whose whole life a member is checked.

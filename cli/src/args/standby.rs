@@ -60,7 +60,7 @@ pub struct CutoverArgs {
     /// Move all databases of that server, in one pause. Each needs a standby
     #[arg(long, conflicts_with = "new_db_name")]
     pub all: bool,
-    /// A login of the application on the old server, whose password is tried on the new one. Repeat it for each role
+    /// A login of the application on the old server, whose password is tried on the new one, and through PgBouncer. Repeat it for each role
     #[arg(long, value_name = "postgres://ROLE@HOST")]
     pub login: Vec<RawAddress>,
     /// Move in spite of a difference, by the name that the plan gives it. Repeat it for each
@@ -87,6 +87,9 @@ pub struct CutoverArgs {
     /// A shell command that holds the application's requests, before its writes are stopped
     #[arg(long, value_name = "COMMAND", requires = "resume_command", help_heading = TRAFFIC)]
     pub pause_command: Option<String>,
+    /// A shell command that tests the new database while the application still waits. If it fails, the old database stays in service
+    #[arg(long, value_name = "COMMAND", help_heading = TRAFFIC)]
+    pub check_command: Option<String>,
     /// A shell command that points the application at $NEW_HOST and $NEW_PORT, once the new database is open
     #[arg(long, value_name = "COMMAND", help_heading = TRAFFIC)]
     pub switch_command: Option<String>,

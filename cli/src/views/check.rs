@@ -24,6 +24,13 @@ pub(crate) struct DryRunView {
     members: Vec<CheckedMemberView>,
 }
 
+/// An object that a restore would change, leave out, or refuse.
+#[derive(Debug)]
+pub(crate) struct PlannedDifference {
+    pub(crate) line: String,
+    pub(crate) is_missing: bool,
+}
+
 /// The labels of the levels of findings.
 struct LevelLabels {
     fine: &'static str,
@@ -81,19 +88,23 @@ impl DryRunView {
     }
 
     /// Describes the objects that would differ or be refused.
-    pub(crate) fn list_differences(&self) -> Vec<String> {
-        let findings = self
-            .members
-            .iter()
-            .flat_map(|member| &member.check)
-            .flat_map(|check| &check.findings);
-        let lines = findings
-            .filter(|finding| finding.level != CheckLevel::Fine && !finding.is_of_restore_point())
-            .map(|finding| match &finding.remedy {
-                Some(remedy) => format!("{}: {} ({remedy})", finding.object, finding.what),
-                None => format!("{}: {}", finding.object, finding.what),
-            });
-        lines.collect()
+    pub(crate) fn list_differences(&self) -> Vec<PlannedDifference> {
+        let mut differences = Vec::new();
+        for check in self.members.iter().flat_map(|member| &member.check) {
+            for finding in &check.findings {
+                if finding.level == CheckLevel::Fine || finding.is_of_restore_point() {
+                    continue;
+                }
+                differences.push(PlannedDifference {
+                    line: match &finding.remedy {
+                        Some(remedy) => format!("{}: {} ({remedy})", finding.object, finding.what),
+                        None => format!("{}: {}", finding.object, finding.what),
+                    },
+                    is_missing: check.missing_objects.contains(&finding.object),
+                });
+            }
+        }
+        differences
     }
 
     /// Returns the escaped names of the roles that would be created without a password.

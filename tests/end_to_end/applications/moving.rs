@@ -100,7 +100,15 @@ async fn wagtail_serves_every_request_while_its_database_moves() {
         ];
         let moved = run(&[
             &line("cutover")[..],
-            &["--old", &old, "--pgbouncer", &admin, "--yes"],
+            &[
+                "--old",
+                &old,
+                "--pgbouncer",
+                &admin,
+                "--yes",
+                "--accept",
+                "types",
+            ],
         ]
         .concat());
         std::thread::sleep(std::time::Duration::from_secs(5));

@@ -1,7 +1,7 @@
 //! The application moves to another server while it writes through PgBouncer.
 
 use holdfast_postgres_testing::{Options, Provider, Release, Server, run_psql};
-use holdfast_test_application::{Application, READER, WRITER, require_passwords};
+use holdfast_test_application::{Application, OWNER, READER, WRITER, require_passwords};
 use holdfast_tests::{
     Output, Process, TestDirectory, assert_ends, eventually, type_line, wait_for_sql,
 };
@@ -10,6 +10,9 @@ use super::providers::{SUPABASE_PROJECT, create_logins};
 use super::{Terminal, start_server};
 use crate::ordinary::compare::differences;
 use crate::protect::Machine;
+
+/// The application's driver asks for the numbers of its types with each statement.
+const ACCEPT_TYPES: &str = "--accept types";
 
 /// A followed application with a standby, without a cluster.
 struct MovingTeam<'a> {
@@ -52,7 +55,7 @@ impl<'a> MovingTeam<'a> {
         wait_for_sql(new, name, "count(*) > 0 FROM holdfast_standby.marks").await;
         Self {
             line: format!(
-                "standby cutover {standby} --old {} --yes",
+                "standby cutover {standby} --old {} --yes {ACCEPT_TYPES}",
                 old.dsn(database)
             ),
             terminal,
@@ -266,7 +269,7 @@ fn move_all_databases(course: Course) {
         );
     }
     let cutover = format!(
-        "holdfast standby cutover --all --into-source spare --old {} --to {} --pgbouncer {} --yes",
+        "holdfast standby cutover --all --into-source spare --old {} --to {} --pgbouncer {} --yes {ACCEPT_TYPES}",
         server_of(&old),
         server_of(&new),
         application.pooler_admin_dsn()
@@ -339,8 +342,13 @@ async fn move_between(from: Provider, to: Provider) {
         new.psql(&provided, "DROP ROLE postgres");
     }
     create_logins(&new, &provided);
-    let login = format!("--login {}", old.dsn_with_password(WRITER, &database));
-    assert_ends(&team.run(&login), 0, "open: database moved can be used\n");
+    let logins = [OWNER, WRITER, READER]
+        .map(|role| format!("--login {}", old.dsn_with_password(role, &database)));
+    assert_ends(
+        &team.run(&logins.join(" ")),
+        0,
+        "open: database moved can be used\n",
+    );
     team.application.assert_moved(&new, "moved");
 }
 

@@ -4,12 +4,13 @@
 mod plan;
 mod promotions;
 mod run;
+mod trials;
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::OpenServer;
 use holdfast_postgres_local::cutover::{Cutover, CutoverOptions, MovedNames, Recovery};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
 use holdfast_postgres_local::traffic::{Route, Traffic, TrafficOptions};
+use holdfast_postgres_local::{Dsn, OpenServer};
 use holdfast_types::{ByteCount, Fault};
 
 use self::promotions::{Promotions, WITHOUT_CLUSTER};
@@ -57,6 +58,7 @@ pub(super) async fn run(
     };
     let one = (!arguments.all).then_some(&names);
     let options = read_options(context, &arguments, &typed).await?;
+    let traffic_options = read_traffic(context, &arguments, options.logins.clone()).await?;
     let mut cutover =
         Cutover::open(&context.env, [old.clone(), new.dsn.clone()], one, options).await?;
     let recovery = cutover.find_recovery().await?;
@@ -65,12 +67,7 @@ pub(super) async fn run(
         new: new.dsn.clone(),
         databases: cutover.list_names(),
     };
-    let traffic = Traffic::plan(
-        &context.env,
-        read_traffic(context, &arguments).await?,
-        route.clone(),
-    )
-    .await?;
+    let traffic = Traffic::plan(&context.env, traffic_options, route.clone()).await?;
 
     let unfinished = cutover.list_unfinished().await?;
     let mut invocations = Vec::new();
@@ -180,11 +177,16 @@ async fn read_options(
         grants: !typed.no_grants,
         creates_roles: !typed.no_owner && !typed.skip_missing_roles,
         logins,
+        keeps_clients: !arguments.pgbouncer.is_empty() || arguments.switch_command.is_some(),
         accepted: arguments.accept.clone(),
     })
 }
 
-async fn read_traffic(context: &Context, arguments: &CutoverArgs) -> Result<TrafficOptions, Fault> {
+async fn read_traffic(
+    context: &Context,
+    arguments: &CutoverArgs,
+    logins: Vec<Dsn>,
+) -> Result<TrafficOptions, Fault> {
     let mut poolers = Vec::new();
     for address in &arguments.pgbouncer {
         let pooler = read_server(context, address, None).await?;
@@ -196,5 +198,7 @@ async fn read_traffic(context: &Context, arguments: &CutoverArgs) -> Result<Traf
         pause_command: arguments.pause_command.clone(),
         switch_command: arguments.switch_command.clone(),
         resume_command: arguments.resume_command.clone(),
+        check_command: arguments.check_command.clone(),
+        logins,
     })
 }

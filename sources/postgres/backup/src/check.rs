@@ -69,6 +69,7 @@ pub(crate) async fn check(
         advice: Vec::new(),
         costs: Vec::new(),
         roles_without_password: None,
+        missing_objects: Vec::new(),
     };
     if let Some(scope) = scope {
         Box::pin(schedule_needs::add(

@@ -1,14 +1,18 @@
-//! Holds an application's requests during a cutover, and then sends them to the new server.
+//! Tries an application's way to the new server, holds its requests during a cutover, and then sends them there.
 //!
-//! Each of the three actions can be repeated, because a cutover that was killed does not know how far it had come.
+//! Each action can be repeated, because a cutover that was killed does not know how far it had come.
 
 mod pgbouncer;
 mod pgbouncer_file;
 
+use futures::future::try_join_all;
 use holdfast_env::Env;
-use holdfast_postgres::restore::cutover::{Findings, MovedNames};
+use holdfast_postgres::restore::cutover::{Difference, Findings, MovedNames, PoolUsers};
 use holdfast_postgres::server::dsn::{Dsn, Host};
+use holdfast_postgres::server::session::{Purpose, Session};
+use holdfast_postgres::server::text_row::query_rows;
 use holdfast_types::Fault;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,8 +20,11 @@ use tokio::process::Command;
 
 use self::pgbouncer::PgBouncer;
 
-/// How long the commands that switch and resume may take. The one that pauses has the cutover's limit.
+/// How long the commands that switch and resume may take. The others have the cutover's limit.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(300);
+
+/// Selects a value that tells servers apart, and that no role's settings change.
+const SERVER_IDENTITY: &str = "SELECT pg_catalog.encode(pg_catalog.timestamptz_send(pg_catalog.pg_postmaster_start_time()), 'hex') AS identity";
 
 /// How the user's application reaches its database.
 #[derive(Debug, Clone, Default)]
@@ -31,6 +38,28 @@ pub struct TrafficOptions {
     /// If this command is given, Holdfast does not edit the poolers' files.
     pub switch_command: Option<String>,
     pub resume_command: Option<String>,
+    pub check_command: Option<String>,
+    /// The application's roles whose passwords the user has given.
+    pub logins: Vec<Dsn>,
+}
+
+/// When the poolers' logins are tried.
+#[derive(Debug, Clone, Copy)]
+pub enum TrialStage<'a> {
+    /// Before anything has changed. The roles that the new server lacks wait for the next stage.
+    Plan { missing: &'a BTreeSet<String> },
+    /// The promotions are prepared. Their databases admit nobody, so the maintenance database stands in for them.
+    Prepared,
+    /// The new databases are open with their real rights, and the traffic still waits.
+    Open,
+}
+
+/// What a trial of the poolers' logins has found.
+#[derive(Debug, Default)]
+pub struct LoginTrial {
+    pub differences: Vec<Difference>,
+    /// The roles as which a pooler has logged in to the new server.
+    pub proved_roles: BTreeSet<String>,
 }
 
 /// Where the databases move.
@@ -49,9 +78,11 @@ fn name_host(dsn: &Dsn) -> &str {
 
 #[derive(Debug)]
 pub struct Traffic {
+    env: Env,
     options: TrafficOptions,
     route: Route,
     poolers: Vec<PgBouncer>,
+    has_trial_entries: bool,
 }
 
 impl Traffic {
@@ -60,15 +91,115 @@ impl Traffic {
     /// # Errors
     /// A pooler cannot be reached or administered, has no such entry, or its file cannot be edited.
     pub async fn plan(env: &Env, options: TrafficOptions, route: Route) -> Result<Self, Fault> {
-        let mut poolers = Vec::new();
-        for address in &options.poolers {
-            poolers.push(PgBouncer::plan(env, address, &route, &options).await?);
-        }
-        Ok(Self {
+        let mut traffic = Self {
+            env: env.clone(),
             options,
             route,
-            poolers,
-        })
+            poolers: Vec::new(),
+            has_trial_entries: false,
+        };
+        traffic.read_poolers().await?;
+        Ok(traffic)
+    }
+
+    async fn read_poolers(&mut self) -> Result<(), Fault> {
+        let mut poolers = Vec::new();
+        for address in &self.options.poolers {
+            poolers.push(PgBouncer::plan(&self.env, address, &self.route, &self.options).await?);
+        }
+        self.poolers = poolers;
+        Ok(())
+    }
+
+    /// Finds out who uses the poolers now, and through how many processes. The traffic must not be paused.
+    ///
+    /// # Errors
+    /// As [`Self::plan`].
+    pub async fn find_users(&mut self) -> Result<PoolUsers, Fault> {
+        self.read_poolers().await?;
+        let mut users = PoolUsers::default();
+        for pooler in &mut self.poolers {
+            pooler.add_users().await;
+            pooler.list_users(&mut users);
+        }
+        Ok(users)
+    }
+
+    /// Lets each process of each pooler log in to the new server, as each of its users.
+    ///
+    /// The poolers' files keep an entry for that until [`Self::end_trial`], which must follow even an error.
+    ///
+    /// # Errors
+    /// A pooler or the new server does not answer, or a file cannot be edited.
+    pub async fn try_logins(&mut self, stage: TrialStage<'_>) -> Result<LoginTrial, Fault> {
+        let mut trial = LoginTrial::default();
+        if !self.poolers.iter().any(|pooler| pooler.needs_trial(stage)) {
+            return Ok(trial);
+        }
+        let server = self.identify_new_server().await?;
+        self.has_trial_entries = true;
+        for pooler in &self.poolers {
+            pooler.add_trial_entries(&self.route, stage).await?;
+        }
+        for pooler in &mut self.poolers {
+            let own = pooler.try_users(&self.route, &server, stage).await?;
+            trial.differences.extend(own.differences);
+            trial.proved_roles.extend(own.proved_roles);
+        }
+        Ok(trial)
+    }
+
+    /// Checks that no pooler has got a process that was not tried.
+    ///
+    /// # Errors
+    /// One has, or does not answer.
+    pub async fn check_processes(&self) -> Result<(), Fault> {
+        try_join_all(self.poolers.iter().map(PgBouncer::check_processes)).await?;
+        Ok(())
+    }
+
+    /// Runs the user's check of the new databases.
+    ///
+    /// # Errors
+    /// The check fails.
+    pub async fn run_check(&self) -> Result<(), Fault> {
+        self.run_command("check", self.options.check_command.as_deref())
+            .await
+    }
+
+    /// Removes the entries of [`Self::try_logins`].
+    ///
+    /// # Errors
+    /// The first failure.
+    pub async fn end_trial(&mut self) -> Result<(), Fault> {
+        let mut outcome = Ok(());
+        if !std::mem::take(&mut self.has_trial_entries) {
+            return outcome;
+        }
+        for pooler in &self.poolers {
+            outcome = outcome.and(pooler.remove_trial_entries().await);
+        }
+        outcome
+    }
+
+    /// Checks that the resumed traffic reaches the new server. `accepted` names the differences that do not count.
+    ///
+    /// # Errors
+    /// A process still leads to the old server, or a role gets no answer.
+    pub async fn confirm_switch(&self, accepted: &[String]) -> Result<(), Fault> {
+        for pooler in &self.poolers {
+            let server = self.identify_new_server().await?;
+            pooler
+                .confirm_switch(&self.route, &server, accepted)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn identify_new_server(&self) -> Result<String, Fault> {
+        let session = Session::connect(&self.env, &self.route.new, Purpose::Control).await?;
+        let rows = query_rows(&session, "the new server", SERVER_IDENTITY).await?;
+        Ok(rows.iter().map(|row| row.text("identity")).collect())
     }
 
     /// Returns whether the cutover sends the application to the new server.
@@ -81,6 +212,7 @@ impl Traffic {
         let mut lines: Vec<String> = self.poolers.iter().map(PgBouncer::describe).collect();
         for (moment, command) in [
             ("pause", &self.options.pause_command),
+            ("check", &self.options.check_command),
             ("switch", &self.options.switch_command),
             ("resume", &self.options.resume_command),
         ] {
@@ -120,9 +252,7 @@ impl Traffic {
     pub async fn pause(&self) -> Result<(), Fault> {
         self.run_command("pause", self.options.pause_command.as_deref())
             .await?;
-        for pooler in &self.poolers {
-            pooler.pause().await?;
-        }
+        try_join_all(self.poolers.iter().map(PgBouncer::pause)).await?;
         Ok(())
     }
 
@@ -165,6 +295,12 @@ impl Traffic {
             databases,
         } = &self.route;
         let names: Vec<&str> = databases.iter().map(|names| names.new.as_str()).collect();
+        let pools: BTreeSet<String> = self
+            .poolers
+            .iter()
+            .flat_map(|pooler| pooler.list_new_names(self.has_trial_entries))
+            .collect();
+        let pools: Vec<String> = pools.into_iter().collect();
         let mut command = Command::new("sh");
         command
             .args(["-c", line])
@@ -173,6 +309,7 @@ impl Traffic {
             .env("NEW_HOST", name_host(new))
             .env("NEW_PORT", new.port.to_string())
             .env("NEW_DATABASES", names.join("\n"))
+            .env("TRIAL_POOLS", pools.join("\n"))
             .stdin(Stdio::null())
             .stdout(std::io::stderr())
             .kill_on_drop(true);

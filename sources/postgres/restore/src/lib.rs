@@ -7,7 +7,8 @@
 //! 5. `finish` verifies them, builds the rest and makes everything visible. Or `discard` drops it.
 //!
 //! `provider_share` takes the provider's objects out of the backup, and `placement` decides where a database is
-//! built. `role_check` compares the result with the backup, as the application's roles see it.
+//! built. `role_check` compares the result with the backup, as the application's roles see it, and `surroundings`
+//! names what its drivers and migrations will notice.
 //!
 //! [`Restorer`] is the entry to all steps. It owns the `resources` that the jobs on one server share, and lends
 //! them to each step.
@@ -40,6 +41,7 @@ mod role_check;
 pub mod select;
 mod selector;
 mod standby;
+mod surroundings;
 mod table_cache;
 mod test_owners;
 

@@ -19,6 +19,7 @@ mod speed;
 mod tables;
 mod target_facts;
 mod trial;
+mod watchers;
 
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};

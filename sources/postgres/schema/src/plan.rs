@@ -31,6 +31,8 @@ pub struct PlanOptions {
     /// Whether an owner gets `CREATE` on a schema for the moment in which it is given an object there.
     /// Only a superuser can give objects to a role that lacks it.
     pub lends_schemas: bool,
+    /// The role that creates each extension, if it may. No statement changes an extension's owner later.
+    pub extension_owners: BTreeMap<String, String>,
     /// Whether the restoring role takes over a database whose owner does not exist. Otherwise that
     /// is an error.
     pub skip_missing_roles: bool,
@@ -52,6 +54,7 @@ impl Default for PlanOptions {
             rights: true,
             owners: true,
             lends_schemas: false,
+            extension_owners: BTreeMap::new(),
             skip_missing_roles: false,
             tablespaces: BTreeSet::new(),
             publications: true,
@@ -376,6 +379,17 @@ pub fn manual_sql(entry: &Entry, options: &PlanOptions) -> String {
     Step::of(entry, options).manual_sql()
 }
 
+/// Returns a block that lets a role create an extension, and that changes nothing if this fails. The definition has
+/// `IF NOT EXISTS`, so it can follow in either case.
+fn try_as_owner(definition: &str, owner: &str) -> String {
+    let body = format!(
+        include_str!("plan/try_as_owner.sql"),
+        owner = literal(owner),
+        definition = literal(definition)
+    );
+    format!("DO {}", literal(&body))
+}
+
 /// Builds the step for an entry: the settings that pg_restore would apply, the definition and the
 /// owner.
 fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> Step {
@@ -420,6 +434,12 @@ fn step(entry: &Entry, options: &PlanOptions, part: &str, definition: &str) -> S
             .lends_schemas
             .then(|| text::as_sent(format!("{sql}\n{owner};")));
         sql += &format!("\n{};", options.wrap_owner_statement(entry, owner));
+    }
+    if entry.kind() == Kind::Extension
+        && let Some(owner) = options.extension_owners.get(&entry.name)
+    {
+        remedy = Some(text::as_sent(sql.clone()));
+        sql = format!("{};\n{sql}", try_as_owner(&sql, owner));
     }
     let may_hold_passwords = matches!(
         entry.label.as_str(),

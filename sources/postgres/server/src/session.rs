@@ -10,7 +10,6 @@
 //! * The server ends a session whose process is gone (`liveness`), and so does the next lease of its
 //!   task (`lease_mark`).
 
-mod admin_console;
 mod block_queue;
 mod cancel;
 mod connection;
@@ -23,12 +22,12 @@ mod loan;
 mod locks;
 mod pinned_settings;
 mod pooler;
+mod pooler_connection;
 mod row_values;
 mod server_info;
 mod tls;
 mod transport;
 
-pub use admin_console::{AdminConsole, ConsoleRow};
 pub use cancel::Canceller;
 pub use copy_out::CopyOut;
 pub use enclosure::UnitStatements;
@@ -44,6 +43,7 @@ pub use loan::SessionLender;
 pub use locks::{LockBackoff, is_lock_timeout, name_holders};
 pub(crate) use pinned_settings::write_settings;
 pub use pinned_settings::{Purpose, data_settings};
+pub use pooler_connection::{ConsoleRow, PoolerConnection};
 pub use row_values::hide_row_values;
 pub use server_info::{NEWEST, ServerInfo};
 pub(crate) use transport::{Channel, Stream, open};

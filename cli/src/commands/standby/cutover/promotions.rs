@@ -2,7 +2,7 @@
 
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::cutover::DatabasePlan;
+use holdfast_postgres_local::cutover::{DatabasePlan, Difference, Findings};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::{Fault, JobId, JobState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the plan of a restore says about a promotion.
 pub(super) struct TrialRestore {
-    pub(super) remarks: Vec<String>,
+    pub(super) findings: Findings,
     /// The roles that would be created without a password.
     pub(super) passwordless: BTreeSet<String>,
     pub(super) blockers: usize,
@@ -83,12 +83,17 @@ impl<'a> Promotions<'a> {
         if let Some(fault) = fault {
             return Err(fault);
         }
-        let lines = restore.list_differences();
+        let mut findings = Findings::default();
+        for difference in restore.list_differences() {
+            let line = difference.line.replace(TRIAL_NAME, name);
+            if difference.is_missing {
+                findings.differences.push(Difference::of_object(line));
+            } else {
+                findings.remarks.push(line);
+            }
+        }
         Ok(TrialRestore {
-            remarks: lines
-                .iter()
-                .map(|line| line.replace(TRIAL_NAME, name))
-                .collect(),
+            findings,
             passwordless: restore.list_roles_without_password().collect(),
             blockers: restore.refused(),
         })

@@ -2,12 +2,12 @@
 //!
 //! Until the move is decided, a failure rolls the cutover back: the old databases open again, and
 //! the traffic resumes. After the decision, the cutover only moves forward. If a later step fails,
-//! the user runs the same command again to complete the cutover.
+//! the user runs the same command again to complete the cutover. Only a failed last trial still leads back, because
+//! the application has waited all along. That costs the standbys.
 
-use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, Recovery};
+use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, LoginFacts, Recovery};
 use holdfast_postgres_local::traffic::{Route, Traffic};
 use holdfast_types::{Fault, fail_point, printable};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -114,10 +114,11 @@ impl CutoverRun<'_> {
                 self.go_back().await?;
             }
         }
-        let Some(planned) = Box::pin(self.agree(&promotions)).await? else {
+        let mut logins = LoginFacts::default();
+        let Some(planned) = Box::pin(self.agree(&promotions, &mut logins)).await? else {
             return Ok(Exit::Ok);
         };
-        let armed = match Box::pin(self.prepare(&mut promotions, &planned)).await {
+        let armed = match Box::pin(self.prepare(&mut promotions, &planned, &mut logins)).await {
             Ok(armed) => armed,
             Err(abort) => {
                 promotions.cancel().await;
@@ -141,11 +142,23 @@ impl CutoverRun<'_> {
         output.note("the standby has the last commit, and the compared tables are equal");
         output.note("the old database is closed, and the promotion begins");
         let opened = Box::pin(self.open(&mut promotions)).await;
+        if opened.is_ok()
+            && let Err(fault) = Box::pin(self.try_open_databases()).await
+        {
+            if let Err(other) = self.abandon_new_databases(&mut promotions).await {
+                output.error(&other);
+            }
+            return Err(fault);
+        }
         self.carry_over(opened, Some(began), &promotions).await
     }
 
     /// Checks, shows the plan, and asks. Returns the plan's findings, or `None` after a dry run.
-    async fn agree(&self, promotions: &Promotions<'_>) -> Result<Option<Findings>, Fault> {
+    async fn agree(
+        &mut self,
+        promotions: &Promotions<'_>,
+        logins: &mut LoginFacts,
+    ) -> Result<Option<Findings>, Fault> {
         let output = self.context.output;
         promotions.check_slots().await?;
         let plans = self.cutover.make_plans(&|line| output.note(line)).await?;
@@ -154,7 +167,6 @@ impl CutoverRun<'_> {
             .differences
             .extend(self.cutover.left_behind.iter().cloned());
         let mut blockers = 0;
-        let mut passwordless = BTreeSet::new();
         for (index, (plan, names)) in plans.iter().zip(&self.route.databases).enumerate() {
             output.note(format!(
                 "checking the promotion of {}",
@@ -162,14 +174,11 @@ impl CutoverRun<'_> {
             ));
             let trial = promotions.try_out(index, plan, &names.new).await?;
             blockers += trial.blockers;
-            passwordless.extend(trial.passwordless);
-            findings.merge(Findings {
-                remarks: trial.remarks,
-                differences: Vec::new(),
-            });
+            logins.passwordless.extend(trial.passwordless);
+            findings.merge(trial.findings);
             findings.merge(plan.findings.clone());
         }
-        findings.merge(self.cutover.check_logins(&passwordless).await?);
+        findings.merge(Box::pin(self.try_planned_logins(logins)).await?);
         let view = PlanView::new(
             &self.route,
             &plans,
@@ -203,6 +212,7 @@ impl CutoverRun<'_> {
         &mut self,
         promotions: &mut Promotions<'_>,
         planned: &Findings,
+        logins: &mut LoginFacts,
     ) -> Result<ArmedCutover, Abort> {
         let output = self.context.output;
         output.note(
@@ -213,10 +223,15 @@ impl CutoverRun<'_> {
         self.cutover.forget_attempt().await?;
         let jobs = promotions.submit().await?;
         self.cutover.order_preparation(&jobs).await?;
-        // Arming waits until the promotions are prepared, and estimates the pause. The wait can be long, so `true`
-        // asks to show the progress of the jobs.
+        // The wait can be long, so `true` asks to show the progress of the jobs.
+        attend(
+            self.cutover.wait_until_prepared(),
+            promotions.wait_for_failure(true),
+        )
+        .await?;
+        let mut news = Box::pin(self.try_created_logins(logins)).await?;
         let armed = attend(self.cutover.arm(), promotions.wait_for_failure(true)).await?;
-        let mut news = armed.findings.clone();
+        news.merge(armed.findings.clone());
         news.remarks
             .retain(|remark| !planned.remarks.contains(remark));
         news.differences
@@ -260,20 +275,34 @@ impl CutoverRun<'_> {
     }
 
     async fn go_back_from_pause(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
-        let resumed = self.resume_on_old().await;
+        let resumed = self.resume_on_old(STILL_OPEN).await;
         promotions.cancel().await;
         resumed?;
         self.cutover.forget_attempt().await
     }
 
+    /// Returns to the old databases after the new ones have failed their last trial. The application goes on first.
+    async fn abandon_new_databases(&self, promotions: &mut Promotions<'_>) -> Result<(), Fault> {
+        let resumed = self
+            .resume_on_old("the old database is open again, and stays in service")
+            .await;
+        promotions.cancel().await;
+        let closed = self.cutover.close_new().await;
+        let [_, new_place] = describe_places(&self.route);
+        self.context.output.warning(&format!(
+            "{new_place} is no standby any more, and lacks all later commits; drop it, and add the standby again"
+        ));
+        resumed.and(closed)
+    }
+
     async fn go_back(&self) -> Result<(), Fault> {
-        self.resume_on_old().await?;
+        self.resume_on_old(STILL_OPEN).await?;
         self.cutover.forget_attempt().await
     }
 
     /// Opens the old databases and resumes the traffic. The traffic resumes even if the opening
-    /// fails, because the databases may never have been closed.
-    async fn resume_on_old(&self) -> Result<(), Fault> {
+    /// fails, because the databases may never have been closed. `state` tells the user what holds afterwards.
+    async fn resume_on_old(&self, state: &str) -> Result<(), Fault> {
         let reopened = self.cutover.reopen().await;
         let resumed = self.traffic.resume().await;
         reopened.map_err(|fault| {
@@ -284,7 +313,7 @@ impl CutoverRun<'_> {
                     self.cutover.write_reopening()
                 ))
         })?;
-        self.context.output.note(STILL_OPEN);
+        self.context.output.note(state);
         resumed.map_err(|fault| self.explain_paused(fault, "to let it go on by hand"))
     }
 
@@ -384,7 +413,9 @@ impl CutoverRun<'_> {
                 "the old database must stay closed, but is not marked as moved: {fault}"
             ));
         }
+        let confirmed = Box::pin(self.confirm_move(paused_at.is_none())).await;
         let mut exit = promotions.report().await?;
+        confirmed?;
         // This attempt's job also fails if the job of an earlier attempt has just completed the
         // promotion.
         if exit == Exit::Failed && self.cutover.list_unfinished().await?.is_empty() {
@@ -401,6 +432,21 @@ impl CutoverRun<'_> {
              keeps WAL (on a cluster, `holdfast health` prints the commands)"
         ));
         Ok(exit)
+    }
+
+    /// Checks that the application reaches the new databases. A repeated cutover has not run the user's check yet.
+    async fn confirm_move(&self, is_repeated: bool) -> Result<(), Fault> {
+        let confirming = async {
+            self.traffic.confirm_switch(&self.arguments.accept).await?;
+            if is_repeated {
+                self.traffic.run_check().await?;
+            }
+            Ok::<_, Fault>(())
+        };
+        let confirmed = confirming.await;
+        confirmed.map_err(|fault| {
+            fault.context("the database has moved, but the application may be down")
+        })
     }
 
     /// Adds a hint on how to resume the traffic, to an error that may have left the traffic paused.

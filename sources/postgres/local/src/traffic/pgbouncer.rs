@@ -1,15 +1,20 @@
 //! Pauses, redirects and resumes the entries of one PgBouncer that lead to the old databases.
 
+mod processes;
+mod trial;
+
+use futures::future::try_join_all;
 use holdfast_env::Env;
 use holdfast_postgres::restore::cutover::{Difference, MovedNames};
 use holdfast_postgres::server::dsn::Dsn;
-use holdfast_postgres::server::session::{AdminConsole, ConsoleRow};
+use holdfast_postgres::server::session::{ConsoleRow, PoolerConnection};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use self::trial::TRIAL_PREFIX;
 use super::pgbouncer_file::{self, Destination, quote_name};
 use super::{Route, TrafficOptions, name_host};
 use crate::server_address::is_this_machine;
@@ -22,11 +27,16 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(15);
 
 const DEFAULT_PORT: &str = "5432";
 
+const CONSOLE_DATABASE: &str = "pgbouncer";
+
+/// How PgBouncer rejects a needless `RESUME`. All its errors have the same code.
+const NOT_PAUSED: [&str; 2] = ["is not paused", "no such database"];
+
 const OTHER_WAY: &str =
     "name the file with --pgbouncer-file, or give a --switch-command that edits it";
 
 /// A name under which the pooler's clients reach one of the databases.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Entry {
     name: String,
     /// The database's name on the new server.
@@ -34,15 +44,25 @@ struct Entry {
     /// Whether a client keeps its server connection until the client disconnects. A pause would
     /// then wait for ever.
     has_sessions: bool,
+    /// The roles of its clients and pools that have yet to be tried with the new server.
+    users: BTreeSet<String>,
+    /// The roles that have reached the new server through a copy of this entry.
+    proved_users: BTreeSet<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct PgBouncer {
     env: Env,
     dsn: Dsn,
+    /// The number of processes at this address.
+    processes: usize,
     entries: Vec<Entry>,
-    /// The configuration that the cutover edits, unless the user's command does that.
-    file: Option<PathBuf>,
+    /// The configurations that the cutover edits. There is none if the user's command does that.
+    files: BTreeSet<PathBuf>,
+    /// The query with which the pooler may ask a server for passwords.
+    auth_query: String,
+    /// The application's roles whose passwords the user has given.
+    logins: Vec<Dsn>,
 }
 
 fn read_cell<'a>(row: &'a ConsoleRow, column: &str) -> &'a str {
@@ -72,50 +92,15 @@ impl PgBouncer {
     ) -> Result<Self, Fault> {
         let mut pooler = Self {
             env: env.clone(),
-            dsn: dsn.with_database("pgbouncer"),
+            dsn: dsn.with_database(CONSOLE_DATABASE),
+            processes: 0,
             entries: Vec::new(),
-            file: None,
+            files: BTreeSet::new(),
+            auth_query: String::new(),
+            logins: options.logins.clone(),
         };
-        let console = pooler.open().await?;
-        let config = pooler.ask(&console, "SHOW CONFIG").await?;
-        let find_setting = |key: &str| {
-            let row = config.iter().find(|row| read_cell(row, "key") == key);
-            row.map_or("", |row| read_cell(row, "value"))
-        };
-        if !find_setting("admin_users")
-            .split(',')
-            .any(|user| user.trim() == dsn.user)
-            && dsn.user != "pgbouncer"
-        {
-            let message = format!(
-                "user {} may not pause {}",
-                dsn.user.escape_debug(),
-                pooler.name()
-            );
-            return Err(Fault::precondition(message).hint("log in as one of its admin_users"));
-        }
-        if options.switch_command.is_none() {
-            pooler.file = Some(pooler.choose_file(find_setting("conffile"), options)?);
-        }
-        let databases = pooler.ask(&console, "SHOW DATABASES").await?;
-        let pools = pooler.ask(&console, "SHOW POOLS").await?;
-        for names in &route.databases {
-            for (name, own_mode) in pooler.find_entries(&databases, names, route).await? {
-                let mut modes = pools
-                    .iter()
-                    .filter(|pool| read_cell(pool, "database") == name)
-                    .peekable();
-                let has_sessions = match modes.peek() {
-                    Some(_) => modes.any(|pool| read_cell(pool, "pool_mode") == "session"),
-                    None if own_mode.is_empty() => find_setting("pool_mode") == "session",
-                    None => own_mode == "session",
-                };
-                pooler.entries.push(Entry {
-                    name,
-                    new_database: names.new.clone(),
-                    has_sessions,
-                });
-            }
+        for console in pooler.find_processes().await? {
+            pooler.add_process(&console, route, options).await?;
         }
         if pooler.entries.is_empty() {
             let message = format!(
@@ -126,20 +111,92 @@ impl PgBouncer {
             return Err(Fault::precondition(message)
                 .hint("give --old the host and port that its SHOW DATABASES lists"));
         }
-        pooler.check_file(&databases)?;
         Ok(pooler)
+    }
+
+    /// Reads the settings, entries and users of one process.
+    async fn add_process(
+        &mut self,
+        console: &PoolerConnection,
+        route: &Route,
+        options: &TrafficOptions,
+    ) -> Result<(), Fault> {
+        let config = self.ask(console, "SHOW CONFIG").await?;
+        let find_setting = |key: &str| {
+            let row = config.iter().find(|row| read_cell(row, "key") == key);
+            row.map_or("", |row| read_cell(row, "value"))
+        };
+        self.check_admin(find_setting("admin_users"))?;
+        let file = match options.switch_command {
+            None => Some(self.choose_file(find_setting("conffile"), options)?),
+            Some(_) => None,
+        };
+        let databases = self.ask(console, "SHOW DATABASES").await?;
+        let pools = self.ask(console, "SHOW POOLS").await?;
+        let clients = self.ask(console, "SHOW CLIENTS").await?;
+        for names in &route.databases {
+            let found = self.find_entries(&databases, file.as_deref(), names, route);
+            for (name, own_mode) in found.await? {
+                let is_own = |row: &&ConsoleRow| read_cell(row, "database") == name;
+                let mut modes = pools.iter().filter(is_own).peekable();
+                let has_sessions = match modes.peek() {
+                    Some(_) => modes.any(|pool| read_cell(pool, "pool_mode") == "session"),
+                    None if own_mode.is_empty() => find_setting("pool_mode") == "session",
+                    None => own_mode == "session",
+                };
+                let users = pools.iter().chain(&clients).filter(is_own);
+                let users = users.map(|row| read_cell(row, "user").to_owned()).collect();
+                self.add_entry(Entry {
+                    name,
+                    new_database: names.new.clone(),
+                    has_sessions,
+                    users,
+                    proved_users: BTreeSet::new(),
+                });
+            }
+        }
+        if let Some(file) = file {
+            self.check_file(&file, &databases)?;
+            self.files.insert(file);
+        }
+        find_setting("auth_query").clone_into(&mut self.auth_query);
+        self.processes += 1;
+        Ok(())
+    }
+
+    fn add_entry(&mut self, entry: Entry) {
+        match self.entries.iter_mut().find(|own| own.name == entry.name) {
+            Some(known) => {
+                known.has_sessions |= entry.has_sessions;
+                known.users.extend(entry.users);
+            }
+            None => self.entries.push(entry),
+        }
+    }
+
+    fn check_admin(&self, admin_users: &str) -> Result<(), Fault> {
+        let own = self.dsn.user.as_str();
+        if own == "pgbouncer" || admin_users.split(',').any(|user| user.trim() == own) {
+            return Ok(());
+        }
+        let message = format!("user {} may not pause {}", own.escape_debug(), self.name());
+        Err(Fault::precondition(message).hint("log in as one of its admin_users"))
     }
 
     fn name(&self) -> String {
         format!("PgBouncer at {}", self.dsn.address())
     }
 
-    async fn open(&self) -> Result<AdminConsole, Fault> {
-        let opened = AdminConsole::open(&self.env, &self.dsn).await;
-        opened.map_err(|fault| fault.context(self.name()))
+    fn name_files(&self) -> String {
+        let names = self.files.iter().map(|file| file.display().to_string());
+        names.collect::<Vec<_>>().join(", ")
     }
 
-    async fn ask(&self, console: &AdminConsole, command: &str) -> Result<Vec<ConsoleRow>, Fault> {
+    async fn ask(
+        &self,
+        console: &PoolerConnection,
+        command: &str,
+    ) -> Result<Vec<ConsoleRow>, Fault> {
         let answered = tokio::time::timeout(COMMAND_DEADLINE, console.ask(command)).await;
         let answer = answered.unwrap_or_else(|_| Err(Fault::unavailable("it does not answer")));
         answer.map_err(|fault| fault.context(format!("{}, {command}", self.name())))
@@ -191,11 +248,15 @@ impl PgBouncer {
     async fn find_entries(
         &self,
         databases: &[ConsoleRow],
+        file: Option<&Path>,
         names: &MovedNames,
         route: &Route,
     ) -> Result<Vec<(String, String)>, Fault> {
         let mut found = Vec::new();
         for row in databases {
+            if read_cell(row, "name").starts_with(TRIAL_PREFIX) {
+                continue;
+            }
             if self.row_leads_to(row, &route.old, &names.old).await
                 || self.row_leads_to(row, &route.new, &names.new).await
             {
@@ -210,7 +271,7 @@ impl PgBouncer {
             .iter()
             .any(|row| read_cell(row, "name") == names.old);
         if !is_listed
-            && let Some(file) = &self.file
+            && let Some(file) = file
             && let Some(line) = pgbouncer_file::find_entry(file, &names.old)
                 .map_err(|fault| fault.hint(OTHER_WAY))?
         {
@@ -233,10 +294,7 @@ impl PgBouncer {
     }
 
     /// Checks that the file can be written, and that it is the one with which the pooler runs.
-    fn check_file(&self, databases: &[ConsoleRow]) -> Result<(), Fault> {
-        let Some(file) = &self.file else {
-            return Ok(());
-        };
+    fn check_file(&self, file: &Path, databases: &[ConsoleRow]) -> Result<(), Fault> {
         for entry in &self.entries {
             let line = self.find_line(file, entry)?;
             pgbouncer_file::check_writable(&line.path).map_err(|fault| fault.hint(OTHER_WAY))?;
@@ -290,16 +348,15 @@ impl PgBouncer {
             .iter()
             .map(|entry| entry.name.as_str())
             .collect();
-        let file = self
-            .file
-            .as_ref()
-            .map(|file| format!(", in {}", file.display()));
-        format!(
-            "{} will be paused, and switched for {}{}",
-            self.name(),
-            names.join(", "),
-            file.unwrap_or_default()
-        )
+        let mut text = self.name();
+        if self.processes > 1 {
+            text += &format!(", with {} processes,", self.processes);
+        }
+        text += &format!(" will be paused, and switched for {}", names.join(", "));
+        if !self.files.is_empty() {
+            text += &format!(", in {}", self.name_files());
+        }
+        text
     }
 
     pub(super) fn list_differences(&self) -> impl Iterator<Item = Difference> {
@@ -319,15 +376,24 @@ impl PgBouncer {
             .list_pausable()
             .map(|entry| format!("RESUME {};", quote_name(&entry.name)))
             .collect();
-        (!commands.is_empty()).then(|| format!("`{}` on {}", commands.join(" "), self.name()))
+        let place = match self.processes {
+            1 => self.name(),
+            count => format!("each of the {count} processes of {}", self.name()),
+        };
+        (!commands.is_empty()).then(|| format!("`{}` on {place}", commands.join(" ")))
     }
 
     pub(super) async fn pause(&self) -> Result<(), Fault> {
-        let console = self.open().await?;
+        let consoles = self.open_consoles().await?;
+        try_join_all(consoles.iter().map(|console| self.pause_process(console))).await?;
+        Ok(())
+    }
+
+    async fn pause_process(&self, console: &PoolerConnection) -> Result<(), Fault> {
         for entry in self.list_pausable() {
             let command = format!("PAUSE {}", quote_name(&entry.name));
             let Ok(paused) =
-                tokio::time::timeout(DRAIN_DEADLINE, self.ask(&console, &command)).await
+                tokio::time::timeout(DRAIN_DEADLINE, self.ask(console, &command)).await
             else {
                 let message = format!(
                     "a client of {} has kept a transaction in {} open for {} s",
@@ -344,11 +410,19 @@ impl PgBouncer {
     }
 
     pub(super) async fn switch(&self, route: &Route) -> Result<(), Fault> {
+        for file in &self.files {
+            self.redirect_entries(file, route)?;
+        }
+        for console in self.open_consoles().await? {
+            self.ask(&console, "RELOAD").await?;
+            self.refuse_old_entries(&console, route).await?;
+        }
+        Ok(())
+    }
+
+    fn redirect_entries(&self, file: &Path, route: &Route) -> Result<(), Fault> {
         let port = route.new.port.to_string();
         for entry in &self.entries {
-            let Some(file) = &self.file else {
-                break;
-            };
             let line = self.find_line(file, entry)?;
             let destination = Destination {
                 host: name_host(&route.new),
@@ -360,11 +434,17 @@ impl PgBouncer {
                 pgbouncer_file::redirect(&line, &entry.name, destination)?;
             }
         }
-        let console = self.open().await?;
-        self.ask(&console, "RELOAD").await?;
+        Ok(())
+    }
+
+    async fn refuse_old_entries(
+        &self,
+        console: &PoolerConnection,
+        route: &Route,
+    ) -> Result<(), Fault> {
         // The user's command may use another name for the new server. So the check fails only if an
         // entry still leads to the old server.
-        for row in self.ask(&console, "SHOW DATABASES").await? {
+        for row in self.ask(console, "SHOW DATABASES").await? {
             for names in &route.databases {
                 if self.row_leads_to(&row, &route.old, &names.old).await {
                     let name = read_cell(&row, "name").escape_debug();
@@ -381,17 +461,25 @@ impl PgBouncer {
         Ok(())
     }
 
-    /// Resumes the entries over a new admin console, because the console that sent `PAUSE` may
-    /// still wait for the answer.
+    /// Resumes the entries over new admin consoles, because one that sent `PAUSE` may still wait for the answer.
+    /// If one process fails, the others are still resumed.
     pub(super) async fn resume(&self) -> Result<(), Fault> {
-        let console = self.open().await?;
-        for row in self.ask(&console, "SHOW DATABASES").await? {
-            let name = read_cell(&row, "name");
-            if read_cell(&row, "paused") == "1"
-                && self.entries.iter().any(|entry| entry.name == name)
-            {
-                self.ask(&console, &format!("RESUME {}", quote_name(name)))
-                    .await?;
+        let mut outcome = Ok(());
+        for console in self.open_consoles().await? {
+            outcome = outcome.and(self.resume_process(&console).await);
+        }
+        outcome
+    }
+
+    /// Every entry gets the command, because `SHOW DATABASES` hides an idle name of the wildcard, even a paused one.
+    async fn resume_process(&self, console: &PoolerConnection) -> Result<(), Fault> {
+        for entry in &self.entries {
+            let command = format!("RESUME {}", quote_name(&entry.name));
+            match self.ask(console, &command).await {
+                Err(fault) if !NOT_PAUSED.iter().any(|text| fault.message.contains(text)) => {
+                    return Err(fault);
+                }
+                _ => {}
             }
         }
         Ok(())

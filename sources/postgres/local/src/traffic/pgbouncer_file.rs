@@ -136,14 +136,8 @@ fn quote_value(value: &str) -> String {
     value.to_owned()
 }
 
-/// Adds the new line after the old line, so the text only grows. The old line becomes a comment,
-/// unless it is the wildcard entry.
-fn redirect_text(
-    text: &str,
-    entry: &EntryLine,
-    name: &str,
-    destination: Destination<'_>,
-) -> String {
+/// Writes a line that has the settings of `entry`, but another name and destination.
+fn write_line(entry: &EntryLine, name: &str, destination: Destination<'_>) -> String {
     let mut line = format!(
         "{} = host={} port={} dbname={}",
         quote_name(name),
@@ -156,24 +150,7 @@ fn redirect_text(
             line += &format!(" {keyword}={value}");
         }
     }
-    let mut edited = String::new();
-    for (number, old) in text.split_inclusive('\n').enumerate() {
-        if number != entry.number {
-            edited += old;
-            continue;
-        }
-        let ending = if old.ends_with("\r\n") { "\r\n" } else { "\n" };
-        let comment = if entry.name == WILDCARD {
-            ""
-        } else {
-            "; before the cutover: "
-        };
-        edited += &format!(
-            "{comment}{}{ending}{line}{ending}",
-            old.trim_end_matches(['\r', '\n'])
-        );
-    }
-    edited
+    line
 }
 
 fn explain_unwritable(path: &Path, error: &std::io::Error) -> Fault {
@@ -187,19 +164,65 @@ pub(super) fn check_writable(path: &Path) -> Result<(), Fault> {
         .map_err(|error| explain_unwritable(path, &error))
 }
 
-/// Rewrites the file in place and with one write, which keeps its owner, its mode and a container's mount of it.
+/// Replaces the line of `entry`. `edit` gets that line with its ending, and the file's kind of line ending.
+///
+/// The file changes in place and with one write, which keeps its owner, its mode and a container's mount of it.
+fn replace_line(entry: &EntryLine, edit: impl Fn(&str, &str) -> String) -> Result<(), Fault> {
+    let old = read_text(&entry.path)?;
+    let ending = if old.contains("\r\n") { "\r\n" } else { "\n" };
+    let mut new = String::new();
+    for (number, line) in old.split_inclusive('\n').enumerate() {
+        if number == entry.number {
+            new += &edit(line, ending);
+        } else {
+            new += line;
+        }
+    }
+    // Empty lines cover the end of the old text, until the file is cut.
+    let padded = new.clone() + &"\n".repeat(old.len().saturating_sub(new.len()));
+    let writing = || {
+        let mut file = OpenOptions::new().write(true).open(&entry.path)?;
+        file.write_all(padded.as_bytes())?;
+        file.set_len(new.len() as u64)?;
+        file.sync_all()
+    };
+    writing().map_err(|error| explain_unwritable(&entry.path, &error))
+}
+
+/// Lets a name lead to another server. The old line becomes a comment, unless it is the wildcard entry.
 pub(super) fn redirect(
     entry: &EntryLine,
     name: &str,
     destination: Destination<'_>,
 ) -> Result<(), Fault> {
-    let text = redirect_text(&read_text(&entry.path)?, entry, name, destination);
-    let writing = || {
-        let mut file = OpenOptions::new().write(true).open(&entry.path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
+    let line = write_line(entry, name, destination);
+    let comment = if entry.name == WILDCARD {
+        ""
+    } else {
+        "; before the cutover: "
     };
-    writing().map_err(|error| explain_unwritable(&entry.path, &error))
+    replace_line(entry, |old, ending| {
+        let old = old.trim_end_matches(['\r', '\n']);
+        format!("{comment}{old}{ending}{line}{ending}")
+    })
+}
+
+/// Adds a copy of an entry that has another name, and leads to another server.
+pub(super) fn add_copy(
+    entry: &EntryLine,
+    name: &str,
+    destination: Destination<'_>,
+) -> Result<(), Fault> {
+    let line = write_line(entry, name, destination);
+    replace_line(entry, |old, ending| format!("{line}{ending}{old}"))
+}
+
+/// Removes the line of a name, if the name has its own.
+pub(super) fn remove_entry(path: &Path, name: &str) -> Result<(), Fault> {
+    match find_entry(path, name)? {
+        Some(entry) if entry.name == name => replace_line(&entry, |_, _| String::new()),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -258,5 +281,27 @@ mod tests {
             assert_eq!(edit(text, name), Some(expected));
         }
         assert_eq!(edit("other = host=db1\n", "shop"), None);
+    }
+
+    #[test]
+    fn a_copy_of_an_entry_leaves_no_trace() {
+        for text in [
+            "[databases]\r\nshop = host=db1 user=app\r\n[pgbouncer]\r\n",
+            "[databases]\n* = host=db1 user=app",
+        ] {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            let path = file.path();
+            fs::write(path, text).expect("a file");
+            let find = |name| find_entry(path, name).expect("readable").expect("a line");
+            add_copy(&find("shop"), "copy", NEW).expect("writable");
+            let copy = find("copy");
+            assert_eq!(copy.find_value("host"), Some("db2"));
+            assert_eq!(copy.find_value("user"), Some("app"));
+            assert_eq!(find("shop").find_value("host"), Some("db1"));
+            for _ in 0..2 {
+                remove_entry(path, "copy").expect("writable");
+                assert_eq!(fs::read_to_string(path).expect("readable"), text);
+            }
+        }
     }
 }

@@ -341,14 +341,7 @@ impl DatabaseRestore {
     ) -> Result<Session, Fault> {
         let session = self.work_db.open().await?;
         // The event triggers of extensions exist already, and may guard privileges.
-        if let Some(setting) = event_triggers::off_setting(&session).await? {
-            run(
-                &session,
-                "cannot set up a session",
-                &format!("SET {setting}"),
-            )
-            .await?;
-        }
+        event_triggers::turn_off(&session).await?;
         self.work_db
             .in_order(&session, "rights", steps, StepFallback::Partial, progress)
             .await?;

@@ -9,6 +9,7 @@ use crate::finish::indexes::{IndexLimits, run_in_parallel};
 use holdfast_postgres_schema::globals::{ResultSettings, StoredSetting};
 use holdfast_postgres_schema::{OrderedStep, Step};
 use holdfast_postgres_server::backslashes::STANDARD_STRINGS;
+use holdfast_postgres_server::event_triggers;
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::{query_rows, run_alone};
@@ -75,6 +76,9 @@ impl WorkDatabase {
     async fn open_under(&self, search_path: Option<&str>) -> Result<Session, Fault> {
         if self.name.is_none() {
             let session = self.target.local_session(&self.database).await?;
+            if !self.stages.is_empty() {
+                event_triggers::turn_off(&session).await?;
+            }
             RestoreServer::apply_search_path(&session, search_path).await?;
             return Ok(session);
         }

@@ -28,7 +28,7 @@ use crate::select::sequence_values::sequence_values;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{
     DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter,
-    RestoreServer, Sums, TableRestore, TargetFacts,
+    RestoreServer, Sums, TableRestore, TargetFacts, surroundings,
 };
 
 /// The mark that the target's contents were verified. The objects that follow the rows are only
@@ -239,6 +239,12 @@ impl<'a> DatabaseFinisher<'a> {
             &reporter,
         )
         .await?;
+        if is_whole && !new.is_test() && !self.restore.options.schema_only {
+            let has_owners = self.restore.options.owners;
+            for note in surroundings::list_notes(&session, &new.facts, has_owners).await? {
+                reporter.warning(&note);
+            }
+        }
         check_no_crash(session).await?;
         new.finish(&steps, &reporter).await?;
         Ok(sum)

@@ -1,6 +1,7 @@
 //! Derives the schema to restore from the backup's, given the options and the target's version and
 //! roles.
 
+use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_schema::{
     Archive, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions,
 };
@@ -112,6 +113,11 @@ pub(crate) async fn read_definitions(
             lookups,
             owners: options.owners,
             lends_schemas: !target.is_superuser,
+            extension_owners: if options.owners && chosen.is_none() && !is_test {
+                list_extension_owners(&catalog.facts)
+            } else {
+                BTreeMap::new()
+            },
             skip_missing_roles: options.skip_missing_roles,
             tablespaces: usable.collect(),
             publications: chosen.is_none(),
@@ -121,6 +127,15 @@ pub(crate) async fn read_definitions(
         },
         differences,
     })
+}
+
+/// TimescaleDB is left to the restoring role, because it is created in a mode of its own.
+fn list_extension_owners(facts: &DatabaseFacts) -> BTreeMap<String, String> {
+    let extensions = facts.extensions.iter();
+    let ordinary = extensions.filter(|extension| extension.name != "timescaledb");
+    ordinary
+        .filter_map(|extension| Some((extension.name.clone(), extension.owner.clone()?)))
+        .collect()
 }
 
 /// Finds the tables that show their new owner no row, because every policy is for other roles.

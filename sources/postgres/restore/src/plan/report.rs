@@ -94,6 +94,14 @@ impl ObjectPlan<'_> {
         Ok(())
     }
 
+    fn list_missing(&self) -> Vec<String> {
+        let missing = self.findings.iter().filter(|(_, finding)| {
+            matches!(finding.level, PlanLevel::Missing | PlanLevel::Refused)
+        });
+        let names = missing.map(|(database, finding)| placed(database.as_deref(), &finding.object));
+        names.collect()
+    }
+
     /// Converts the findings to a member's report, with the blocking ones first.
     fn report(self) -> Vec<CheckFinding> {
         let mut findings = Vec::new();
@@ -220,6 +228,7 @@ pub(crate) async fn check_restore(
         .await?;
     }
     check.roles_without_password = Some(plan.globals.roles_without_password.clone());
+    check.missing_objects = plan.list_missing();
     check.findings = plan.report();
     for database in selection
         .databases

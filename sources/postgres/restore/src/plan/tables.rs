@@ -124,6 +124,7 @@ impl TableRestore {
             (found, left_out)
         };
         found.extend(self.taken_names(&session).await?);
+        found.extend(super::watchers::find(&session).await?);
         plan.archive.remove(&left_out);
         // Tables that were only included for a removed foreign key are no longer needed.
         plan.archive = plan.archive.subset(&chosen)?;

@@ -8,12 +8,14 @@
 //! 3. The [`pause`] begins. A [`fence`] makes the writes wait, each promotion takes the last commits, and a
 //!    [`comparison`] confirms that.
 //! 4. Each [`old_database`] is closed, and its sessions end.
-//! 5. The promotions commit.
+//! 5. The promotions commit. The application still waits, while its way to the new databases is tried once more.
 //!
 //! # Crash consistency
 //! The fences and the prepared promotions are transactions, so they end with their processes. Closing does not, so
 //! each standby first gets a [`record`], from which the next attempt's [`recovery`] goes on or goes back. No promotion
-//! commits before all old databases are closed, and no old database is opened again after a promotion commits.
+//! commits before all old databases are closed, and no old database is opened again after a promotion commits. The one
+//! exception is a failed last trial, because the attempt that has held the traffic knows that nobody has used the new
+//! databases.
 
 mod borrowed_rights;
 mod comparison;
@@ -22,6 +24,7 @@ mod dependents;
 mod fence;
 mod findings;
 mod logins;
+mod numbers;
 mod old_database;
 mod ordered_promotion;
 mod orders;
@@ -33,11 +36,14 @@ pub(super) mod record;
 mod recovery;
 mod settings;
 pub(super) mod signal;
+mod trial_rights;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, LocalBoxFuture, try_join_all};
 use holdfast_env::Env;
 use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::text_row::run;
 use holdfast_types::{ByteCount, Fault, JobId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,9 +57,11 @@ use self::recovery::{Course, Obstacle, choose_recovery};
 use crate::RestoreServer;
 
 pub use self::findings::{Difference, Findings};
+pub use self::logins::LoginFacts;
 pub(crate) use self::ordered_promotion::OrderedPromotion;
 pub use self::plan::DatabasePlan;
 pub use self::recovery::Recovery;
+pub use self::trial_rights::PoolUsers;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -75,6 +83,8 @@ pub struct CutoverOptions {
     pub creates_roles: bool,
     /// Logins of the application that work on the old server.
     pub logins: Vec<Dsn>,
+    /// Whether the application's processes go on running through the move.
+    pub keeps_clients: bool,
     /// The names of the [differences](Difference) that stop nothing.
     pub accepted: Vec<String>,
 }
@@ -197,17 +207,52 @@ impl Cutover {
         try_join_all(plans).boxed_local()
     }
 
-    /// Checks that the application's roles can log in on the new server. The promotion will create those in
-    /// `passwordless` without a password.
+    /// Returns the users that the new server does not have.
+    ///
+    /// # Errors
+    /// The new server does not answer.
+    pub async fn list_missing_roles(&self, users: &PoolUsers) -> Result<BTreeSet<String>, Fault> {
+        let mut missing = users.roles.clone();
+        if let Some(database) = self.moves.first() {
+            let present = crate::plan::roles(&database.session).await?;
+            missing.retain(|role| !present.contains(role));
+        }
+        Ok(missing)
+    }
+
+    /// Runs a trial while the users may log in to the standbys.
+    ///
+    /// # Errors
+    /// The trial fails, or a server does not answer.
+    pub async fn admit_during<T>(
+        &self,
+        users: &PoolUsers,
+        trial: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let mut loans: Vec<Vec<_>> = self.moves.iter().map(|_| Vec::new()).collect();
+        let trying = async {
+            for (database, lent) in self.moves.iter().zip(&mut loans) {
+                database.lend_rights(users, lent).boxed_local().await?;
+            }
+            trial.await
+        };
+        let tried = trying.await;
+        for (database, lent) in self.moves.iter().zip(&loans) {
+            database.take_rights_back(lent).await?;
+        }
+        tried
+    }
+
+    /// Checks that the application's roles can log in on the new server.
     ///
     /// # Errors
     /// A server does not answer.
-    pub async fn check_logins(&self, passwordless: &BTreeSet<String>) -> Result<Findings, Fault> {
+    pub async fn check_logins(&self, facts: &LoginFacts) -> Result<Findings, Fault> {
         let mut findings = Findings::default();
         for database in &self.moves {
             findings.merge(
                 database
-                    .check_logins(&self.options, passwordless)
+                    .check_logins(&self.options, facts)
                     .boxed_local()
                     .await?,
             );
@@ -230,18 +275,30 @@ impl Cutover {
         Ok(())
     }
 
-    /// Waits until all promotions are prepared, however long that takes. Then times a commit's way to each of them.
+    /// Waits until all promotions are prepared, however long that takes. The missing roles exist from then on.
+    ///
+    /// # Errors
+    /// The new server does not answer.
+    pub async fn wait_until_prepared(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            database.wait_for_answer(IDLE_INTERVAL).await?;
+        }
+        Ok(())
+    }
+
+    /// Times a commit's way to each prepared promotion.
     ///
     /// # Errors
     /// The pause would be too long, or a server does not answer.
     pub fn arm(&mut self) -> LocalBoxFuture<'_, Result<ArmedCutover, Fault>> {
         let arming = async move {
             let options = &self.options;
+            let mut findings = Findings::default();
             for database in &self.moves {
-                database.wait_for_answer(IDLE_INTERVAL).await?;
+                findings
+                    .differences
+                    .extend(database.compare_transactions().await?);
             }
-            // The missing roles exist by now.
-            let mut findings = self.check_logins(&BTreeSet::new()).await?;
             let databases =
                 try_join_all(self.moves.iter_mut().map(|database| database.arm(options))).await?;
             for database in &databases {
@@ -394,7 +451,23 @@ impl Cutover {
         Ok(true)
     }
 
-    /// Opens the old databases again. [`Self::commit`] must not have been called.
+    /// Closes the new databases after their last trial has failed, so that nobody writes to both.
+    ///
+    /// # Errors
+    /// The new server refuses, or does not answer.
+    pub async fn close_new(&self) -> Result<(), Fault> {
+        for database in &self.moves {
+            let sql = format!(
+                "ALTER DATABASE {} ALLOW_CONNECTIONS false",
+                quote(&database.name)
+            );
+            let session = database.server.maintenance().await?;
+            run(&session, "cannot close the new database", &sql).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens the old databases again. The application must not have used the new ones.
     ///
     /// # Errors
     /// The old server does not answer.

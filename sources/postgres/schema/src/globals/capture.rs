@@ -309,6 +309,7 @@ async fn extensions(session: &Session) -> Result<Vec<Extension>, Fault> {
             name: row.text("name"),
             version: row.text("version"),
             schema: row.text("schema"),
+            owner: row.maybe("owner").map(str::to_owned),
         })
         .collect())
 }

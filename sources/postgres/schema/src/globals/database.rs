@@ -52,6 +52,9 @@ pub struct Extension {
     pub version: String,
     /// The schema that contains the extension's objects.
     pub schema: String,
+    /// Its owner, unless that is a superuser. `None` in layers from releases that did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 fn yes() -> bool {

@@ -28,6 +28,11 @@ impl Difference {
         }
     }
 
+    /// Describes a definition or some rows that the new database will lack.
+    pub fn of_object(what: impl Into<String>) -> Self {
+        Self::new("objects", what, "")
+    }
+
     /// Returns whether the user has typed all its names.
     pub fn is_accepted(&self, accepted: &[String]) -> bool {
         self.names.iter().all(|name| accepted.contains(name))

@@ -1,6 +1,5 @@
 //! Finds out whether each role of the application can log in on the new server.
 
-use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::globals::{Globals, ServerRole};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::identifier::quote;
@@ -16,6 +15,15 @@ use super::{Difference, Findings};
 use crate::RestoreServer;
 use crate::role_check::RoleForecast;
 
+/// What other checks have found out about the roles.
+#[derive(Debug, Clone, Default)]
+pub struct LoginFacts {
+    /// The roles that the promotion will create without a password. Their names are escaped as in messages.
+    pub passwordless: BTreeSet<String>,
+    /// The roles as which a pooler has logged in to the new server.
+    pub proved: BTreeSet<String>,
+}
+
 /// What the new server does when a role knocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reception {
@@ -30,8 +38,10 @@ enum Reception {
 /// What the catalogs show of a role's password on the new server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StoredPassword {
-    /// The password has the same hash as on the old server.
+    /// The password has the same SCRAM secret as on the old server, or will get it.
     Same,
+    /// The password is stored as an MD5 hash, which a server that asks for SCRAM cannot use.
+    Md5,
     Missing,
     /// The hash is hidden or has another salt, so the passwords cannot be compared.
     Unknown,
@@ -63,7 +73,7 @@ fn judge(presence: Presence, reception: Reception, stored: StoredPassword) -> Lo
         (_, _, StoredPassword::Missing) => LoginOutcome::NoPassword,
         (Presence::Exists, Reception::WrongPassword, _) => LoginOutcome::OtherPassword,
         (_, _, StoredPassword::Same) => LoginOutcome::Works,
-        (_, _, StoredPassword::Unknown) => LoginOutcome::Unproved,
+        (_, _, StoredPassword::Md5 | StoredPassword::Unknown) => LoginOutcome::Unproved,
     }
 }
 
@@ -73,12 +83,16 @@ fn find_role<'a>(globals: &'a Globals, name: &str) -> Option<&'a ServerRole> {
 
 fn compare_passwords(forecast: &RoleForecast, name: &str, gets_hash: bool) -> StoredPassword {
     let old = find_role(&forecast.old, name).and_then(|role| role.password.as_ref());
-    match find_role(&forecast.new, name) {
-        None if !gets_hash => StoredPassword::Missing,
-        None => StoredPassword::Unknown,
-        Some(_) if !forecast.new.passwords => StoredPassword::Unknown,
-        Some(new) if new.password.is_none() => StoredPassword::Missing,
-        Some(new) if new.password.as_ref() == old => StoredPassword::Same,
+    let new = match find_role(&forecast.new, name) {
+        None if !gets_hash => return StoredPassword::Missing,
+        None if old.is_some() => old,
+        Some(new) if forecast.new.passwords => new.password.as_ref(),
+        _ => return StoredPassword::Unknown,
+    };
+    match new {
+        None => StoredPassword::Missing,
+        Some(hash) if hash.starts_with("md5") => StoredPassword::Md5,
+        Some(_) if new == old => StoredPassword::Same,
         Some(_) => StoredPassword::Unknown,
     }
 }
@@ -114,20 +128,41 @@ pub(super) fn describe_missing_password(role: &str) -> Difference {
     )
 }
 
-/// `logins` have the passwords that work on the old server. The promotion will create the roles in
-/// `passwordless` without one; their names are escaped as in messages.
+fn describe_untried(role: &str, reception: Reception, stored: StoredPassword) -> Difference {
+    let shown = role.escape_debug();
+    let (what, remedy) = match (reception, stored) {
+        (Reception::Refused, _) => (
+            format!(
+                "role {shown} is not tried, because the new server does not admit it from this machine"
+            ),
+            "let the new server admit the role from here, or give --pgbouncer",
+        ),
+        (_, StoredPassword::Md5) => (
+            format!(
+                "the password of role {shown} is not tried; it is an MD5 hash, which fails where the new server asks for SCRAM"
+            ),
+            "set the password again on the new server, and give the role with --login",
+        ),
+        _ => (
+            format!("the password of role {shown} is not tried on the new server"),
+            "give the role and its password with --login",
+        ),
+    };
+    Difference::new(format!("login:{role}"), what, remedy)
+}
+
+/// `logins` have the passwords that work on the old server.
 pub(super) async fn check(
     database: &DatabaseMove,
     forecast: &RoleForecast,
     logins: &[Dsn],
-    passwordless: &BTreeSet<String>,
+    facts: &LoginFacts,
 ) -> Result<Findings, Fault> {
     let takes_hashes = Provider::find(&database.session)
         .await?
         .profile()
         .takes_password_hashes;
     let mut findings = Findings::default();
-    let mut unproved = Vec::new();
     for name in &forecast.logins {
         // The new server's admin has a password of its own, which the user has just used.
         if *name == database.server.dsn().user && !forecast.connected.contains(name) {
@@ -140,20 +175,39 @@ pub(super) async fn check(
         };
         let login = logins.iter().find(|login| login.user == *name);
         let reception = knock(&database.server, name, login).await;
-        let gets_hash = takes_hashes && !passwordless.contains(&name.escape_debug().to_string());
+        let gets_hash = takes_hashes
+            && !facts
+                .passwordless
+                .contains(&name.escape_debug().to_string());
         let stored = compare_passwords(forecast, name, gets_hash);
         let role = quote(name);
         let shown = name.escape_debug();
         let setting = format!("on the new server, ALTER ROLE {role} PASSWORD '…';");
         let creating = format!("on the new server, CREATE ROLE {role} LOGIN PASSWORD '…';");
-        let (what, remedy) = match judge(presence, reception, stored) {
+        let outcome = judge(presence, reception, stored);
+        let (what, remedy) = match outcome {
             LoginOutcome::Works => continue,
             // The login is tried later, once the promotion has created the role.
-            LoginOutcome::Unproved if login.is_some() && presence == Presence::WillBeCreated => {
+            LoginOutcome::Unproved
+                if login.is_some()
+                    && presence == Presence::WillBeCreated
+                    && stored != StoredPassword::Md5 =>
+            {
                 continue;
             }
+            LoginOutcome::Unproved if facts.proved.contains(name) => continue,
+            LoginOutcome::Unproved
+                if stored == StoredPassword::Md5 && presence == Presence::WillBeCreated =>
+            {
+                (
+                    "its password is an MD5 hash, which the new server may not accept",
+                    creating,
+                )
+            }
             LoginOutcome::Unproved => {
-                unproved.push(name);
+                findings
+                    .differences
+                    .push(describe_untried(name, reception, stored));
                 continue;
             }
             // The comparison of rights names it too.
@@ -175,16 +229,15 @@ pub(super) async fn check(
             }
             LoginOutcome::OtherPassword => ("the new server rejects its password", setting),
         };
+        let verdict = if outcome == LoginOutcome::Unproved {
+            "may fail to"
+        } else {
+            "cannot"
+        };
         findings.differences.push(Difference::new(
             format!("login:{name}"),
-            format!("role {shown} cannot log in, because {what}"),
+            format!("role {shown} {verdict} log in, because {what}"),
             remedy,
-        ));
-    }
-    if !unproved.is_empty() {
-        findings.remarks.push(format!(
-            "the passwords of these roles are not tried on the new server; give each with --login: {}",
-            list(&unproved)
         ));
     }
     Ok(findings)
@@ -195,7 +248,7 @@ mod tests {
     use super::{Presence::*, Reception::*, StoredPassword::*, *};
 
     #[test]
-    fn only_a_login_that_is_known_to_fail_stops_a_cutover() {
+    fn a_login_works_only_if_it_was_tried_or_has_the_same_secret() {
         for (presence, reception, stored, expected) in [
             (Absent, Asked, Unknown, LoginOutcome::NoRole),
             (Exists, Admitted, Missing, LoginOutcome::Works),
@@ -204,6 +257,9 @@ mod tests {
             (Exists, Asked, Missing, LoginOutcome::NoPassword),
             (Exists, Asked, Same, LoginOutcome::Works),
             (Exists, Asked, Unknown, LoginOutcome::Unproved),
+            (Exists, Asked, Md5, LoginOutcome::Unproved),
+            (Exists, Admitted, Md5, LoginOutcome::Works),
+            (WillBeCreated, Asked, Same, LoginOutcome::Works),
             (Exists, Refused, Same, LoginOutcome::Unproved),
             (WillBeCreated, Refused, Unknown, LoginOutcome::Works),
             (

@@ -10,9 +10,12 @@ use std::time::Duration;
 use super::comparison::Comparison;
 use super::database_move::DatabaseMove;
 use super::fence::FencePosts;
+use super::logins::LoginFacts;
 use super::old_database::OldDatabase;
 use super::pause::{check_estimate, explain_silence, find_patience};
-use super::{CutoverOptions, Difference, Findings, POLL_INTERVAL, dependents, logins, settings};
+use super::{
+    CutoverOptions, Difference, Findings, POLL_INTERVAL, dependents, logins, numbers, settings,
+};
 use crate::destination::fallbacks::list_problems;
 use crate::role_check::{RoleForecast, RoleTransfer};
 use crate::standby::position::StandbyPosition;
@@ -85,8 +88,13 @@ impl DatabaseMove {
             .extend(dependents::find_staying_sessions(&sessions, own_role));
         findings.merge(dependents::find(&self.old).await?);
         findings
-            .remarks
-            .extend(list_problems(&Marks::of_standby(), &self.session).await?);
+            .merge(numbers::compare_types(&inside, &self.session, options.keeps_clients).await?);
+        findings
+            .differences
+            .extend(self.compare_transactions().await?);
+        for problem in list_problems(&Marks::of_standby(), &self.session).await? {
+            findings.differences.push(Difference::of_object(problem));
+        }
         findings
             .remarks
             .extend(TableReads::find(&self.session).await?.list_notes());
@@ -99,6 +107,10 @@ impl DatabaseMove {
             compared_tables: comparison.count_compared(),
             findings,
         })
+    }
+
+    pub(super) async fn compare_transactions(&self) -> Result<Option<Difference>, Fault> {
+        numbers::compare_transactions(&self.old.outside, &self.session).await
     }
 
     async fn foresee_roles(
@@ -141,13 +153,13 @@ impl DatabaseMove {
     pub(super) async fn check_logins(
         &self,
         options: &CutoverOptions,
-        passwordless: &BTreeSet<String>,
+        facts: &LoginFacts,
     ) -> Result<Findings, Fault> {
         let old = self.old.enter(Purpose::Control).await?;
         let forecast = self.foresee_roles(&old, options).await?;
         let mut known: Vec<Dsn> = options.logins.clone();
         known.push(self.old.server.dsn().clone());
-        logins::check(self, &forecast, &known, passwordless).await
+        logins::check(self, &forecast, &known, facts).await
     }
 
     /// Times a commit on its way to the standby. The first commit only shows that the follower has begun to hurry.

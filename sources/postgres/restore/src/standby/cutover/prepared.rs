@@ -219,7 +219,7 @@ impl PreparedPromotion {
             if note.is_problem && note.kind != Some(NoteKind::Access) {
                 self.findings
                     .differences
-                    .push(Difference::new("objects", &note.text, ""));
+                    .push(Difference::of_object(&note.text));
             }
             self.noted.push(note);
         }

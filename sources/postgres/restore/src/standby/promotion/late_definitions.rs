@@ -31,7 +31,9 @@ use crate::select::SelectedDatabase;
 use crate::select::sequence_values::sequence_values;
 use crate::standby::cutover::record::CutoverRecord;
 use crate::standby::{access, address_standby, large_objects, scheduled_jobs, silence};
-use crate::{DatabaseRestore, IndexLimits, RestoreProgress, RestoreReporter, TargetFacts};
+use crate::{
+    DatabaseRestore, IndexLimits, RestoreProgress, RestoreReporter, TargetFacts, surroundings,
+};
 
 /// The phase after which the sequences have their values, and the application's roles their rights.
 pub(in crate::standby) const DEFINED: &str = "defined";
@@ -360,6 +362,12 @@ impl LateDefinitions {
         open.give_rights(&self.last_comments, reporter)
             .boxed()
             .await?;
+        let session = open.work_db.open().await?;
+        let has_owners = self.definitions.options.owners;
+        for note in surroundings::list_notes(&session, &open.facts, has_owners).await? {
+            reporter.warning(&note);
+        }
+        drop(session);
         open.finish(&self.plan, reporter).await
     }
 }

@@ -1,4 +1,5 @@
-//! A connection to the admin console of PgBouncer. The console speaks PostgreSQL's protocol, but no SQL.
+//! A connection to PgBouncer: to its admin console, which speaks no SQL, or to one of its pools. Unlike a
+//! session, it changes no setting.
 
 use holdfast_env::Env;
 use holdfast_types::{Fault, Opaque};
@@ -13,13 +14,13 @@ use crate::dsn::Dsn;
 /// One row of an answer, by column name. A null is the empty text.
 pub type ConsoleRow = BTreeMap<String, String>;
 
-/// An open admin console. Dropping the console does not cancel the commands that were sent.
+/// An open connection. Dropping the connection does not cancel the commands that were sent.
 #[derive(Debug)]
-pub struct AdminConsole {
+pub struct PoolerConnection {
     connection: Opaque<Connection>,
 }
 
-impl AdminConsole {
+impl PoolerConnection {
     /// Logs in.
     ///
     /// # Errors
