@@ -234,12 +234,12 @@ async fn assert_none_is_wrong(seeds: &[u64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_undo_that_exits_with_0_equals_a_twin_without_the_accident() {
-    // The last four were once undone wrongly.
-    assert_none_is_wrong(&[0, 1, 2, 3, 4, 5, 81, 137, 166, 184]).await;
+    // The last five were once undone wrongly.
+    assert_none_is_wrong(&[0, 1, 2, 3, 4, 5, 81, 137, 166, 184, 265]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: 8 min"]
+#[ignore = "long: 10 min"]
 async fn of_500_generated_accidents_none_is_undone_wrongly() {
     assert_none_is_wrong(&(0..500).collect::<Vec<_>>()).await;
 }

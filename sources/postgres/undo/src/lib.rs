@@ -111,7 +111,7 @@ struct UndoTable {
     has_whole_rows: bool,
     /// A problem to report, if the comparison is not exact.
     doubt: Option<String>,
-    /// The problems to report if it writes rows, because a later migration may have converted or moved a column.
+    /// The problems to report because a later migration may have converted or moved a column.
     conversions: Vec<String>,
     /// The problems to report if rows come back, because a later migration may have changed the other rows.
     missed_migrations: Vec<String>,

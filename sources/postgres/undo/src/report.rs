@@ -270,7 +270,9 @@ async fn check_target_rows(
 ) -> Result<Remarks, Fault> {
     let mut remarks = Remarks::default();
     for (table, TableUndo { rows, .. }) in work.tables.iter().zip(counted) {
-        if rows.weight() == 0 {
+        // A conversion may have given the wrong values their old look, so that no row is written.
+        remarks.problems.extend_from_slice(&table.conversions);
+        if rows.inserted + rows.updated == 0 {
             continue;
         }
         if rows.inserted > 0 {
@@ -278,7 +280,6 @@ async fn check_target_rows(
             remarks.problems.extend(missing);
             remarks.problems.extend_from_slice(&table.missed_migrations);
         }
-        remarks.problems.extend_from_slice(&table.conversions);
         table
             .check_sequences(session, work, rows.inserted, &mut remarks)
             .await?;
