@@ -31,6 +31,8 @@ use crate::{
     RestoreServer, Sums, TableRestore, TargetFacts, surroundings,
 };
 
+const CANNOT_FINISH: &str = "cannot finish the restore";
+
 /// The mark that the target's contents were verified. The objects that follow the rows are only
 /// created after it.
 const COMPARED: &str = "phase/compared";
@@ -241,7 +243,8 @@ impl<'a> DatabaseFinisher<'a> {
         .await?;
         if is_whole && !new.is_test() && !self.restore.options.schema_only {
             let has_owners = self.restore.options.owners;
-            for note in surroundings::list_notes(&session, &new.facts, has_owners).await? {
+            let notes = surroundings::list_notes(&session, &new.facts, has_owners).await;
+            for note in notes.map_err(|fault| fault.context(CANNOT_FINISH))? {
                 reporter.warning(&note);
             }
         }
@@ -440,5 +443,5 @@ impl<'a> DatabaseFinisher<'a> {
 /// Closes the session, and fails if it was lost. The server may then have crashed and emptied the
 /// unlogged tables, which the next attempt loads again.
 async fn check_no_crash(session: Session) -> Result<(), Fault> {
-    run(&session, "cannot finish the restore", "SELECT").await
+    run(&session, CANNOT_FINISH, "SELECT").await
 }
