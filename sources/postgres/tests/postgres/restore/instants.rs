@@ -86,7 +86,11 @@ const UNLOGGED: [(&str, &[&str]); 22] = [
         "CREATE OR REPLACE FUNCTION twice(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + {n}'",
         &["public.twice"],
     ),
-    ("ALTER TYPE mood ADD VALUE 'm{n}'", &["public.mood"]),
+    // A new label counts for the tables of its type too, because it may have had another name at first.
+    (
+        "ALTER TYPE mood ADD VALUE 'm{n}'",
+        &["public.mood", "public.first"],
+    ),
     ("GRANT SELECT ON first TO PUBLIC", &["public.first"]),
     ("ALTER SEQUENCE numbers INCREMENT {n}", &["public.numbers"]),
     ("COMMENT ON TABLE second IS '{n}'", &["public.second"]),
