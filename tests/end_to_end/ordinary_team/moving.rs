@@ -282,7 +282,8 @@ fn move_all_databases(course: Course) {
             "the server's address names that",
         );
     }
-    let cutover = format!("{cutover} --accept database:forgotten");
+    // The pooler's wildcard serves `crm` too, but nobody uses that way, so it cannot be tried.
+    let cutover = format!("{cutover} --accept database:forgotten --accept pooler");
     if course == Course::WithMishaps {
         let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
         machine.expect(&killed, 137, "writes wait from now on");
