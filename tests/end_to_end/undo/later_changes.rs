@@ -90,11 +90,6 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
         .assert_ok();
     shop.run("").await;
     assert_ends(&shop.undo(&sellout, &["--yes"]), 0, "nothing to undo");
-    // A row that came back stays undone, whatever the application has done to it since.
-    let removal = shop.commit("DELETE FROM likes").await;
-    shop.merge(&removal).assert_ok();
-    shop.run("UPDATE likes SET amount = 0").await;
-    assert_ends(&shop.merge(&removal), 0, "nothing to undo");
 }
 
 async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {

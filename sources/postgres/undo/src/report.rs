@@ -11,7 +11,7 @@ use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::conflict_list::add_conflicts;
 use super::live_constraints::RuleIndex;
-use super::newer_columns::{ColumnFill, NewerColumn};
+use super::newer_columns::{ColumnFill, NewerColumn, follows_dropped_column};
 use super::staging::text_of;
 use super::triggers::TriggerMode;
 use super::writes::UndoAction;
@@ -91,6 +91,7 @@ pub(crate) fn describe_tables(work: &UndoWork, plan: &mut UndoPlan) {
         }
         if table.may(UndoAction::Insert, work) {
             describe_new_columns(table, work, plan);
+            describe_unseen_drops(table, plan);
         }
     }
     if work.silences_triggers() {
@@ -152,6 +153,32 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
                     "column {name} of {own} is new, and has neither a default nor nulls: {remedy}"
                 ));
             }
+        }
+    }
+}
+
+/// Names the newer columns that may have been dropped and added again. If the drop precedes the chain's full
+/// backup, the undo cannot tell such a column from a new one, so this is a note and not a problem.
+fn describe_unseen_drops(table: &UndoTable, plan: &mut UndoPlan) {
+    let live = &table.live;
+    let attnums: Vec<i16> = live
+        .columns
+        .iter()
+        .map(|present| present.column.attnum)
+        .collect();
+    for newer in table.newer_columns() {
+        let name = &newer.column.name;
+        let is_reported = table
+            .returned_columns
+            .iter()
+            .any(|column| column.name == *name);
+        if !is_reported && follows_dropped_column(newer.column.attnum, &attnums) {
+            plan.notes.push(format!(
+                "the rows that come back get no old values in column {name} of {}: \
+                 if a migration dropped this column and it was added again, \
+                 undo that migration afterwards, even if you have done so before",
+                live.name
+            ));
         }
     }
 }

@@ -29,8 +29,6 @@ pub(crate) struct RowCourse {
     now: Option<RowValues>,
     /// The other values that each column has had since.
     between: BTreeMap<i16, BTreeSet<u64>>,
-    /// The values with which the present row was inserted.
-    inserted: BTreeSet<Cell>,
     /// For each column that was changed since: its last writer, and all values which that write changed.
     last_writes: BTreeMap<i16, (Writer, BTreeSet<Cell>)>,
 }
@@ -40,8 +38,6 @@ pub(crate) struct RowCourse {
 pub(crate) struct LaterValues {
     /// The values that a deleted row had, before it was deleted again.
     while_back: BTreeSet<Cell>,
-    /// The values with which a deleted row was inserted again, if it is still there.
-    inserted: BTreeSet<Cell>,
     /// The values that columns had before they got the wrong ones again, and the present ones of the application.
     /// If one is an earlier value, its column is marked.
     suspects: BTreeSet<Cell>,
@@ -64,10 +60,7 @@ impl RowCourse {
                     self.last_writes.insert(*attnum, (writer, changed.clone()));
                 }
             }
-            (Some(cells), None) => {
-                self.inserted = cells.collect();
-                self.now = Some(self.inserted.iter().copied().collect());
-            }
+            (Some(cells), None) => self.now = Some(cells.collect()),
             (None, _) => {
                 self.now = None;
                 self.last_writes.clear();
@@ -98,8 +91,7 @@ impl RowCourse {
         let mut values = LaterValues::default();
         match (&self.left, &self.now) {
             (None, None) => values.while_back.extend(self.list_between()),
-            (None, Some(_)) => values.inserted.clone_from(&self.inserted),
-            (Some(_), None) => {}
+            (None, Some(_)) | (Some(_), None) => {}
             (Some(left), Some(now)) => {
                 let is_wrong = |attnum: &i16| left.get(attnum) == now.get(attnum);
                 let between = self.list_between();
@@ -124,7 +116,7 @@ impl LaterValues {
     const END_OF_SET: Cell = (0, 0);
 
     pub(crate) fn encode(&self) -> impl Iterator<Item = Cell> {
-        let sets = [&self.while_back, &self.inserted, &self.suspects].into_iter();
+        let sets = [&self.while_back, &self.suspects].into_iter();
         sets.chain(&self.joint_writes)
             .flat_map(|set| set.iter().copied().chain([Self::END_OF_SET]))
     }
@@ -135,7 +127,6 @@ impl LaterValues {
         let mut sets = sets.map(|set| set.iter().copied().collect::<BTreeSet<Cell>>());
         Self {
             while_back: sets.next().unwrap_or_default(),
-            inserted: sets.next().unwrap_or_default(),
             suspects: sets.next().unwrap_or_default(),
             joint_writes: sets.filter(|set| !set.is_empty()).collect(),
         }
@@ -152,7 +143,6 @@ impl LaterValues {
         if marks.other_change == OtherChange::None && before.is_subset(&self.while_back) {
             marks.other_change = OtherChange::DeletedSince;
         }
-        marks.is_added_since = before.is_subset(&self.inserted);
         let has_new_value = |write: &&BTreeSet<Cell>| {
             write
                 .difference(before)
@@ -210,20 +200,10 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_row_is_back_if_it_was_inserted_with_its_old_values() {
-        for (versions, is_back, other_change) in [
-            ("- aa ab", true, OtherChange::None),
-            ("- ab aa", false, OtherChange::None),
-            ("- aa -", false, OtherChange::DeletedSince),
-            ("- ab -", false, OtherChange::None),
-            ("- aa - bb", false, OtherChange::None),
-        ] {
-            let marks = judge(versions);
-            assert_eq!(
-                (marks.is_added_since, marks.other_change),
-                (is_back, other_change),
-                "{versions}"
-            );
+    fn a_row_that_came_back_and_went_again_is_marked() {
+        assert_eq!(judge("- aa -").other_change, OtherChange::DeletedSince);
+        for versions in ["- aa ab", "- ab -", "- aa - bb"] {
+            assert_eq!(judge(versions), RowMarks::default(), "{versions}");
         }
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct RowMarks {
     /// to this key.
     pub(crate) group: u64,
     pub(crate) other_change: OtherChange,
-    /// Whether the table has gained an equal row since. With a key, that row is still there.
+    /// Whether a table without a key has gained an equal row since.
     pub(crate) is_added_since: bool,
     /// The columns in which a later write has put the earlier value. Either the column got the wrong value again
     /// afterwards, or that write was no undo.

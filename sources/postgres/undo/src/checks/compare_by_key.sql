@@ -34,6 +34,6 @@ FROM {joined_rows}
 WHERE CASE
     WHEN {was_moved} THEN true
     WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
-    WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before} AND b.holdfast_added_since = 0
+    WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before}
     ELSE {is_due}
 END
