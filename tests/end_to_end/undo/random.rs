@@ -311,7 +311,11 @@ async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     let state = read_state(&workload.client).await;
     assert_eq!(state, expected);
     if conflicts.is_empty() {
-        assert_eq!(Some(state), replay);
+        // Later statements may need a row of the accident, and then delete it.
+        assert!(
+            replay.is_none_or(|replay| replay == state),
+            "the undo differs from the replay"
+        );
         repeat_undo(shop, &workload.client, &accident, &number).await;
     }
     !conflicts.is_empty()
