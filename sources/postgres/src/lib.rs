@@ -5,7 +5,7 @@
 //! since the hold was placed make them exact (fuzzy base, exact finish).
 //!
 //! Each part is a crate, and uses only those before it: [`server`]; [`schema`], [`log`] and
-//! [`layer`]; `state`; [`restore`]; `history`; [`undo`] and [`export`]; [`backup`]. This crate joins them.
+//! [`layer`]; `state`; [`restore`]; [`standby`]; `history`; [`undo`] and [`export`]; [`backup`]. This crate joins them.
 
 #![warn(missing_debug_implementations)]
 
@@ -15,5 +15,6 @@ pub use {
     holdfast_postgres_backup as backup, holdfast_postgres_export as export,
     holdfast_postgres_layer as layer, holdfast_postgres_log as log,
     holdfast_postgres_restore as restore, holdfast_postgres_schema as schema,
-    holdfast_postgres_server as server, holdfast_postgres_undo as undo,
+    holdfast_postgres_server as server, holdfast_postgres_standby as standby,
+    holdfast_postgres_undo as undo,
 };

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_layer::definitions;
+use holdfast_postgres_standby::StandbyKeeper;
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup,
     LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
@@ -19,6 +20,12 @@ use crate::{
     PostgresMember, any_database, begin, check, compaction, follow, hold_status, holds,
     missing_names, moved_databases, read, settle, taken_names,
 };
+
+impl PostgresMember {
+    fn standbys(&self) -> StandbyKeeper<'_> {
+        StandbyKeeper::new(&self.restorer)
+    }
+}
 
 #[async_trait]
 impl LoggedSource for PostgresMember {
@@ -142,7 +149,11 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Vec<LoggedRelation>, Fault> {
-        let beginning = self.restorer.begin(restore, layer_reader);
+        let beginning = if restore.job_options.purpose().is_of_standby() {
+            self.standbys().begin(restore, layer_reader)
+        } else {
+            self.restorer.begin(restore, layer_reader)
+        };
         watched(self, restore, beginning).await
     }
 
@@ -165,7 +176,11 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<RowSum, Fault> {
-        let finishing = self.restorer.finish(restore, layer_reader);
+        let finishing = if restore.job_options.purpose().is_of_standby() {
+            self.standbys().finish(restore, layer_reader)
+        } else {
+            self.restorer.finish(restore, layer_reader)
+        };
         watched(self, restore, finishing).await
     }
 
@@ -173,7 +188,7 @@ impl LoggedSource for PostgresMember {
         &self,
         restore: &LoggedRestore,
     ) -> Result<Option<StandbyServer>, Fault> {
-        self.restorer
+        self.standbys()
             .inspect_standby_server(restore)
             .await
             .map(Some)
@@ -184,11 +199,11 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<StandbyStep, Fault> {
-        self.restorer.advance_standby(restore, layer_reader).await
+        self.standbys().advance_standby(restore, layer_reader).await
     }
 
     fn begin_cutover(&self) -> Result<Box<dyn holdfast_source::CutoverPromotion + '_>, Fault> {
-        Ok(self.restorer.begin_cutover())
+        Ok(self.standbys().begin_cutover())
     }
 
     async fn read_standby_time(
@@ -196,7 +211,9 @@ impl LoggedSource for PostgresMember {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<Option<Timestamp>, Fault> {
-        self.restorer.read_standby_time(restore, layer_reader).await
+        self.standbys()
+            .read_standby_time(restore, layer_reader)
+            .await
     }
 
     async fn discard_restore(&self, job: JobId) -> Result<(), Fault> {

@@ -7,10 +7,10 @@ mod pgbouncer_file;
 
 use futures::future::try_join_all;
 use holdfast_env::Env;
-use holdfast_postgres::restore::cutover::{Difference, Findings, MovedNames, PoolUsers};
 use holdfast_postgres::server::dsn::{Dsn, Host};
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::text_row::query_rows;
+use holdfast_postgres::standby::cutover::{Difference, Findings, MovedNames, PoolUsers};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! The start of a restore. It checks that everything can be restored, creates the target objects,
 //! and splits the load into spans.
 
-pub(crate) mod globals;
+pub mod globals;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
@@ -20,7 +20,6 @@ use crate::plan::definitions::DatabaseSchema;
 use crate::plan::{OWN_DATABASES, PlannedContents, PlannedDatabase, plan_restore};
 use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectedRelation, SelectionStage, skipped_objects};
-use crate::standby::opening::StandbyOpening;
 use crate::test_owners::{fit_to_role, note_untested};
 use crate::{DatabaseRestore, RestoreReporter, is_rejection, usable_tablespaces};
 
@@ -58,12 +57,6 @@ pub(crate) async fn begin_restore(
     // An earlier attempt may have ended before the notes of its selection reached the job.
     resources.forget(restore.job);
     let is_standby = restore.job_options.purpose().is_of_standby();
-    if is_standby
-        && !Box::pin(StandbyOpening::new(resources, restore, layer_reader).needs_new_standby())
-            .await?
-    {
-        return Ok(Vec::new());
-    }
     let selection = resources
         .selector
         .select_cached(restore, layer_reader)

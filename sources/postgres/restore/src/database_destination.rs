@@ -12,7 +12,7 @@ use crate::{DatabaseRestore, LoadTarget, Marks, RestoreName, RestoreServer, Tabl
 
 /// The destination of one database's contents.
 #[derive(Debug)]
-pub(crate) enum DatabaseDestination {
+pub enum DatabaseDestination {
     New(DatabaseRestore),
     Existing(TableRestore),
 }
@@ -81,7 +81,7 @@ impl DatabaseDestination {
     }
 }
 
-pub(crate) async fn find_destination(
+pub async fn find_destination(
     server: &RestoreServer,
     restore: &LoggedRestore,
     selected: &SelectedDatabase,

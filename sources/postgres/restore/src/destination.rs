@@ -3,7 +3,7 @@
 mod checks;
 pub(crate) mod database;
 mod empty_databases;
-pub(crate) mod fallbacks;
+pub mod fallbacks;
 pub(crate) mod in_place;
 pub(crate) mod marks;
 pub(crate) mod name;
@@ -20,7 +20,7 @@ mod standbys;
 pub(crate) mod step_batches;
 pub(crate) mod test_database;
 mod timescale;
-pub(crate) mod work_database;
+pub mod work_database;
 
 use holdfast_env::Env;
 use holdfast_postgres_server::dsn::Dsn;
@@ -61,7 +61,7 @@ impl RestoreServer {
     }
 
     /// Returns the same server for work that goes on after a database has got the source's settings.
-    pub(crate) fn keeping_role(&self) -> Self {
+    pub fn keeping_role(&self) -> Self {
         Self {
             keeps_role: true,
             ..self.clone()
@@ -119,7 +119,7 @@ impl RestoreServer {
 
     /// Opens a session for creating objects and loading rows. It keeps the usual lock timeout,
     /// because an application may be using the database.
-    pub(crate) async fn local_session(&self, database: &str) -> Result<Session, Fault> {
+    pub async fn local_session(&self, database: &str) -> Result<Session, Fault> {
         let session = self.connect(database, Purpose::Control).await?;
         run(&session, "cannot set up a session", SETTINGS).await?;
         Ok(session)

@@ -7,11 +7,8 @@ use futures::future::BoxFuture;
 use holdfast_env::Env;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::dsn::Dsn;
-use holdfast_source::{
-    LayerReader, LoadProgress, LoggedRelation, LoggedRestore, MemberCheck, StandbyServer,
-    StandbyStep,
-};
-use holdfast_types::{Fault, JobId, KeyRange, Relation, RowSum, Timestamp};
+use holdfast_source::{LayerReader, LoadProgress, LoggedRelation, LoggedRestore, MemberCheck};
+use holdfast_types::{Fault, JobId, KeyRange, Relation, RowSum};
 use std::sync::Arc;
 
 use crate::begin::begin_restore;
@@ -20,10 +17,6 @@ use crate::finish::finish_restore;
 use crate::load::select_and_load;
 use crate::plan::report::check_restore;
 use crate::resources::{Resources, SessionLimits};
-use crate::standby::advance::step_standby;
-use crate::standby::cutover::OrderedPromotion;
-use crate::standby::read_standby_time;
-use crate::standby::server::inspect_standby_server;
 
 /// Restores layers onto one server.
 #[derive(Debug)]
@@ -53,6 +46,12 @@ impl Restorer {
     pub fn with_streams(mut self, streams: usize) -> Self {
         self.resources.limits = SessionLimits::new(streams);
         self
+    }
+
+    /// Lends the resources to a standby's steps.
+    #[must_use]
+    pub fn resources(&self) -> &Resources {
+        &self.resources
     }
 
     /// See [`holdfast_source::LoggedSource::begin_restore`].
@@ -116,46 +115,6 @@ impl Restorer {
         layer_reader: &'a dyn LayerReader,
     ) -> BoxFuture<'a, Result<MemberCheck, Fault>> {
         Box::pin(check_restore(&self.resources, restore, layer_reader))
-    }
-
-    /// See [`holdfast_source::LoggedSource::begin_cutover`].
-    pub fn begin_cutover(&self) -> Box<dyn holdfast_source::CutoverPromotion + '_> {
-        Box::new(OrderedPromotion::new(&self.resources))
-    }
-
-    /// See [`holdfast_source::LoggedSource::advance_standby`].
-    ///
-    /// # Errors
-    /// Any error with which a restore of that state would fail. The standby is then unchanged.
-    pub fn advance_standby<'a>(
-        &'a self,
-        restore: &'a LoggedRestore,
-        layer_reader: &'a dyn LayerReader,
-    ) -> BoxFuture<'a, Result<StandbyStep, Fault>> {
-        Box::pin(step_standby(&self.resources, restore, layer_reader))
-    }
-
-    /// See [`holdfast_source::LoggedSource::read_standby_time`].
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn read_standby_time(
-        &self,
-        restore: &LoggedRestore,
-        layer_reader: &dyn LayerReader,
-    ) -> Result<Option<Timestamp>, Fault> {
-        read_standby_time(&self.resources.server, restore, layer_reader).await
-    }
-
-    /// See [`holdfast_source::LoggedSource::inspect_standby_server`].
-    ///
-    /// # Errors
-    /// The server returns an error.
-    pub async fn inspect_standby_server(
-        &self,
-        restore: &LoggedRestore,
-    ) -> Result<StandbyServer, Fault> {
-        inspect_standby_server(&self.resources.server, restore).await
     }
 
     /// See [`holdfast_source::LoggedSource::discard_restore`].

@@ -2,13 +2,13 @@
 //! publishes.
 
 mod attachments;
-pub(crate) mod comparison;
-pub(crate) mod database;
+pub mod comparison;
+pub mod database;
 pub(crate) mod duplicates;
 pub(crate) mod indexes;
 mod lost_rows;
-pub(crate) mod matviews;
-pub(crate) mod publish;
+pub mod matviews;
+pub mod publish;
 mod related_objects;
 mod statistics;
 
@@ -17,7 +17,7 @@ use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, RestorePurpose, RowSum};
+use holdfast_types::{Fault, RowSum};
 
 use self::database::DatabaseFinisher;
 use self::related_objects::{RelatedObjects, publish_tables};
@@ -27,8 +27,6 @@ use crate::plan::definitions::read_definitions;
 use crate::plan::is_bare;
 use crate::resources::Resources;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
-use crate::standby::opening::StandbyOpening;
-use crate::standby::promotion::StandbyPromotion;
 use crate::test_owners::fit_to_role;
 use crate::{DatabaseDestination, RestoreReporter, TargetFacts, exists};
 
@@ -39,21 +37,6 @@ pub(crate) async fn finish_restore(
     layer_reader: &dyn LayerReader,
 ) -> Result<RowSum, Fault> {
     let server = &resources.server;
-    match restore.job_options.purpose() {
-        RestorePurpose::Standby(standby) => {
-            return StandbyOpening::new(resources, restore, layer_reader)
-                .open_standby(standby)
-                .boxed()
-                .await;
-        }
-        RestorePurpose::Promotion(_) => {
-            return StandbyPromotion::new(resources, restore, layer_reader)
-                .promote()
-                .boxed()
-                .await;
-        }
-        RestorePurpose::Restore | RestorePurpose::Test(_) | RestorePurpose::Undo(_) => {}
-    }
     let selection = resources
         .selector
         .select_cached(restore, layer_reader)
@@ -154,7 +137,7 @@ pub(crate) async fn finish_restore(
 }
 
 /// Removes the values of the provider's own sequences.
-pub(crate) fn remove_provider_sequences(
+pub fn remove_provider_sequences(
     values: &mut Vec<SequenceValue>,
     database: &SelectedDatabase,
 ) -> Result<(), Fault> {
@@ -168,7 +151,7 @@ pub(crate) fn remove_provider_sequences(
 }
 
 /// Keeps the values whose sequences exist. Those of a missing extension or table may not.
-pub(crate) async fn keep_existing(
+pub async fn keep_existing(
     session: &Session,
     values: Vec<SequenceValue>,
 ) -> Result<Vec<SequenceValue>, Fault> {

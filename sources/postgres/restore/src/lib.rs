@@ -14,8 +14,8 @@
 //! them to each step.
 //!
 //! `destination` is the server side that all steps share. `early_opening` takes a database's important
-//! tables through all steps within `begin`. `standby` stops in the middle of `finish`, keeps the rows current,
-//! and does the rest later.
+//! tables through all steps within `begin`. A standby's restore has only the definitions that `for_standby`
+//! chooses. Its own crate then finishes it with the public parts of these steps.
 //!
 //! A relation's span bounds are first a byte 0 with the index of a base object (u32 BE), and then a
 //! byte 1 with the index of a part of the changed rows (u32 BE).
@@ -24,24 +24,24 @@
 //! The job's id alone identifies everything that was created, and every part records a mark in its
 //! own transaction. Any worker can therefore continue or discard what another one left.
 
-mod begin;
-mod database_destination;
-mod destination;
+pub mod begin;
+pub mod database_destination;
+pub mod destination;
 mod discard;
 mod early_opening;
 mod entry_points;
-mod finish;
-mod load;
+pub mod finish;
+pub mod for_standby;
+pub mod load;
 mod placement;
-mod plan;
+pub mod plan;
 mod provider_share;
 mod reporter;
-mod resources;
-mod role_check;
+pub mod resources;
+pub mod role_check;
 pub mod select;
-mod selector;
-mod standby;
-mod surroundings;
+pub mod selector;
+pub mod surroundings;
 mod table_cache;
 mod test_owners;
 
@@ -50,8 +50,8 @@ use holdfast_postgres_server::layout::Oid;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-use database_destination::DatabaseDestination;
-use reporter::RestoreReporter;
+pub use database_destination::DatabaseDestination;
+pub use reporter::RestoreReporter;
 
 pub use entry_points::Restorer;
 pub use finish::indexes::IndexLimits;
@@ -90,7 +90,6 @@ pub use destination::progress::RestoreProgress;
 pub use destination::schema_editor::exists;
 pub use destination::staging::{StagedTable, TableRestore};
 pub use destination::test_database::mark_in;
-pub use standby::cutover;
 
 fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
     mutex.lock()

@@ -1,15 +1,15 @@
 //! Loads rows. Each part has its own transaction, which also records its mark.
 
-pub(crate) mod absent_tables;
+pub mod absent_tables;
 pub(crate) mod copy;
-pub(crate) mod generated_columns;
+pub mod generated_columns;
 pub(crate) mod group_copy;
-pub(crate) mod large_object_contents;
-pub(crate) mod large_object_writer;
-pub(crate) mod large_objects;
+pub mod large_object_contents;
+pub mod large_object_writer;
+pub mod large_objects;
 pub(crate) mod loadable_values;
-pub(crate) mod postponed_rows;
-pub(crate) mod rejected_rows;
+pub mod postponed_rows;
+pub mod rejected_rows;
 pub(crate) mod small_tables;
 pub(crate) mod table_reads;
 
@@ -111,7 +111,7 @@ fn last_part(oid: Oid) -> String {
 }
 
 /// Returns the table that a part belongs to, or `None` for a group's part.
-pub(crate) fn table_of(part: &str) -> Option<Oid> {
+pub fn table_of(part: &str) -> Option<Oid> {
     part.split_once('/')?.0.parse().ok().map(Oid)
 }
 

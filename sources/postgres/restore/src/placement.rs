@@ -25,10 +25,10 @@ use crate::{RestoreName, RestoreServer, TargetFacts};
 
 /// How one database of a backup arrives on the target.
 #[derive(Debug)]
-pub(crate) struct Placement {
+pub struct Placement {
     pub(crate) site: BuildPlace,
     /// The properties that the database gets.
-    pub(crate) facts: DatabaseFacts,
+    pub facts: DatabaseFacts,
     pub(crate) share: ProviderShare,
     /// The schemas that the source's provider has filled in the target database too.
     pub(crate) provided_schemas: BTreeSet<String>,

@@ -4,7 +4,7 @@
 
 pub(crate) mod condition;
 mod database;
-pub(crate) mod definitions;
+pub mod definitions;
 pub(crate) mod finding;
 pub(crate) mod globals;
 pub(crate) mod logins;
@@ -32,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::definitions::{DatabaseSchema, read_definitions};
 use crate::database_destination::placed_destination;
 use crate::early_opening::is_open;
+use crate::for_standby::pg_cron::check_job_scheduler;
 use crate::load::large_objects::LargeObjectRoles;
 use crate::placement::place_database;
 use crate::resources::Resources;
@@ -39,7 +40,6 @@ use crate::select::skipped_objects::missing_databases;
 use crate::select::{
     SelectedDatabase, Selection, SelectionStage, TargetDatabase, short_lived_partitions,
 };
-use crate::standby::scheduled_jobs::check_job_scheduler;
 use crate::{DatabaseDestination, DatabaseRestore, RestoreServer, TableRestore};
 
 pub use database::RestoredDatabase;
@@ -52,10 +52,10 @@ pub(crate) use rights::statements;
 pub use rights::{keep_rights, limit_rights};
 pub use tables::TablePlan;
 pub use target_facts::{TargetFacts, may_create_databases};
-pub(crate) use target_facts::{roles, usable_tablespaces};
+pub use target_facts::{roles, usable_tablespaces};
 
 /// The objects that a restore will create.
-pub(crate) struct ObjectPlan<'a> {
+pub struct ObjectPlan<'a> {
     /// The target server, including the roles that the restore will create.
     pub target: TargetFacts,
     /// The roles, memberships and tablespaces to create. They come first.
@@ -67,14 +67,14 @@ pub(crate) struct ObjectPlan<'a> {
 }
 
 /// A database to create or to add tables to.
-pub(crate) struct PlannedDatabase<'a> {
+pub struct PlannedDatabase<'a> {
     pub selected: &'a SelectedDatabase,
     pub definitions: DatabaseSchema,
     pub contents: PlannedContents,
 }
 
 /// The contents to create: a whole database, or tables in an existing one.
-pub(crate) enum PlannedContents {
+pub enum PlannedContents {
     Database(Box<DatabaseRestore>),
     Tables(Box<(TableRestore, TablePlan)>),
 }
@@ -93,7 +93,7 @@ impl ObjectPlan<'_> {
 /// # Errors
 /// Any error from the server or the layer reader, except those that mean that something cannot
 /// be restored.
-pub(crate) async fn plan_restore<'a>(
+pub async fn plan_restore<'a>(
     resources: &Resources,
     restore: &LoggedRestore,
     selection: &'a Selection,

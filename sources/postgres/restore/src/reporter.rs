@@ -9,7 +9,7 @@ use crate::{RestoreProgress, lock};
 
 /// Reports the progress and the notes of one database's restore.
 #[derive(Debug)]
-pub(crate) struct RestoreReporter {
+pub struct RestoreReporter {
     notes: Notes,
     steps: Steps,
     /// The database's name on the target.
@@ -20,7 +20,7 @@ pub(crate) struct RestoreReporter {
 }
 
 impl RestoreReporter {
-    pub(crate) fn of(restore: &LoggedRestore, database: &str) -> Self {
+    pub fn of(restore: &LoggedRestore, database: &str) -> Self {
         Self {
             notes: restore.notes.clone(),
             steps: restore.steps.clone(),

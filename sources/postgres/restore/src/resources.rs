@@ -27,14 +27,14 @@ const LOGIN_TIME: Duration = Duration::from_millis(250);
 
 /// The parts that the steps of a restore borrow. A step that needs only one part takes only that part.
 #[derive(Debug)]
-pub(crate) struct Resources {
-    pub(crate) server: RestoreServer,
+pub struct Resources {
+    pub server: RestoreServer,
     /// The directory to search first for PostgreSQL's client programs.
     pub(crate) tool_directory: Option<String>,
-    pub(crate) limits: SessionLimits,
-    pub(crate) selector: Selector,
+    pub limits: SessionLimits,
+    pub selector: Selector,
     pub(crate) tables: TableCache,
-    pub(crate) scratch_dirs: Arc<ScratchDirs>,
+    pub scratch_dirs: Arc<ScratchDirs>,
 }
 
 impl Resources {
@@ -51,12 +51,12 @@ impl Resources {
     }
 
     /// Finds a `pg_dump` for a server of version `major`.
-    pub(crate) async fn find_dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
+    pub async fn find_dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
         DumpTool::find(self.server.env(), major, self.tool_directory.as_deref()).await
     }
 
     /// Drops a job's cached data.
-    pub(crate) fn forget(&self, job: JobId) {
+    pub fn forget(&self, job: JobId) {
         self.selector.forget(job);
         self.tables.forget(job);
     }
@@ -64,7 +64,7 @@ impl Resources {
 
 /// Limits the work that restores ask of the server at once.
 #[derive(Debug)]
-pub(crate) struct SessionLimits {
+pub struct SessionLimits {
     /// Limits the number of loads that send rows at once.
     streams: Semaphore,
     /// The number of sessions for work that is not split into spans.
@@ -96,7 +96,7 @@ impl SessionLimits {
         }
     }
 
-    pub(crate) fn for_indexes(&self) -> IndexLimits {
+    pub fn for_indexes(&self) -> IndexLimits {
         IndexLimits {
             sessions: self.sessions,
             memory: INDEX_MEMORY_MIB,

@@ -31,8 +31,8 @@ use crate::plan::needed_roles::{NamedRoles, add_members, is_alive};
 use crate::select::SelectedDatabase;
 use crate::{RestoreProgress, RestoreReporter, RestoreServer};
 
-pub(crate) use self::forecast::{RoleForecast, RoleTransfer};
-pub(crate) use self::report::RoleProblem;
+pub use self::forecast::{RoleForecast, RoleTransfer};
+pub use self::report::RoleProblem;
 
 /// The number of direct grants in one transaction.
 const GRANTS_AT_ONCE: usize = 500;
@@ -43,7 +43,7 @@ fn is_checked(restore: &LoggedRestore, database: &SelectedDatabase) -> bool {
 }
 
 /// Checks the session's database, and reports what differs.
-pub(crate) async fn check_roles_in(
+pub async fn check_roles_in(
     session: &Session,
     restore: &LoggedRestore,
     database: &SelectedDatabase,

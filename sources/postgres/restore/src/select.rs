@@ -40,7 +40,7 @@ use crate::placement::Placement;
 use crate::provider_share::SourceServer;
 use crate::{Finding, StagedTable, TableRestore};
 
-pub(crate) use holdfast_postgres_layer::lineage::{Base, BaseObject, LayerCatalog, broken};
+pub use holdfast_postgres_layer::lineage::{Base, BaseObject, LayerCatalog, broken};
 pub(crate) use holdfast_postgres_state::SelectedRelation;
 pub(crate) use stages::SelectionStage;
 
@@ -70,9 +70,9 @@ pub struct SelectedDatabase {
     pub number: u32,
     pub state: DatabaseState,
     /// The state's time, if it is not the requested one.
-    pub(crate) earlier_time: Option<Timestamp>,
+    pub earlier_time: Option<Timestamp>,
     /// Whether the state is an earlier one, after which nothing changed until the requested time.
-    pub(crate) is_quiet: bool,
+    pub is_quiet: bool,
     /// The complete points whose changes have turned out not to fit them.
     unusable_points: Option<UnusablePoints>,
     /// What the user is told about the state that the collected log gives.
@@ -89,9 +89,9 @@ pub struct SelectedDatabase {
     pub without: SkippedObjects,
     pub(crate) sample: DatabaseSample,
     /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
-    pub(crate) job_tables: Vec<SelectedRelation>,
+    pub job_tables: Vec<SelectedRelation>,
     pub(crate) source: Arc<SourceServer>,
-    pub(crate) placement: OnceCell<Placement>,
+    pub placement: OnceCell<Placement>,
     /// The restore of tables into an existing database. It is built once, because it holds the list
     /// of all tables.
     pub(crate) existing: OnceLock<TableRestore>,
@@ -135,7 +135,7 @@ impl SelectedDatabase {
     }
 
     /// Returns the database's name at the source.
-    pub(crate) fn source_name(&self) -> Result<&str, Fault> {
+    pub fn source_name(&self) -> Result<&str, Fault> {
         Ok(&self.newest()?.catalog.facts.name)
     }
 

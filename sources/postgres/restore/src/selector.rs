@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
+use crate::for_standby::pg_cron::set_job_tables_apart;
 use crate::plan::roles;
 use crate::provider_share::SourceServer;
 use crate::select::{SelectedDatabase, Selection};
-use crate::standby::scheduled_jobs::set_job_tables_apart;
 use crate::{RestoreServer, lock};
 
 /// The number of restores whose catalogs are cached in memory.
@@ -20,7 +20,7 @@ const KEPT_SELECTIONS: usize = 2;
 
 /// Reads and caches the selections of the restores onto one server.
 #[derive(Debug)]
-pub(crate) struct Selector {
+pub struct Selector {
     server: RestoreServer,
     /// The cached selections, most recent last.
     selections: Mutex<Vec<(JobId, Arc<Selection>)>>,
@@ -45,7 +45,7 @@ impl Selector {
     }
 
     /// Returns the restore's selection from its layers, which is read once and cached.
-    pub(crate) async fn select_cached(
+    pub async fn select_cached(
         &self,
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
@@ -69,7 +69,7 @@ impl Selector {
     }
 
     /// Selects what a restore reads, without the provider's databases and tables.
-    pub(crate) async fn select(
+    pub async fn select(
         &self,
         restore: &LoggedRestore,
         known: Option<KnownState>,

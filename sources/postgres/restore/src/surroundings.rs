@@ -18,7 +18,7 @@ async fn ask(session: &Session, sql: &str) -> Result<Vec<TextRow>, Fault> {
 }
 
 /// Returns the number of each type that a column has, and that is not built in.
-pub(crate) async fn read_type_numbers(session: &Session) -> Result<BTreeMap<String, Oid>, Fault> {
+pub async fn read_type_numbers(session: &Session) -> Result<BTreeMap<String, Oid>, Fault> {
     let rows = ask(session, include_str!("surroundings/column_types.sql")).await?;
     let numbers = rows
         .iter()
@@ -26,7 +26,7 @@ pub(crate) async fn read_type_numbers(session: &Session) -> Result<BTreeMap<Stri
     numbers.collect()
 }
 
-pub(crate) fn describe_renumbered_types(names: &[&String]) -> String {
+pub fn describe_renumbered_types(names: &[&String]) -> String {
     format!(
         "these types get other numbers, which drivers remember until the application restarts: {}",
         list(names)
@@ -34,7 +34,7 @@ pub(crate) fn describe_renumbered_types(names: &[&String]) -> String {
 }
 
 /// Lists the columns that hold transaction ids, by their type or by their default.
-pub(crate) async fn list_transaction_columns(session: &Session) -> Result<Vec<String>, Fault> {
+pub async fn list_transaction_columns(session: &Session) -> Result<Vec<String>, Fault> {
     let rows = ask(
         session,
         include_str!("surroundings/transaction_columns.sql"),
@@ -72,7 +72,7 @@ pub(crate) async fn describe_extension_owners(
 }
 
 /// Returns the notes about a database that an application is going to use.
-pub(crate) async fn list_notes(
+pub async fn list_notes(
     session: &Session,
     facts: &DatabaseFacts,
     has_owners: bool,

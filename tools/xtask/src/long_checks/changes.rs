@@ -15,6 +15,7 @@ const SHARED: [&str; 5] = ["Cargo.", "base/", "proto/", "tests/src/", "tests/sup
 
 const BACKUP: &str = "sources/postgres/backup/";
 const RESTORE: &str = "sources/postgres/restore/";
+const STANDBY: &str = "sources/postgres/standby/";
 const HISTORY: &str = "sources/postgres/history/";
 const UNDO: &str = "sources/postgres/undo/";
 const POSTGRES: &str = "sources/postgres/";
@@ -69,7 +70,7 @@ const SUBJECTS: [(&[&str], &[&str]); 17] = [
     (&["tests/end_to_end/undo"], &[HISTORY, UNDO]),
     (
         &["tests/end_to_end/standby", "tests/end_to_end/coming_back"],
-        &[RESTORE, "cli/src/commands/standby"],
+        &[RESTORE, STANDBY, "cli/src/commands/standby"],
     ),
     (
         &["tests/end_to_end/exactness", "tests/end_to_end/histories"],

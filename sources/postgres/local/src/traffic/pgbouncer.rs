@@ -5,9 +5,9 @@ mod trial;
 
 use futures::future::try_join_all;
 use holdfast_env::Env;
-use holdfast_postgres::restore::cutover::{Difference, MovedNames};
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{ConsoleRow, PoolerConnection};
+use holdfast_postgres::standby::cutover::{Difference, MovedNames};
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -18,7 +18,7 @@ fn is_of_tablespace(statement: &GlobalStatement) -> bool {
 
 /// Creates all roles in one transaction, then grants their privileges on parameters, and then creates
 /// each tablespace. Returns the roles that cannot log in for lack of a password.
-pub(crate) async fn make_globals(
+pub async fn make_globals(
     server: &RestoreServer,
     restore: &LoggedRestore,
     session: &Session,

@@ -97,7 +97,7 @@ impl Removal {
 
 impl Marks {
     /// Builds the statement after which a check that is left rejects rows.
-    pub(crate) fn keep_checks_statement(&self) -> String {
+    pub fn keep_checks_statement(&self) -> String {
         self.once(RETRIED) + &self.once(RETRIED_NESTED)
     }
 
@@ -115,7 +115,7 @@ impl Marks {
 impl WorkDatabase {
     /// Removes the checks that may reject rows. Call this after creating the tables and before
     /// loading. The checks' functions run under the search paths of their tables and domains.
-    pub(crate) async fn remove_risky_checks(
+    pub async fn remove_risky_checks(
         &self,
         session: &Session,
         running_paths: &BTreeMap<(String, String), String>,

@@ -37,7 +37,7 @@ pub struct DatabaseRestore {
     /// The fallback name, used if a non-empty database already has `name`.
     pub(crate) spare: Option<String>,
     /// Whether a standby may have `name`.
-    pub(crate) replaces_standby: bool,
+    pub replaces_standby: bool,
     /// Whether any database may have `name`, as the user has allowed.
     pub(crate) replaces_any: bool,
     /// What the database had before, if it is restored in place.
@@ -164,7 +164,7 @@ impl DatabaseRestore {
 
     /// Assigns the hidden database to its owner, if the restoring role keeps its privileges in it.
     /// Only the database's owner may create objects in `public`.
-    pub(crate) async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
+    pub async fn give_to_owner(&self, session: &Session) -> Result<(), Fault> {
         let context = "cannot set the owner of the hidden database";
         let owner = &self.facts.owner;
         let sql = format!(
@@ -207,7 +207,7 @@ impl DatabaseRestore {
     }
 
     /// Whether any object was left out because the server rejected it.
-    pub(crate) async fn has_left_out(&self, session: &Session) -> Result<bool, Fault> {
+    pub async fn has_left_out(&self, session: &Session) -> Result<bool, Fault> {
         Ok(!self.work_db.left_out(session).await?.is_empty())
     }
 
@@ -258,7 +258,7 @@ impl DatabaseRestore {
     }
 
     /// Sets the database's comment if it is not UTF-8. Any other is set with the database's properties.
-    pub(crate) async fn set_raw_comment(&self, session: &Session) -> Result<(), Fault> {
+    pub async fn set_raw_comment(&self, session: &Session) -> Result<(), Fault> {
         if let Some(comment) = self
             .facts
             .comment
@@ -292,7 +292,7 @@ impl DatabaseRestore {
     }
 
     /// Keeps a session that wrote no rows for a later phase.
-    pub(crate) fn keep_session(&self, session: Session) {
+    pub fn keep_session(&self, session: Session) {
         self.work_db.keep_session(session);
     }
 
@@ -334,7 +334,7 @@ impl DatabaseRestore {
     }
 
     /// Applies comments and privileges, and returns the session that has done that.
-    pub(crate) async fn give_rights(
+    pub async fn give_rights(
         &self,
         steps: &[holdfast_postgres_schema::Step],
         progress: &dyn RestoreProgress,

@@ -42,7 +42,7 @@ const ELSEWHERE: [&str; 3] = ["08", "58P01", "58P02"];
 
 /// The state that remains if the server permanently rejects a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StepFallback {
+pub enum StepFallback {
     /// The step's object is missing.
     Missing,
     /// The step's object is missing, even if it holds rows.
@@ -57,7 +57,7 @@ pub(crate) enum StepFallback {
 }
 
 /// Whether the error is permanent, so that a retry would fail too.
-pub(crate) async fn is_final(session: &Session, fault: &Fault) -> bool {
+pub async fn is_final(session: &Session, fault: &Fault) -> bool {
     match sql_state(fault) {
         Some(state) if ELSEWHERE.iter().any(|prefix| state.starts_with(prefix)) => {
             let context = "cannot continue after an error";
@@ -81,7 +81,7 @@ pub fn is_rejection(fault: &Fault) -> bool {
 }
 
 /// Returns the server's message without the `context` prefix.
-pub(crate) fn reason(context: &str, fault: &Fault) -> String {
+pub fn reason(context: &str, fault: &Fault) -> String {
     let reason = fault.message.strip_prefix(context);
     let reason = reason.and_then(|reason| reason.strip_prefix(": "));
     reason.unwrap_or(&fault.message).to_owned()
@@ -114,7 +114,7 @@ impl WorkDatabase {
     /// # Errors
     /// A transient error, the rejection of an object that holds rows, or any problem if the job is
     /// strict.
-    pub(crate) async fn make(
+    pub async fn make(
         &self,
         session: &Session,
         step: &Step,
@@ -483,7 +483,7 @@ impl WorkDatabase {
 }
 
 /// Describes all recorded rejections.
-pub(crate) async fn list_problems(marks: &Marks, session: &Session) -> Result<Vec<String>, Fault> {
+pub async fn list_problems(marks: &Marks, session: &Session) -> Result<Vec<String>, Fault> {
     let notes = marks.notes(session, REFUSED).await?;
     Ok(notes
         .iter()

@@ -32,7 +32,7 @@ impl Marks {
     }
 
     /// The marks of a standby. They belong to no job, so discarding a restore leaves them.
-    pub(crate) fn of_standby() -> Self {
+    pub fn of_standby() -> Self {
         Self {
             schema: "holdfast_standby".to_owned(),
         }
@@ -43,12 +43,12 @@ impl Marks {
         &self.schema
     }
 
-    pub(crate) fn table(&self) -> String {
+    pub fn table(&self) -> String {
         qualified(&self.schema, "marks")
     }
 
     /// Returns the unlogged table for the marks of unlogged data. A server crash empties both.
-    pub(crate) fn fleeting_table(&self) -> String {
+    pub fn fleeting_table(&self) -> String {
         qualified(&self.schema, "fleeting_marks")
     }
 
@@ -140,7 +140,7 @@ impl Marks {
     }
 
     /// Builds the statement that records a mark, or replaces its note.
-    pub(crate) fn replacing_statement(&self, mark: &str, note: &str) -> String {
+    pub fn replacing_statement(&self, mark: &str, note: &str) -> String {
         format!(
             "INSERT INTO {} VALUES ({}, {}) ON CONFLICT (mark) DO UPDATE SET note = excluded.note;",
             self.table(),

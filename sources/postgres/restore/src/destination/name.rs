@@ -33,7 +33,7 @@ impl RestoreName {
     }
 
     /// Creates the names for a database in which a change of the standby with this OID is rehearsed.
-    pub(crate) fn of_rehearsal(job: JobId, standby: u32, nonce: u32) -> Self {
+    pub fn of_rehearsal(job: JobId, standby: u32, nonce: u32) -> Self {
         Self {
             base: format!("{HIDDEN}{job}_{nonce:x}_for{standby}"),
             test_mark: None,
@@ -41,7 +41,7 @@ impl RestoreName {
     }
 
     /// Returns the regular expression of all such names of a standby.
-    pub(crate) fn match_rehearsals(standby: u32) -> String {
+    pub fn match_rehearsals(standby: u32) -> String {
         format!("^{HIDDEN}[0-9]+_[0-9a-f]+_for{standby}$")
     }
 

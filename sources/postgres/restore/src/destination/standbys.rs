@@ -22,7 +22,7 @@ const REPLICATED_COMMIT: &str = "BEGIN; SET LOCAL synchronous_commit TO DEFAULT;
 
 impl RestoreServer {
     /// Waits until the synchronous standbys have all that was restored, or notes that they may not.
-    pub(crate) async fn wait_for_standbys(&self, restore: &LoggedRestore) {
+    pub async fn wait_for_standbys(&self, restore: &LoggedRestore) {
         let waiting = async { confirm_commits(&self.maintenance().await?, restore).await };
         if let Err(fault) = waiting.await {
             restore.notes.add(format!(

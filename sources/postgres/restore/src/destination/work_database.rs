@@ -40,21 +40,21 @@ pub struct WorkDatabase {
     pub(crate) test_mark: Option<ScratchMark>,
     /// Whether an application will use the restored tables together with live ones. A copy beside
     /// a live table is only for reading.
-    pub(crate) joins_live_tables: bool,
+    pub joins_live_tables: bool,
     /// Whether foreign keys and deferred checks are validated. Otherwise a repetition of their phase does that.
-    pub(crate) validates: bool,
+    pub validates: bool,
     /// The sessions that earlier phases left for later ones.
     pub(crate) spare_sessions: Arc<Mutex<Vec<Session>>>,
     /// The session whose open transaction encloses all work. Opening a session then returns a handle of this
     /// one, with the settings that are asked for. So only one may be in use at a time.
-    pub(crate) transaction: Option<Arc<Session>>,
+    pub transaction: Option<Arc<Session>>,
 }
 
 /// Properties of a table before its indexes are built.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TableFacts {
+pub struct TableFacts {
     pub(crate) bytes: u64,
-    pub(crate) is_partitioned: bool,
+    pub is_partitioned: bool,
     /// Whether it inherits columns, other than as a partition.
     pub(crate) is_heir: bool,
 }
@@ -291,7 +291,7 @@ impl WorkDatabase {
 }
 
 /// Returns the sizes and kinds of tables, keyed by quoted, qualified name.
-pub(crate) async fn table_facts(
+pub async fn table_facts(
     session: &Session,
     tables: &BTreeSet<String>,
 ) -> Result<BTreeMap<String, TableFacts>, Fault> {

@@ -204,7 +204,7 @@ fn reads_back_unchanged(column: &Column) -> bool {
     !column.as_text && column.type_oid < FIRST_USER_OID && !is_xml(column)
 }
 
-pub(crate) fn is_xml(column: &Column) -> bool {
+pub fn is_xml(column: &Column) -> bool {
     [Type::XML.oid(), Type::XML_ARRAY.oid()].contains(&column.type_oid.0)
 }
 

@@ -55,7 +55,7 @@ async fn refuse_empty(
 
 /// Finishes one database whose spans have been loaded.
 #[derive(Clone, Copy)]
-pub(crate) struct DatabaseFinisher<'a> {
+pub struct DatabaseFinisher<'a> {
     resources: &'a Resources,
     restore: &'a LoggedRestore,
     database: &'a SelectedDatabase,
@@ -63,7 +63,7 @@ pub(crate) struct DatabaseFinisher<'a> {
 }
 
 impl<'a> DatabaseFinisher<'a> {
-    pub(crate) fn new(
+    pub fn new(
         resources: &'a Resources,
         restore: &'a LoggedRestore,
         database: &'a SelectedDatabase,
@@ -282,7 +282,7 @@ impl<'a> DatabaseFinisher<'a> {
 
     /// Loads the parts that were postponed, or that a server crash took from unlogged tables. Then
     /// compares the loaded sums with the backup's, and the target's contents with the sums.
-    pub(crate) async fn complete_rows(
+    pub async fn complete_rows(
         self,
         destination: &DatabaseDestination,
         session: &Session,

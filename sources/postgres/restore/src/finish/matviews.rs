@@ -30,7 +30,7 @@ fn runs(view: &str) -> String {
 }
 
 /// Returns the mark that keeps a view from being refreshed again.
-pub(crate) fn mark_filled(view: &MaterializedView) -> String {
+pub fn mark_filled(view: &MaterializedView) -> String {
     format!("filled/{}", qualified(&view.schema, &view.name))
 }
 

@@ -3,8 +3,8 @@
 use crate::destination::database::DatabaseRestore;
 use crate::destination::fallbacks::reason;
 use crate::destination::progress::RestoreProgress;
+use crate::for_standby::is_standby;
 use crate::plan::roles;
-use crate::standby::is_standby;
 use holdfast_postgres_schema::globals::GlobalStatement;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
@@ -42,7 +42,7 @@ impl DatabaseRestore {
     ///
     /// # Errors
     /// `AlreadyExists` if no name is free, or a server error.
-    pub(crate) async fn free_name(&self, session: &Session) -> Result<&str, Fault> {
+    pub async fn free_name(&self, session: &Session) -> Result<&str, Fault> {
         let target = &self.work_db.target;
         if !target.has_database(session, &self.name).await?
             || self.replaces_standby && is_standby(session, &self.name).await?
@@ -108,7 +108,7 @@ impl DatabaseRestore {
         )
     }
 
-    pub(crate) fn taken_error(&self) -> Fault {
+    pub fn taken_error(&self) -> Fault {
         let hint = if self.replaces_standby {
             "give the standby another name with --new-db-name, or drop or rename that database"
         } else {
@@ -204,7 +204,7 @@ impl DatabaseRestore {
     }
 
     /// Gives the database that has this name at present its owner, settings and privileges.
-    pub(crate) async fn set_properties(
+    pub async fn set_properties(
         &self,
         session: &Session,
         name: &str,
@@ -280,7 +280,7 @@ impl DatabaseRestore {
 
     /// Renames the hidden database. In the same transaction, an empty database with that name is
     /// renamed out of the way.
-    pub(crate) async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
+    pub async fn rename(&self, session: &Session, name: &str) -> Result<(), Fault> {
         let context = format!("cannot publish database {}", self.name.escape_debug());
         let rename = |from: &str, to: &str| {
             format!("ALTER DATABASE {} RENAME TO {};", quote(from), quote(to))
@@ -331,7 +331,7 @@ impl DatabaseRestore {
 
     /// Drops the empty database that was replaced. If objects were created in it at the last moment, it is
     /// kept under another name. A database that was in use waits for the end of the restore.
-    pub(crate) async fn drop_replaced(
+    pub async fn drop_replaced(
         &self,
         session: &Session,
         progress: &dyn RestoreProgress,
@@ -353,7 +353,7 @@ impl crate::RestoreServer {
     ///
     /// # Errors
     /// The server returns an error.
-    pub(crate) async fn drop_hidden(&self, session: &Session, name: &str) -> Result<(), Fault> {
+    pub async fn drop_hidden(&self, session: &Session, name: &str) -> Result<(), Fault> {
         let context = "cannot drop the hidden database";
         let open = format!(
             "ALTER DATABASE {} WITH IS_TEMPLATE false ALLOW_CONNECTIONS true",
@@ -442,7 +442,7 @@ async fn wait_for_other_sessions(session: &Session, database: &str) -> Result<()
 
 /// Terminates the sessions in a database that the role may terminate. This saves time, because a
 /// rename waits a tenth of a second between its checks for sessions.
-pub(crate) async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
+pub async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault> {
     let sql = format!(
         "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity \
          WHERE datname = {} AND pid <> pg_backend_pid() AND backend_type IS DISTINCT FROM 'autovacuum worker' AND {MAY_TERMINATE}",

@@ -23,7 +23,7 @@ const TABLES: &str = include_str!("tables_to_analyze.sql");
 impl WorkDatabase {
     /// Collects statistics. Analysing an expression index runs its function under the table's
     /// search path. A failure on one table neither fails the restore nor skips the other tables.
-    pub(crate) async fn analyze(
+    pub async fn analyze(
         &self,
         session: &Session,
         limits: IndexLimits,

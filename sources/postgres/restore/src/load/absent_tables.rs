@@ -13,7 +13,7 @@ use crate::select::{SelectedDatabase, SelectedRelation, broken};
 use crate::{DatabaseRestore, Marks, RestoreProgress, exists};
 
 /// The prefix of the marks for absent tables. The table's OID at the source follows it.
-pub(crate) const ABSENT: &str = "absent/";
+pub const ABSENT: &str = "absent/";
 
 /// Whether an extension creates the table.
 pub(crate) fn is_of_extension(relation: &SelectedRelation) -> bool {
@@ -21,7 +21,7 @@ pub(crate) fn is_of_extension(relation: &SelectedRelation) -> bool {
 }
 
 /// Whether a table exists under its own name.
-pub(crate) async fn is_present(session: &Session, layout: &Layout) -> Result<bool, Fault> {
+pub async fn is_present(session: &Session, layout: &Layout) -> Result<bool, Fault> {
     exists(
         session,
         "to_regclass",
@@ -31,7 +31,7 @@ pub(crate) async fn is_present(session: &Session, layout: &Layout) -> Result<boo
 }
 
 /// Finds the tables that were not created, reports each as a problem, and records it in the marks.
-pub(crate) async fn find_absent(
+pub async fn find_absent(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
     reporter: &RestoreReporter,
@@ -88,7 +88,7 @@ async fn mark_absent(
 }
 
 /// Returns the tables that are marked as absent.
-pub(crate) async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
+pub async fn absent(marks: &Marks, session: &Session) -> Result<BTreeSet<Oid>, Fault> {
     marked_tables(marks, session, ABSENT).await
 }
 

@@ -32,7 +32,7 @@ pub struct ComputedTable<'a> {
 }
 
 impl<'a> ComputedTable<'a> {
-    pub(crate) fn new(layout: &'a Layout, catalog: &DatabaseCatalog) -> Self {
+    pub fn new(layout: &'a Layout, catalog: &DatabaseCatalog) -> Self {
         let path = catalog
             .running_path(layout.oid)
             .unwrap_or_else(|| application_path(&catalog.facts));
@@ -77,7 +77,7 @@ impl<'a> ComputedTable<'a> {
 
 /// Computes the columns of some tables until they stay as they are, in the session's transaction. Returns the
 /// problems. It is fastest if each table follows those that it reads.
-pub(crate) async fn compute_columns(
+pub async fn compute_columns(
     session: &Session,
     mut tables: Vec<ComputedTable<'_>>,
 ) -> Result<Vec<String>, Fault> {
@@ -167,7 +167,7 @@ pub(crate) fn report_joining_columns(
 
 impl DatabaseRestore {
     /// Computes the columns again if no order of the tables was right for them.
-    pub(crate) async fn compute_cyclic_columns(
+    pub async fn compute_cyclic_columns(
         &self,
         restore: &LoggedRestore,
         database: &SelectedDatabase,

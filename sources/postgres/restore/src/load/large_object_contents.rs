@@ -14,7 +14,7 @@ const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ENTRIES: usize = 4096;
 
 /// The number of large objects that one transaction removes. Each takes a lock, of which a server has few.
-pub(crate) const MAX_REMOVALS: usize = 1000;
+pub const MAX_REMOVALS: usize = 1000;
 
 const CREATE_MISSING: &str =
     "SELECT pg_catalog.lo_create(wanted) FROM pg_catalog.unnest($1::pg_catalog.oid[]) AS wanted
@@ -36,13 +36,13 @@ const FROM_END: u32 = 2;
 
 /// The OIDs above `after`, until and including `upto`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct OidRange {
-    pub(crate) after: Oid,
-    pub(crate) upto: Oid,
+pub struct OidRange {
+    pub after: Oid,
+    pub upto: Oid,
 }
 
 impl OidRange {
-    pub(crate) fn of(object: Oid) -> Self {
+    pub fn of(object: Oid) -> Self {
         Self {
             after: Oid(object.0.saturating_sub(1)),
             upto: object,
@@ -97,7 +97,7 @@ pub(crate) async fn create_missing(
 }
 
 /// Writes chunks in the order of their OIDs and offsets. It leaves the bytes alone that an object has already.
-pub(crate) struct ContentWriter<'a> {
+pub struct ContentWriter<'a> {
     session: &'a Session,
     cuts: Vec<Cut>,
     pieces: Vec<Piece>,
@@ -106,7 +106,7 @@ pub(crate) struct ContentWriter<'a> {
 }
 
 impl<'a> ContentWriter<'a> {
-    pub(crate) fn new(session: &'a Session) -> Self {
+    pub fn new(session: &'a Session) -> Self {
         Self {
             session,
             cuts: Vec::new(),
@@ -117,7 +117,7 @@ impl<'a> ContentWriter<'a> {
     }
 
     /// Writes a chunk, and creates its object if that is missing.
-    pub(crate) async fn put(&mut self, chunk: &LargeObjectChunk) -> Result<(), Fault> {
+    pub async fn put(&mut self, chunk: &LargeObjectChunk) -> Result<(), Fault> {
         self.bytes += chunk.bytes.len();
         match self.pieces.last_mut() {
             Some(last)
@@ -141,7 +141,7 @@ impl<'a> ContentWriter<'a> {
 
     /// Shortens objects to a size, which must not be less than the end of their chunks so far. No object may be cut
     /// twice. The first [`MAX_REMOVALS`] of those that become empty are removed.
-    pub(crate) async fn cut(&mut self, objects: OidRange, size: u64) -> Result<(), Fault> {
+    pub async fn cut(&mut self, objects: OidRange, size: u64) -> Result<(), Fault> {
         self.cuts.push(Cut { objects, size });
         self.flush_if_full().await
     }
@@ -153,7 +153,7 @@ impl<'a> ContentWriter<'a> {
         self.flush().await
     }
 
-    pub(crate) async fn flush(&mut self) -> Result<(), Fault> {
+    pub async fn flush(&mut self) -> Result<(), Fault> {
         if !self.cuts.is_empty() {
             self.send_cuts().await?;
         }

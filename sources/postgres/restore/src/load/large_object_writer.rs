@@ -47,7 +47,7 @@ pub async fn load_large_objects(
 }
 
 /// Like [`load_large_objects`], for objects that have their contents already. Empty ones may be missing.
-pub(crate) async fn complete_large_objects(
+pub async fn complete_large_objects(
     session: &Session,
     marks: &Marks,
     part: &str,

@@ -29,16 +29,16 @@ use crate::select::SelectedDatabase;
 const PAGES_AT_ONCE: usize = 512;
 
 /// The columns of `pg_largeobject` that order its pages.
-pub(crate) const PAGE_KEY: &[usize] = &[0, 1];
+pub const PAGE_KEY: &[usize] = &[0, 1];
 
 /// An ordered stream of chunks with one chunk of lookahead.
-pub(crate) struct PeekedChunks<'a> {
+pub struct PeekedChunks<'a> {
     chunks: Chunks<'a>,
     next: Option<LargeObjectChunk>,
 }
 
 impl<'a> PeekedChunks<'a> {
-    pub(crate) fn new(chunks: Chunks<'a>) -> Self {
+    pub fn new(chunks: Chunks<'a>) -> Self {
         Self {
             chunks: chunks.fuse().boxed(),
             next: None,
@@ -46,7 +46,7 @@ impl<'a> PeekedChunks<'a> {
     }
 
     /// Returns the object of the next chunk.
-    pub(crate) async fn peek_oid(&mut self) -> Result<Option<Oid>, Fault> {
+    pub async fn peek_oid(&mut self) -> Result<Option<Oid>, Fault> {
         if self.next.is_none() {
             self.next = self.chunks.try_next().await?;
         }
@@ -54,7 +54,7 @@ impl<'a> PeekedChunks<'a> {
     }
 
     /// Returns the next chunk if it begins no later than an offset in an object.
-    pub(crate) async fn read_until(
+    pub async fn read_until(
         &mut self,
         oid: Oid,
         offset: u64,
@@ -66,7 +66,7 @@ impl<'a> PeekedChunks<'a> {
     }
 
     /// Returns the next chunk if its OID is at most `last`.
-    pub(crate) async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
+    pub async fn upto(&mut self, last: Oid) -> Result<Option<LargeObjectChunk>, Fault> {
         self.read_until(last, u64::MAX).await
     }
 }
@@ -138,14 +138,14 @@ pub async fn read_chunks<'a>(
 }
 
 /// Starts a fold for the rows of `pg_largeobject`, which a complete point has in any order.
-pub(crate) async fn start_pages(scratch: &ScratchDir, part: &'static str) -> Result<Fold, Fault> {
+pub async fn start_pages(scratch: &ScratchDir, part: &'static str) -> Result<Fold, Fault> {
     scratch
         .blocking(move |scratch| new_fold(&scratch, KeepVersions::Last, part))
         .await
 }
 
 /// Streams the pages in such a fold. `page_bytes` is the server's block size.
-pub(crate) async fn sort_pages(
+pub async fn sort_pages(
     scratch: ScratchDir,
     fold: Fold,
     page_bytes: u64,
@@ -184,7 +184,7 @@ fn read_pages(rows: &mut FoldedRows, page_bytes: u64) -> Result<Vec<LargeObjectC
 }
 
 /// Reads one of the lists that describe a database's large objects.
-pub(crate) async fn read_list(
+pub async fn read_list(
     database: &SelectedDatabase,
     name: &str,
     layer_reader: &dyn LayerReader,
@@ -222,7 +222,7 @@ impl LargeObjectRoles {
 
 /// Adapts an object to the target's roles. If its owner is missing and the options allow that, the
 /// restoring role takes over. Grants to other missing roles are dropped.
-pub(crate) fn for_roles(
+pub fn for_roles(
     object: &mut LargeObject,
     roles: &BTreeSet<String>,
     user: &str,

@@ -70,14 +70,14 @@ pub(crate) async fn postpone_generated(
 
 /// The tables whose rows are not exactly those that were sent for them.
 #[derive(Debug, Default)]
-pub(crate) struct DifferingTables {
+pub struct DifferingTables {
     pub(crate) tables: BTreeSet<Oid>,
     /// The number of rows that were left out.
     pub(crate) missing_rows: u64,
 }
 
 /// Reports the rows that were left out, or that moved to other partitions.
-pub(crate) async fn report(
+pub async fn report(
     database: &SelectedDatabase,
     destination: &DatabaseDestination,
     session: &Session,

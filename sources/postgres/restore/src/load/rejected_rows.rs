@@ -19,7 +19,7 @@ use crate::destination::fallbacks::{is_rejection, reason, try_in_savepoint};
 use crate::destination::marks::Marks;
 
 /// The prefix of the marks that hold a part's [`RowDifferences`].
-pub(crate) const DIFFERENCES: &str = "differences/";
+pub const DIFFERENCES: &str = "differences/";
 
 /// The number of rejected rows in a part after which a rejected batch is left out whole. Each row
 /// costs several statements, and all rows of a huge table may be rejected.
@@ -78,7 +78,7 @@ pub fn is_check_violation(fault: &Fault) -> bool {
 
 /// Loads a part in the session's transaction, and records its differences there. A rejected batch
 /// is halved until the rejected rows are found. Returns the number of rows loaded.
-pub(crate) async fn copy_leniently(
+pub async fn copy_leniently(
     session: &Session,
     marks: &Marks,
     part: &str,

@@ -32,7 +32,7 @@ pub struct ReadRank {
 }
 
 impl ReadRank {
-    pub(crate) fn reads_tables(self) -> bool {
+    pub fn reads_tables(self) -> bool {
         self != Self::default()
     }
 }
@@ -41,7 +41,7 @@ impl ReadRank {
 pub struct TableReads {
     ranks: BTreeMap<QualifiedName, ReadRank>,
     /// Their names are quoted for the session's search path.
-    pub(crate) indexes: BTreeSet<String>,
+    pub indexes: BTreeSet<String>,
     /// Whether a generated column may read its own table.
     pub has_cycle: bool,
 }
@@ -82,7 +82,7 @@ impl TableReads {
     }
 
     /// Says of each table with such a column that its values may differ from the source's.
-    pub(crate) fn list_notes(&self) -> impl Iterator<Item = String> {
+    pub fn list_notes(&self) -> impl Iterator<Item = String> {
         let tables = self
             .ranks
             .iter()

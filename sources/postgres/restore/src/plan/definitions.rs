@@ -18,11 +18,11 @@ use crate::{
 };
 
 /// A database's definitions.
-pub(crate) struct DatabaseSchema {
+pub struct DatabaseSchema {
     /// All definitions, as in the backup.
     pub archive: Archive,
     /// The definitions to create, after adjustments.
-    pub(crate) subset: Archive,
+    pub subset: Archive,
     pub options: PlanOptions,
     /// The differences that the options cause.
     pub(super) differences: Vec<Finding>,
@@ -30,7 +30,7 @@ pub(crate) struct DatabaseSchema {
 
 impl DatabaseSchema {
     /// Returns the steps that create the definitions.
-    pub(crate) fn steps(&self) -> Plan {
+    pub fn steps(&self) -> Plan {
         Plan::of(&self.subset, &self.options)
     }
 
@@ -47,7 +47,7 @@ impl DatabaseSchema {
 
 /// Reads a database's definitions and applies the options. The same backup, options and roles
 /// yield the same steps on any worker.
-pub(crate) async fn read_definitions(
+pub async fn read_definitions(
     server: &RestoreServer,
     restore: &LoggedRestore,
     database: &SelectedDatabase,

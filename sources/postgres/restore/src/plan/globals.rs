@@ -32,7 +32,7 @@ const PREPARED_ROLES: &str = "SELECT r.rolname FROM pg_catalog.pg_roles r
 
 /// The roles, memberships and tablespaces that a restore creates.
 #[derive(Debug, Default)]
-pub(crate) struct GlobalsPlan {
+pub struct GlobalsPlan {
     pub(crate) statements: Vec<GlobalStatement>,
     /// The same statements without passwords, for a server that turns out to refuse their hashes.
     pub(crate) without_passwords: Vec<GlobalStatement>,

@@ -22,7 +22,7 @@ impl ObjectPlan<'_> {
     ///
     /// # Errors
     /// `FailedPrecondition` if any finding blocks it.
-    pub(crate) fn refuse(&self) -> Result<(), Fault> {
+    pub fn refuse(&self) -> Result<(), Fault> {
         let mut list = Vec::new();
         let mut hints = Vec::<&str>::new();
         let mut unnamed = 0;
@@ -63,7 +63,7 @@ impl ObjectPlan<'_> {
     ///
     /// # Errors
     /// If the job is strict, the first object that is missing or that the server will reject.
-    pub(crate) fn note(&self, restore: &LoggedRestore) -> Result<(), Fault> {
+    pub fn note(&self, restore: &LoggedRestore) -> Result<(), Fault> {
         let notes = &restore.notes;
         for (database, finding) in &self.findings {
             let Finding { object, what, .. } = finding;

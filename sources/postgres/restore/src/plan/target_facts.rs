@@ -62,7 +62,7 @@ async fn names(session: &Session, sql: &str) -> Result<BTreeSet<String>, Fault> 
 }
 
 /// Names of the server's roles.
-pub(crate) async fn roles(session: &Session) -> Result<BTreeSet<String>, Fault> {
+pub async fn roles(session: &Session) -> Result<BTreeSet<String>, Fault> {
     names(session, "SELECT rolname FROM pg_catalog.pg_roles").await
 }
 
@@ -75,7 +75,7 @@ pub async fn may_create_databases(session: &Session) -> Result<bool, Fault> {
 }
 
 /// Tablespaces that the role may use.
-pub(crate) async fn usable_tablespaces(session: &Session) -> Result<BTreeSet<String>, Fault> {
+pub async fn usable_tablespaces(session: &Session) -> Result<BTreeSet<String>, Fault> {
     let all = tablespaces(session).await?.into_iter();
     Ok(all
         .filter_map(|(name, is_usable)| is_usable.then_some(name))

@@ -22,40 +22,40 @@ const POLICY_ROLES: &str = "SELECT DISTINCT pg_catalog.unnest(roles) FROM pg_cat
 
 /// What a promotion takes over from the source.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RoleTransfer {
-    pub(crate) owners: bool,
-    pub(crate) grants: bool,
+pub struct RoleTransfer {
+    pub owners: bool,
+    pub grants: bool,
     /// Whether the roles that the new server lacks are created.
-    pub(crate) creates_roles: bool,
+    pub creates_roles: bool,
 }
 
 impl RoleTransfer {
     /// Returns whether the promotion checks the roles, and gives them the settings that they lack.
-    pub(crate) fn mends_roles(self) -> bool {
+    pub fn mends_roles(self) -> bool {
         self.owners && self.grants
     }
 }
 
 /// The roles of both servers, and what the move would change for them.
 #[derive(Debug)]
-pub(crate) struct RoleForecast {
-    pub(crate) old: Globals,
-    pub(crate) new: Globals,
+pub struct RoleForecast {
+    pub old: Globals,
+    pub new: Globals,
     /// The roles that the promotion will create.
-    pub(crate) created: BTreeSet<String>,
+    pub created: BTreeSet<String>,
     /// The customer's roles that log in, and that the database names or that are connected to it.
-    pub(crate) logins: BTreeSet<String>,
-    pub(crate) connected: BTreeSet<String>,
+    pub logins: BTreeSet<String>,
+    pub connected: BTreeSet<String>,
     /// The settings of the old database, for one role or for all.
-    pub(crate) settings: Vec<(Option<String>, StoredSetting)>,
-    pub(crate) problems: Vec<RoleProblem>,
-    pub(crate) remarks: Vec<String>,
+    pub settings: Vec<(Option<String>, StoredSetting)>,
+    pub problems: Vec<RoleProblem>,
+    pub remarks: Vec<String>,
 }
 
 impl RoleForecast {
     /// `old` is in the old database, and `new` has the standby's role. `connected` are the roles with a session
     /// in the old database.
-    pub(crate) async fn make(
+    pub async fn make(
         old: &Session,
         new: &Session,
         connected: &BTreeSet<String>,

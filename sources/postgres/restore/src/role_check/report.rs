@@ -48,10 +48,10 @@ pub(super) fn report(
 
 /// One cause for which some roles can do less or more than at the source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RoleProblem {
-    pub(crate) roles: BTreeSet<String>,
-    pub(crate) what: String,
-    pub(crate) remedy: String,
+pub struct RoleProblem {
+    pub roles: BTreeSet<String>,
+    pub what: String,
+    pub remedy: String,
 }
 
 /// Lists all causes, the most serious first.

@@ -20,7 +20,7 @@ const LATER_COMMITS: &str = "what was committed until";
 
 impl Finding {
     /// Returns whether it only says that the state is an earlier one than was asked for.
-    pub(crate) fn is_of_time(&self) -> bool {
+    pub fn is_of_time(&self) -> bool {
         self.object == RESTORE_POINT || self.object.starts_with(LATER_COMMITS)
     }
 }

@@ -3,9 +3,9 @@
 //! PgBouncer may take a password from its file, from an entry, from a query or from its client, and has no command
 //! that tries one. So each entry gets a copy that leads to the new server, and the roles connect to that copy.
 
-use holdfast_postgres::restore::cutover::{Difference, PoolUsers};
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{PoolerConnection, is_password_missing};
+use holdfast_postgres::standby::cutover::{Difference, PoolUsers};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
