@@ -15,6 +15,7 @@ const SHOP: &str = "CREATE ROLE app;
 #[test]
 fn a_restore_names_what_the_application_remembers_and_keeps_an_extensions_owner() {
     let shop = ShopServer::new(SHOP);
+    shop.sql("ALTER DATABASE shop SET default_transaction_read_only = on");
     shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
     let to = shop.server.dsn_as("restorer", "moved");
@@ -22,11 +23,14 @@ fn a_restore_names_what_the_application_remembers_and_keeps_an_extensions_owner(
     for expected in [
         "until the application restarts: public.mood",
         "public.outbox.writer",
+        "it is read-only, as its source was",
     ] {
         assert_ends(&restored, 0, expected);
     }
-    shop.server
-        .psql("moved", "SET ROLE app; DROP EXTENSION tcn");
+    shop.server.psql(
+        "moved",
+        "BEGIN READ WRITE; SET ROLE app; DROP EXTENSION tcn; COMMIT",
+    );
 }
 
 #[test]
@@ -47,6 +51,7 @@ fn the_work_tables_of_a_restore_reach_no_subscriber_and_no_event_trigger() {
     assert_ends(&shop.types(restore), 1, "publication feed");
 
     shop.sql("SELECT pg_drop_replication_slot('reports')");
-    shop.types(restore).assert_ok();
+    shop.sql("SELECT pg_create_logical_replication_slot('search', 'test_decoding')");
+    assert_ends(&shop.types(restore), 0, "replication slot search");
     assert_eq!(shop.sql("TABLE coupons; TABLE ddl_log"), "1");
 }

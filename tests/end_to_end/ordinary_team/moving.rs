@@ -11,7 +11,7 @@ use super::{Terminal, start_server};
 use crate::ordinary::compare::differences;
 use crate::protect::Machine;
 
-/// The application's driver asks for the numbers of its types with each statement.
+/// The application's writer asks for the numbers of its types with each statement.
 const ACCEPT_TYPES: &str = "--accept types";
 
 /// A followed application with a standby, without a cluster.
@@ -193,6 +193,43 @@ async fn a_cutover_that_gives_up_or_is_killed_at_each_step_only_makes_the_applic
     team.application.assert_moved(&new, "shop");
     // Nothing is left to do, however often the command is repeated.
     assert_ends(&team.run(""), 0, "the application uses shop");
+}
+
+#[tokio::test]
+async fn a_subscriber_an_outbox_and_a_driver_outlive_repairs_and_get_their_advice_in_a_move() {
+    let [old, new, warehouse] = [(); 3].map(|()| start_server());
+    let mut application = Application::start(&old);
+    application.add_consumers(&warehouse);
+    let mut team = MovingTeam::prepare(&old, application, &new, "shop").await;
+    let to = old.dsn("shop");
+    let accident = "BEGIN; DELETE FROM products; SELECT pg_current_xact_id(); COMMIT";
+    let accident = team.application.migrate(accident);
+    team.terminal.run("point add accident ./c").assert_ok();
+    let restore =
+        format!("restore ./c --to {to} --table shop.shop.products --new-table-name old_products");
+    assert_ends(&team.terminal.run(&restore), 1, "publication everything");
+    let undo = format!("undo ./c --transaction {accident} --to {to} --yes");
+    team.terminal.run(&undo).assert_ok();
+    team.application.assert_undisturbed();
+    let products = "SELECT count(*) FROM shop.products";
+    assert_eq!(warehouse.psql("warehouse", products), "200");
+
+    let refused = team.run("");
+    for expected in [
+        "shop.outbox.writer",
+        "shop.event_kind",
+        "replication slot warehouse stays",
+    ] {
+        assert_ends(&refused, 4, expected);
+    }
+    let printed = refused.stdout + &refused.stderr;
+    let mut lines = printed.lines();
+    let remedy = lines.find_map(|line| line.split_once("in its maintenance database: "));
+    new.psql("postgres", remedy.expect("a remedy").1);
+    assert_ends(&team.run(""), 0, "open: database shop can be used\n");
+    assert!(team.application.query_with_remembered_type().is_err());
+    team.application.restart_driver();
+    team.application.assert_moved(&new, "shop");
 }
 
 #[tokio::test]

@@ -145,6 +145,9 @@ async fn what_clients_remember_stops_a_cutover_and_a_failed_check_leads_back() {
     shop.wait_for_present(&keeper).await;
     let pooler = shop.start_pooler(("app", PASSWORD), "");
 
+    // The cutover cannot edit the file of a pooler that the user's own command switches.
+    let untried = shop.cut_over(&[&pooler], "--switch-command true");
+    assert_ends(&untried, 4, "--accept pooler");
     let refused = shop.cut_over(&[&pooler], "");
     for expected in [
         "public.mood",

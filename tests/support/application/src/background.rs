@@ -66,6 +66,12 @@ pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
         .block_on(work)
 }
 
+/// Runs a future beside a test that may have a runtime of its own.
+pub(crate) fn run_apart<T: Send>(work: impl Future<Output = T> + Send) -> T {
+    let outcome = std::thread::scope(|scope| scope.spawn(|| block_on(work)).join());
+    outcome.expect("the application's query ends")
+}
+
 /// Waits until a condition holds. Returns `false` if it never does.
 pub(crate) fn wait_until(holds: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + PATIENCE;

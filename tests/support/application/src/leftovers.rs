@@ -3,7 +3,7 @@
 use holdfast_postgres_testing::Server;
 
 use crate::POOL_SIZE;
-use crate::background::{block_on, connect_to_pooler, query_column, wait_until};
+use crate::background::{connect_to_pooler, query_column, run_apart, wait_until};
 
 /// A lock or a snapshot needs a session, a prepared transaction or a temporary slot. A backend of the pool keeps
 /// the name of its last client, so [`SESSION_STATE`] checks those.
@@ -29,9 +29,7 @@ pub(crate) fn assert_no_sessions(server: &Server) {
 
 #[track_caller]
 pub(crate) fn assert_clean_pool(pooler_port: u16, database: &str) {
-    let reading = || block_on(read_pool_state(pooler_port, database));
-    let state = std::thread::scope(|scope| scope.spawn(reading).join());
-    let state = state.expect("the pool can be read");
+    let state = run_apart(read_pool_state(pooler_port, database));
     assert!(state.is_empty(), "the pool's connections have {state:?}");
 }
 

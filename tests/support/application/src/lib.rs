@@ -16,6 +16,7 @@
 
 mod background;
 mod behaviour;
+mod consumers;
 mod leftovers;
 mod wait_monitor;
 mod writer;
@@ -23,6 +24,7 @@ mod writer;
 use holdfast_postgres_testing::{Options, PASSWORD, Pooler, Server, run_psql};
 use std::time::Duration;
 
+use consumers::Consumers;
 use wait_monitor::WaitMonitor;
 use writer::Writer;
 pub use writer::{Order, OrderLog};
@@ -74,6 +76,7 @@ pub struct Application<'a> {
     writer: Writer,
     monitor: WaitMonitor,
     pooler: Pooler,
+    consumers: Option<Consumers<'a>>,
     deploys: u32,
 }
 
@@ -101,6 +104,7 @@ impl<'a> Application<'a> {
             server,
             database,
             pooler,
+            consumers: None,
             deploys: 0,
         };
         application.writer.wait_for_commit();
@@ -208,6 +212,7 @@ impl<'a> Application<'a> {
         self.writer.wait_for_commit();
         assert_eq!(self.writer.error(), None, "the application saw an error");
         self.monitor.assert_waits_within(MAX_WAIT);
+        self.assert_consumers_follow();
     }
 
     /// Checks that the application is [undisturbed](Self::assert_undisturbed), and that Holdfast has left no
@@ -231,6 +236,7 @@ impl<'a> Application<'a> {
     pub fn assert_moved(&self, server: &Server, database: &str) {
         let acknowledged = self.acknowledged();
         assert_eq!(self.writer.error(), None, "the application saw an error");
+        self.query_with_remembered_type().expect("the driver works");
         self.assert_works(server, database, &acknowledged);
     }
 
@@ -262,5 +268,6 @@ impl<'a> Application<'a> {
         let has_same_name = database == self.database;
         behaviour::assert_roles_work(server, database, has_same_name);
         behaviour::assert_has_commits(server, database, acknowledged);
+        self.assert_outbox_works(server, database);
     }
 }

@@ -198,7 +198,7 @@ impl CutoverRun<'_> {
         }
         check_differences(&findings, &self.arguments.accept)?;
         if self.arguments.dry_run {
-            output.note("the move can go ahead; this dry run has changed nothing");
+            output.note("the move can go ahead; this dry run has left everything as it was");
             return Ok(None);
         }
         if !self.arguments.yes {
