@@ -261,6 +261,17 @@ pub trait LayerReader: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Returns the transactions that undos have recorded in the collection. Some may never have committed.
+    async fn list_undos(&self) -> Result<Vec<u64>, Fault> {
+        Ok(Vec::new())
+    }
+
+    /// Records that a transaction belongs to an undo, for as long as the chain is kept.
+    async fn record_undo(&self, transaction: u64) -> Result<(), Fault> {
+        let _ = transaction;
+        Err(Fault::unsupported("the collection takes no records"))
+    }
+
     /// Reads an object in the source's own format.
     async fn blob(&self, layer: usize, name: &str) -> Result<Bytes, Fault>;
 

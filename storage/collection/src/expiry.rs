@@ -366,8 +366,10 @@ impl CollectionStore {
         self.remove_below(&layout::lacking_of(full), is_lack_record, report)
             .await?;
         let is_of_chain = |at: &Path| layout::read_record(at).is_some_and(|(own, _)| own == full);
-        self.remove_below(&Path::from(layout::DISMISSED), is_of_chain, report)
-            .await?;
+        for directory in [layout::DISMISSED, layout::UNDOS] {
+            self.remove_below(&Path::from(directory), is_of_chain, report)
+                .await?;
+        }
         let is_own = |at: &Path| FollowerMark::parse(at).is_some_and(|mark| mark.full == full);
         self.remove_below(&Path::from(layout::FOLLOWERS), is_own, report)
             .await

@@ -49,6 +49,8 @@ const CONTENTS: &str = "metadata/contents";
 pub(crate) const FOLLOWERS: &str = "metadata/followers";
 /// The directory of the dismissals of followers.
 pub(crate) const DISMISSED: &str = "metadata/dismissed";
+/// The directory of the records of undos.
+pub(crate) const UNDOS: &str = "metadata/undos";
 /// The directory of the records of restore tests.
 pub(crate) const RESTORE_TESTS: &str = "metadata/restore-tests";
 /// The name suffix of a full's index entry.

@@ -56,6 +56,7 @@ mod sweep;
 mod tail;
 mod test_records;
 mod tuple_object;
+mod undo_records;
 mod uri;
 mod verify;
 mod work_files;

@@ -20,8 +20,12 @@ CREATE MATERIALIZED VIEW entity_count AS SELECT count(*) FROM entities;
 CREATE TABLE posts (id int PRIMARY KEY, comments int);
 CREATE TABLE comments (id int PRIMARY KEY, post int REFERENCES posts);
 CREATE TABLE stock (id int PRIMARY KEY, amount int);
-CREATE TABLE likes (id int PRIMARY KEY, amount int, updated_at timestamptz);
+CREATE TABLE likes (id int PRIMARY KEY, amount int, title text);
+CREATE TABLE tickets (id int PRIMARY KEY, state text);
+CREATE TABLE profiles (id int PRIMARY KEY, counts jsonb);
+INSERT INTO profiles VALUES (1, '{\"posts\": 1}');
 INSERT INTO likes VALUES (1, 10);
+INSERT INTO tickets VALUES (1, 'new');
 INSERT INTO posts VALUES (1, 1);
 INSERT INTO comments VALUES (1, 1);
 INSERT INTO stock SELECT n, 1 FROM generate_series(1, 5) n;
@@ -40,6 +44,8 @@ CREATE TABLE derived (LIKE payments INCLUDING ALL);
 CREATE TABLE converted (LIKE payments INCLUDING ALL);
 INSERT INTO derived TABLE payments;
 INSERT INTO converted TABLE payments;
+CREATE TABLE by_hand (LIKE payments INCLUDING ALL);
+INSERT INTO by_hand TABLE payments;
 CREATE TABLE schema_migrations (version text PRIMARY KEY);
 CREATE TABLE amounts (LIKE payments INCLUDING ALL);
 
@@ -72,12 +78,20 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
     shop.commit("UPDATE stock SET amount = amount + 1 WHERE id = 1")
         .await;
     let dislike = shop.commit("UPDATE likes SET amount = amount - 1").await;
-    shop.commit("UPDATE likes SET amount = amount + 1, updated_at = now()")
-        .await;
+    let closing = shop.commit("UPDATE tickets SET state = 'closed'").await;
+    shop.commit("UPDATE tickets SET state = 'open'").await;
+    shop.commit("UPDATE tickets SET state = 'closed'").await;
+    // The collection may not have this write yet.
+    shop.psql("UPDATE likes SET amount = amount + 1");
     let why = "it was written since, and has its old value again";
-    for accident in [&deletion, &sellout, &dislike] {
+    for accident in [&dislike, &deletion, &sellout] {
         assert_ends(&shop.undo(accident, &["--yes"]), 4, why);
     }
+    assert_ends(
+        &shop.undo(&closing, &["--yes"]),
+        4,
+        "got the same value again",
+    );
     assert_ends(
         &shop.merge(&deletion),
         8,
@@ -85,11 +99,24 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
     );
     assert_eq!(shop.psql("SELECT count(*) FROM comments"), "2");
 
+    let reset = shop
+        .commit(r#"UPDATE profiles SET counts = '{"posts": 0}'"#)
+        .await;
+    shop.commit(r#"UPDATE profiles SET counts = '{"posts": 1, "likes": 1}'"#)
+        .await;
+    assert_ends(&shop.merge(&reset), 8, "later values of counts are kept");
+
     // The rows that an undo has set back are no conflict for the next one.
     shop.undo(&sellout, &["--yes", "--on-conflict", "overwrite"])
         .assert_ok();
     shop.run("").await;
     assert_ends(&shop.undo(&sellout, &["--yes"]), 0, "nothing to undo");
+    let spoiling = shop.commit("UPDATE likes SET amount = 0").await;
+    shop.merge(&spoiling).assert_ok();
+    shop.run("UPDATE likes SET title = 'written since'").await;
+    assert_ends(&shop.undo(&spoiling, &["--yes"]), 0, "nothing to undo");
+    // That undo has written the old value of another accident too, which explains nothing.
+    assert_ends(&shop.undo(&dislike, &["--yes"]), 4, why);
 }
 
 async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
@@ -139,19 +166,29 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         "filled",
         "split",
         "converted",
+        "by_hand",
     ];
     let deletions = tables.map(|table| {
         shop.psql(&super::numbered(&format!(
             "DELETE FROM {table} WHERE id <= 10"
         )))
     });
-    let [payments, same_type, widened, filled, split, converted] = &deletions;
+    let [
+        payments,
+        same_type,
+        widened,
+        filled,
+        split,
+        converted,
+        by_hand,
+    ] = &deletions;
     let spoiling = shop.psql(&super::numbered("UPDATE derived SET amount = 0"));
     shop.run_to_point("").await;
     for table in ["filled", "derived"] {
         shop.psql(&format!("ALTER TABLE {table} ADD twice int"));
         shop.psql(&format!("UPDATE {table} SET twice = 2 * amount"));
     }
+    shop.psql("UPDATE by_hand SET amount = amount * 100");
     shop.psql("BEGIN; UPDATE converted SET amount = amount * 100; INSERT INTO schema_migrations VALUES (1); COMMIT");
     shop.run_to_point(
         "BEGIN;
@@ -183,6 +220,7 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         8,
         "updated 20 rows of public.converted",
     );
+    assert_ends(&shop.merge(by_hand), 8, "updated 20 rows of public.by_hand");
     assert_ends(
         &shop.merge(&spoiling),
         8,

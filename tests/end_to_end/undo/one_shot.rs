@@ -1,7 +1,7 @@
 //! Without a cluster and without a follower: encrypted layers with revision history have the changes.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_tests::type_line;
+use holdfast_tests::{ShopServer, assert_ends, type_line};
 
 use super::{SHOP, assert_refused, numbered, select_all};
 
@@ -51,4 +51,44 @@ fn an_accident_is_found_in_a_layer_and_undone() {
     );
     holdfast(&undo).assert_ok();
     assert_eq!(psql(&all), expected);
+}
+
+#[test]
+fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
+    let shop = ShopServer::new(
+        "CREATE TABLE seeded (id serial PRIMARY KEY, amount int);
+         INSERT INTO seeded (amount) SELECT 1 FROM generate_series(1, 3);
+         CREATE ROLE mender LOGIN;
+         GRANT ALL ON seeded TO mender",
+    );
+    let backup = "holdfast backup $SERVER/shop INTO ./c";
+    shop.types(&format!("{backup} --start-chain")).assert_ok();
+    let accident = shop.sql(&numbered(
+        "DELETE FROM seeded WHERE id > 1; UPDATE seeded SET amount = 0",
+    ));
+    shop.sql("ALTER SEQUENCE seeded_id_seq RESTART");
+    shop.types(&format!("{backup} --append --revision-history"))
+        .assert_ok();
+    let to = shop.server.dsn_as("mender", "shop");
+    let plan = format!("holdfast undo ./c --transaction {accident} --to {to}");
+    assert_ends(&shop.types(&plan), 0, "role mender may not read it");
+    shop.sql("GRANT SELECT ON seeded_id_seq TO mender");
+    assert_ends(
+        &shop.types(&plan),
+        0,
+        "PROBLEM: sequence public.seeded_id_seq stays behind",
+    );
+    shop.sql("GRANT USAGE ON seeded_id_seq TO mender");
+
+    // A file in the place of the records' directory keeps even root from writing one.
+    let records = shop.directory.path("c/metadata/undos");
+    std::fs::write(&records, "").expect("a file");
+    let undo = format!("{plan} --yes");
+    assert_ends(&shop.types(&undo), 0, "has no record of this undo");
+    assert_eq!(shop.sql("SELECT nextval('seeded_id_seq')"), "4");
+    assert_ends(&shop.types(&undo), 4, "has its old value again");
+    std::fs::remove_file(records).expect("the file is removed");
+    shop.types(&format!("{undo} --on-conflict overwrite"))
+        .assert_ok();
+    assert_ends(&shop.types(&undo), 0, "nothing to undo");
 }

@@ -2,6 +2,8 @@
 
 use async_trait::async_trait;
 use holdfast_env::Env;
+use holdfast_postgres_history::windows::DatabaseHistory;
+use holdfast_postgres_history::{listing, row_versions};
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_state::moment::ChainReader;
@@ -11,9 +13,6 @@ use holdfast_types::undo::{PlanExtras, Undo, UndoPlan};
 use holdfast_types::{Fault, RowCount};
 use std::sync::Arc;
 use std::time::Duration;
-
-use holdfast_postgres_history::windows::DatabaseHistory;
-use holdfast_postgres_history::{listing, row_versions};
 
 use crate::PreparedUndo;
 use crate::preparation::UndoRequest;
@@ -153,6 +152,9 @@ impl ChangeHistory for PostgresHistory {
         steps: &Steps,
     ) -> Result<RowCount, Fault> {
         let prepared = self.prepare(undo, chains, steps).await?;
-        Box::pin(prepared.apply(notes, steps)).await
+        let newest = chains
+            .last()
+            .ok_or_else(|| Fault::internal("the undo has no chain"))?;
+        Box::pin(prepared.apply(newest.as_ref(), notes, steps)).await
     }
 }

@@ -26,10 +26,11 @@ use super::staging::text_of;
 use super::writes::{UndoAction, fail_if};
 use super::{UndoTable, UndoWork, groups};
 use crate::difference::Side;
-use crate::row_marks::{ColumnSet, OtherChange};
+use crate::planner::row_marks::{ColumnSet, OtherChange};
 
-/// The advisory lock that keeps two undos apart. It spells `holdfast`.
-const UNDO_LOCK: i64 = 0x686f_6c64_6661_7374;
+/// Takes the advisory lock that keeps two undos apart. Its number spells `holdfast`.
+pub(crate) const LOCK_OUT_UNDOS: &str =
+    "DO $$ BEGIN PERFORM pg_catalog.pg_advisory_xact_lock(7525352680829580148); END $$;\n";
 
 /// A larger table is not scanned for missing rows while the application waits.
 const MAX_LOCKED_SCAN_BYTES: u64 = 64 << 20;
@@ -38,8 +39,8 @@ pub(crate) const KEY_TAKEN: &str = "another row has its key";
 
 const MOVED_SINCE: &str = "it got another key or partition since";
 const STALE: &str = "it was written after the backup that has its value";
-const REPAIRED: &str = "it was set back since, and then got the same value again";
-const OLD_VALUE: &str = "it was written since, and has its old value again";
+const REPAIRED: &str = "it was changed since, and then got the same value again";
+pub(crate) const OLD_VALUE: &str = "it was written since, and has its old value again";
 const CHANGED_BETWEEN: &str = "other transactions changed it in between";
 
 /// Wraps statements of PL/pgSQL, in quotes that no name in them can end.
@@ -57,10 +58,6 @@ pub(crate) fn make_block(body: &str) -> String {
 pub(crate) fn compare_rows(work: &UndoWork, locks: bool) -> String {
     let mut body = Vec::new();
     if locks {
-        body.push(format!("PERFORM pg_advisory_xact_lock({UNDO_LOCK});\n"));
-    }
-    body.extend(work.tables.iter().filter_map(UndoTable::mark_old_values));
-    if locks {
         let locked = work.tables.iter().filter(|table| table.needs_lock(work));
         body.extend(locked.map(|table| {
             format!(
@@ -75,6 +72,7 @@ pub(crate) fn compare_rows(work: &UndoWork, locks: bool) -> String {
         );
     }
     for table in &work.tables {
+        body.extend(table.mark_old_values(&work.earlier_undos));
         body.extend(table.adopt_added_values());
         let rows = if table.columns.has_key() {
             table.compare_by_key(work.on_conflict)

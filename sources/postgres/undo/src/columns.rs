@@ -5,6 +5,9 @@
 //! the later state has starts with the value that it was added with.
 
 use holdfast_env::Env;
+use holdfast_postgres_history::labels::LabelChanges;
+use holdfast_postgres_history::same_values::SameValues;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_log::carry::{AddedValue, find_value};
 use holdfast_postgres_log::fold::Op;
 use holdfast_postgres_server::layout::{Column, Layout};
@@ -18,9 +21,6 @@ use crate::difference::{
     DifferenceBuilder, EarlierValue, LEADING_COLUMNS, ProjectedColumn, Projection, Side,
     TableDifference,
 };
-use holdfast_postgres_history::labels::LabelChanges;
-use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 /// The columns that an undo compares and writes.
 #[derive(Default)]

@@ -1,6 +1,7 @@
 //! Compares the tables of an undo, one after another. A table that cannot be undone is reported as a problem,
 //! and does not stop the other tables.
 
+use holdfast_postgres_history::values::describe_unreadable;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_source::Steps;
 use holdfast_types::Fault;
@@ -13,7 +14,6 @@ use super::schema_work::{SchemaWork, keep_orm_record};
 use super::staging::RowSender;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use super::{UndoTable, dropped_columns};
-use holdfast_postgres_history::values::describe_unreadable;
 
 /// The outcome for all tables.
 #[derive(Default)]

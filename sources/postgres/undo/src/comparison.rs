@@ -4,6 +4,10 @@
 mod destroyed_values;
 mod steps;
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
+use holdfast_postgres_history::stretches::TableStretch;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_log::carry::{AddedValue, read_added_values};
 use holdfast_postgres_server::identifier::literal;
@@ -22,9 +26,9 @@ use super::UndoTable;
 use super::column_repair::ColumnRepair;
 use super::columns::ColumnMatch;
 use super::departures::Departures;
+use super::earlier_undos::EarlierUndos;
 use super::later_rows::LaterRows;
 use super::live_tables::LiveTable;
-use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
@@ -33,11 +37,8 @@ use super::reversal::ReverseStep;
 use super::state_pairs::TablePair;
 use super::undone_changes::TableChanges;
 use crate::difference::{DifferenceBuilder, RowMarker, Side, TableDifference, TableState};
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
-use holdfast_postgres_history::stretches::TableStretch;
-use holdfast_postgres_history::windows::DatabaseHistory;
+use crate::planner::merge_rules::AccidentPeriod;
+use crate::planner::row_marks::RowMarks;
 
 /// Why a table is not undone.
 pub(crate) enum Obstacle {
@@ -286,6 +287,7 @@ pub(crate) struct UndoComparison<'a> {
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) later_rows: LaterRows,
     pub(crate) later_migrations: Vec<TransactionSummary>,
+    pub(crate) earlier_undos: EarlierUndos,
 }
 
 /// Opens a table before and after the changes, or only before if they emptied it. If its rows are matched
@@ -385,6 +387,7 @@ impl UndoComparison<'_> {
             conversions: Vec::new(),
             missed_migrations: Vec::new(),
             awaits_point: false,
+            has_logged_undo: self.repairs.has_undo(layout.oid),
             returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
             stale,
             doubt,

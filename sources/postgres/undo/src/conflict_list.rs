@@ -1,5 +1,6 @@
 //! Lists the conflicts of an undo by their keys, in pages.
 
+use holdfast_postgres_history::values::shorten;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
@@ -7,7 +8,6 @@ use holdfast_types::undo::{Conflict, UndoPlan};
 
 use super::report::{ValueTransfer, ask};
 use super::{UndoTable, UndoWork};
-use holdfast_postgres_history::values::shorten;
 
 /// The number of conflicts that a plan lists, unless all are asked for.
 const FIRST_CONFLICTS: usize = 1000;

@@ -8,13 +8,14 @@
 //!
 //! The tables and aliases are those of [`super::checks`].
 
+use holdfast_postgres_server::identifier::{literal, quote};
+
 use super::checks::{KEY_TAKEN, join_all};
 use super::live_constraints::{ForeignKey, KeyEnd, RuleIndex};
 use super::live_tables::LiveColumn;
 use super::staging::{list_columns, text_of};
 use super::writes::UndoAction;
 use super::{UndoTable, UndoWork, groups};
-use holdfast_postgres_server::identifier::{literal, quote};
 
 /// Selects the target rows whose values are written.
 pub(crate) const WRITTEN: &str = "holdfast_applies AND holdfast_action <> 'delete'";

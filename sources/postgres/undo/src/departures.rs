@@ -1,6 +1,7 @@
 //! Finds the *departures*: the keys that other transactions have freed since the undone changes, by deleting
 //! or moving a row. A live row with such a key is another row, whatever its values.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::changes::{ChangePosition, Transaction};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
@@ -12,31 +13,7 @@ use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::moves::{Commits, Leaving, LeavingSink, read_leavings};
-use crate::row_marks::OtherChange;
-use holdfast_postgres_history::chains::JoinedHistory;
-
-/// The last commits with which a row left a key. Zero stands for none.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Departure {
-    moved: WalPosition,
-    pub(crate) deleted: WalPosition,
-}
-
-impl Departure {
-    /// Returns the mark for a row that the undone transactions changed from commit `first` to commit `last`.
-    ///
-    /// A move counts after `first`, because the row takes an undone change along to its new key. A deletion counts
-    /// only after `last`, because an earlier deletion did not remove the row that the last undone change left.
-    pub(crate) fn judge(self, first: WalPosition, last: WalPosition) -> OtherChange {
-        if self.moved > first {
-            OtherChange::MovedSince
-        } else if self.deleted > last {
-            OtherChange::DeletedSince
-        } else {
-            OtherChange::None
-        }
-    }
-}
+use crate::planner::departure::Departure;
 
 /// The departures of some tables. Dropping it removes its files.
 pub(crate) struct Departures {
@@ -153,29 +130,4 @@ pub(crate) fn describe_unseen(
          another key counts as deleted, and a row that took over the old key counts as the same \
          row, even after an earlier undo"
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_move_counts_after_the_first_change_and_a_deletion_after_the_last() {
-        for (moved, deleted, expected) in [
-            (5, 15, OtherChange::None),
-            (15, 0, OtherChange::MovedSince),
-            (0, 25, OtherChange::DeletedSince),
-            (15, 25, OtherChange::MovedSince),
-        ] {
-            let departure = Departure {
-                moved: WalPosition(moved),
-                deleted: WalPosition(deleted),
-            };
-            assert_eq!(
-                departure.judge(WalPosition(10), WalPosition(20)),
-                expected,
-                "{departure:?}"
-            );
-        }
-    }
 }

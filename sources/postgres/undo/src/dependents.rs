@@ -3,6 +3,7 @@
 //! The server checks constraints, and [`super::sequences`] moves the sequences of columns. The rest is left to the
 //! user: large objects that are gone, other sequences that were set back, and materialized views.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_server::event_triggers;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::layout::Oid;
@@ -16,7 +17,6 @@ use tokio_postgres::types::Type;
 use super::report::{Remarks, ask};
 use super::undone_changes::list;
 use super::{UndoTable, UndoWork};
-use holdfast_postgres_history::chains::JoinedHistory;
 
 /// The number of segments whose sequences are read. A follower reads the sequences after a segment's end, so the
 /// last segment before an accident may already show its values.

@@ -4,6 +4,10 @@
 //! states share their base, those are only the rows whose last changes differ.
 
 use bytes::Bytes;
+use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
+use holdfast_postgres_history::label_map::LabelMap;
+use holdfast_postgres_history::same_values::SameValues;
+use holdfast_postgres_history::table_rows::{FilledSink, RowSink, fill, read_all};
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{
     Fold, FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
@@ -22,11 +26,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::row_marks::{ColumnSet, RowMarks};
-use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
-use holdfast_postgres_history::label_map::LabelMap;
-use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, fill, read_all};
+use crate::planner::row_marks::{ColumnSet, RowMarks};
 
 /// One of the two states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,11 @@
 //! They are in the last whole state that has the columns, and in the log from there to the next one.
 //! The undo writes them into new columns of the same names, which the user has added.
 
+use holdfast_postgres_history::availability::Availability;
+use holdfast_postgres_history::lines::{LineRequest, Reshaped};
+use holdfast_postgres_history::states::WholeTable;
+use holdfast_postgres_history::trails::{RowTrails, TrailBuilder};
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::catalog::{RelationEntry, RelationStamp};
 use holdfast_postgres_log::visibility::low_bits;
 use holdfast_postgres_server::identifier::quote;
@@ -18,11 +23,6 @@ use super::checks::join_all;
 use super::moves::Commits;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use super::{CONTEXT, UndoTable};
-use holdfast_postgres_history::availability::Availability;
-use holdfast_postgres_history::lines::{LineRequest, Reshaped};
-use holdfast_postgres_history::states::WholeTable;
-use holdfast_postgres_history::trails::{RowTrails, TrailBuilder};
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 /// The name of the table to which a column of a partition is added.
 const ROOT: &str = "SELECT coalesce(pg_partition_root($1::oid), $1::oid::regclass)::text";

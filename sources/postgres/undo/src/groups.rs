@@ -9,7 +9,7 @@ use super::checks::{has_other_change, join_all};
 use super::staging::text_of;
 use super::{UndoTable, UndoWork};
 use crate::difference::Side;
-use crate::row_marks::OtherChange;
+use crate::planner::row_marks::OtherChange;
 
 /// The groups that have a conflict.
 const GROUPS: &str = "pg_temp.holdfast_groups";

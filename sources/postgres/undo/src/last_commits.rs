@@ -3,6 +3,13 @@
 //! If the table was altered since the last backup, a restore ends at the last complete point before the drop.
 //! The log has the later lines. So the undo takes the table from that point to the moment before the drop.
 
+use holdfast_postgres_history::availability::Availability::Available;
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::states::{Cut, WholeState};
+use holdfast_postgres_history::stretches::TableStretches;
+use holdfast_postgres_history::trails::{KeyedRow, RowTrails};
+use holdfast_postgres_history::transaction_test::TransactionTest;
+use holdfast_postgres_history::windows::{CLOCK_SLACK, DatabaseHistory};
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::changes::{ChangeFilter, ChangeScope, TransactionSummary};
@@ -16,14 +23,7 @@ use super::live_tables::LiveTable;
 use super::moves::Commits;
 use super::state_pairs::MAX_COMMIT_DELAY;
 use crate::difference::{DifferenceBuilder, Projection, Side, TableDifference};
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::availability::Availability::Available;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::states::{Cut, WholeState};
-use holdfast_postgres_history::stretches::TableStretches;
-use holdfast_postgres_history::trails::{KeyedRow, RowTrails};
-use holdfast_postgres_history::transaction_test::TransactionTest;
-use holdfast_postgres_history::windows::{CLOCK_SLACK, DatabaseHistory};
+use crate::planner::row_marks::RowMarks;
 
 /// A dropped table, and its commits after the state that a restore gives.
 pub(crate) struct LastCommits<'a> {

@@ -15,9 +15,9 @@ use super::comparison::UndoComparison;
 use super::live_tables::LiveColumn;
 use super::migrations::list_steps;
 use super::moves::Commits;
-use super::newer_columns::follows_dropped_column;
 use super::report::{Remarks, ask};
 use super::undone_changes::list;
+use crate::planner::newer_columns::follows_dropped_column;
 
 /// How much of a table is searched for values in a new column.
 const SAMPLE_BYTES: u64 = 64 << 20;
@@ -83,6 +83,9 @@ impl UndoComparison<'_> {
         }
         let migrations = self.list_lasting(table);
         problems.extend(migrations.filter_map(|migration| table.describe_updated(migration)));
+        if problems.is_empty() {
+            problems.extend(self.describe_mass_update(table).await?);
+        }
         Ok(problems)
     }
 }
@@ -181,7 +184,7 @@ impl UndoTable {
         Ok(())
     }
 
-    fn count_updates(&self, transaction: &TransactionSummary) -> u64 {
+    pub(crate) fn count_updates(&self, transaction: &TransactionSummary) -> u64 {
         let counts = transaction.tables.get(&self.live.name.to_string());
         counts.map_or(0, |counts| counts.updated)
     }

@@ -4,6 +4,10 @@
 //! whole states around the rewrite. If every row has kept its value, the rewrite was a plain cast, and the stored
 //! values are right.
 
+use holdfast_postgres_history::availability::Availability::Available;
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::states::{EntryTest, WholeState, WholeTable};
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::tuple::Tuple;
@@ -19,11 +23,7 @@ use super::comparison::{Obstacle, UndoComparison};
 use super::live_tables::{LiveColumn, LiveTable};
 use super::undone_changes::list;
 use crate::difference::{RowMarker, Side, TableDifference, TableState};
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::availability::Availability::Available;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::states::{EntryTest, WholeState, WholeTable};
-use holdfast_postgres_history::windows::DatabaseHistory;
+use crate::planner::row_marks::RowMarks;
 
 /// A table in a whole state of one of the chains.
 struct StoredState<'a> {

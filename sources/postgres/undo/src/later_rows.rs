@@ -3,6 +3,9 @@
 //! An undo only counts the equal rows of such a table, so a row that was put back and deleted again looks
 //! untouched. The log shows the insertion, even where it does not say which rows were deleted.
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use holdfast_postgres_history::same_values::SameValues;
 use holdfast_postgres_log::changes::Event;
 use holdfast_postgres_log::fold::{
     Fold, FoldEntry, KeepVersions, NetChanges, Op, RelationRange, Version,
@@ -16,12 +19,9 @@ use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cells::{Cell, decode_cells, encode_cells, list_cells};
 use super::undone_changes::list;
 use crate::difference::RowTest;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
-use holdfast_postgres_history::same_values::SameValues;
+use crate::planner::cells::{Cell, decode_cells, encode_cells, list_cells};
 
 /// The later rows of some tables. Dropping it removes its files.
 pub(crate) struct LaterRows {

@@ -1,5 +1,6 @@
 //! Names the tables that the changes may have reached, and that the undo does not cover.
 
+use holdfast_postgres_history::patterns::TablePatterns;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
@@ -9,7 +10,6 @@ use std::collections::BTreeMap;
 use super::live_constraints::ForeignKey;
 use super::undone_changes::{NO_EARLIER_ROWS, UndoneChanges, list};
 use super::{UndoTable, UndoWork};
-use holdfast_postgres_history::patterns::TablePatterns;
 
 /// Pairs each named table with itself, and with every table that it inherits from.
 const ANCESTORS: &str = include_str!("left_out/ancestors.sql");

@@ -3,11 +3,11 @@
 //! The rows that differ between the states before and after the changes go into temporary tables.
 //! The server then compares them with the live rows. A row that is still as after the changes is set
 //! back, one that is as before them needs nothing, and any other is a conflict. So running an undo
-//! twice changes nothing, and no record of the first run is needed. The later log shows the rows that
-//! only look untouched (`departures`, `repairs`, `later_rows`), or only look undone (`old_values`).
+//! twice changes nothing. The later log shows the rows that only look untouched (`departures`, `repairs`,
+//! `later_rows`), or only look undone (`old_values`). The `planner` has the rules for those, without any I/O.
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
-//! problem by name (`dependents`, `later_migrations`, `later_rewrites`).
+//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `mass_updates`).
 //!
 //! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
 //!
@@ -15,8 +15,6 @@
 //!
 //! The terms are those of [`holdfast_postgres_history`].
 
-mod actions;
-mod cells;
 mod change_history;
 mod checks;
 mod column_repair;
@@ -25,14 +23,13 @@ mod compared_tables;
 mod comparison;
 mod conflict_list;
 mod constraint_checks;
-mod count_rules;
 mod deleted_parents;
 mod departures;
 mod dependents;
 mod difference;
 mod dropped_columns;
+mod earlier_undos;
 mod groups;
-mod json_merge;
 mod last_commits;
 mod later_migrations;
 mod later_rewrites;
@@ -42,14 +39,14 @@ mod live_constraints;
 mod live_tables;
 mod lost_columns;
 mod lost_history;
-mod merge_rules;
+mod mass_updates;
 mod merge_statements;
 mod migrations;
 mod moves;
 mod net_steps;
-mod newer_columns;
 mod old_values;
 mod own_keys;
+mod planner;
 mod preparation;
 mod repairs;
 mod report;
@@ -57,8 +54,6 @@ mod returned_columns;
 mod reversal;
 mod revived_rows;
 mod rights;
-mod row_course;
-mod row_marks;
 mod schema_work;
 mod script;
 mod sequences;
@@ -78,7 +73,7 @@ use holdfast_postgres_restore::{set_path, without_values};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
 use holdfast_postgres_server::text_row::run;
-use holdfast_source::{Notes, Steps};
+use holdfast_source::{LayerReader, Notes, Steps};
 use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
 use holdfast_types::{Fault, Millis, RowCount};
 
@@ -87,12 +82,13 @@ pub use self::change_history::PostgresHistory;
 use self::column_repair::ColumnRepair;
 use self::columns::ColumnMatch;
 use self::dropped_columns::StaleState;
+use self::earlier_undos::{EarlierUndos, record_transaction};
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
-use self::merge_rules::AccidentPeriod;
 use self::returned_columns::ReturnedColumn;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
+use crate::planner::merge_rules::AccidentPeriod;
 
 /// The ratio between the time for which an undo locks its rows and the time that a plan takes to compare
 /// them. BENCHMARKS.md has the measurement.
@@ -117,6 +113,8 @@ struct UndoTable {
     missed_migrations: Vec<String>,
     /// Whether the next complete point would show what a later migration has done.
     awaits_point: bool,
+    /// Whether the log shows that an earlier undo has written some of its rows.
+    has_logged_undo: bool,
     /// The statements that bring back the columns that a migration has dropped or rewritten.
     repair: ColumnRepair,
     returned_columns: Vec<ReturnedColumn>,
@@ -130,6 +128,7 @@ struct UndoWork {
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
     period: AccidentPeriod,
+    earlier_undos: EarlierUndos,
     triggers: TriggerMode,
     /// The setting that stops the database's event triggers, if it has any and the role may. The undo's session
     /// has this setting, except while it writes.
@@ -234,14 +233,24 @@ impl PreparedUndo {
         Ok(self.plan)
     }
 
-    /// Compares the rows under locks, and writes them in the same transaction.
-    pub(crate) async fn apply(mut self, notes: &Notes, steps: &Steps) -> Result<RowCount, Fault> {
+    /// Compares the rows under locks, and writes them in the same transaction. `chain` gets the undo's record.
+    pub(crate) async fn apply(
+        mut self,
+        chain: &dyn LayerReader,
+        notes: &Notes,
+        steps: &Steps,
+    ) -> Result<RowCount, Fault> {
         self.plan.blockers.append(&mut self.missing_rights);
         self.refuse_blockers()?;
         steps.begin("setting the rows back", 0, 0);
         let mut backoff = LockBackoff::default();
+        let mut unrecorded = None;
         let outcome = loop {
-            match self.yield_to_migrations(Box::pin(self.write())).await {
+            let attempt = async {
+                unrecorded = self.begin_writing(chain).await?;
+                self.yield_to_migrations(Box::pin(self.write())).await
+            };
+            match attempt.await {
                 Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
                 Ok(Attempt::Committed(outcome)) => break outcome,
                 Ok(Attempt::Refused { statement, fault }) => {
@@ -254,7 +263,7 @@ impl PreparedUndo {
         for statement in self.work.list_statements() {
             notes.add(format!("ran {statement}"));
         }
-        for note in &self.plan.notes {
+        for note in self.plan.notes.iter().chain(&unrecorded) {
             notes.add(note);
         }
         for problem in &self.plan.problems {
@@ -263,10 +272,19 @@ impl PreparedUndo {
         outcome.note(notes)
     }
 
+    /// Begins the transaction, and records it while it has no lock for which the application could wait. Returns a
+    /// note if the record is missing.
+    async fn begin_writing(&mut self, chain: &dyn LayerReader) -> Result<Option<String>, Fault> {
+        self.begin("READ COMMITTED").await?;
+        run(&self.session, CONTEXT, checks::LOCK_OUT_UNDOS).await?;
+        // Another undo may have committed since this one was prepared.
+        self.work.earlier_undos = EarlierUndos::read(chain).await?;
+        record_transaction(&self.session, chain).await
+    }
+
     async fn write(&self) -> Result<Attempt, Fault> {
         let session = &self.session;
         let work = &self.work;
-        self.begin("READ COMMITTED").await?;
         let settings = work.allow_event_triggers() + &work.stop_triggers().unwrap_or_default();
         if !settings.is_empty() {
             run(session, CONTEXT, &settings).await?;

@@ -5,6 +5,14 @@
 //! between.
 
 use bytes::Bytes;
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::courses::BasedCourse;
+use holdfast_postgres_history::labels::StampedLabels;
+use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use holdfast_postgres_history::states::WholeTable;
+use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
+use holdfast_postgres_history::trails::{KeyedRow, RowTrails, TrailBuilder};
+use holdfast_postgres_history::windows::{DatabaseHistory, HistoryWindow};
 use holdfast_postgres_log::carry::{RowCarrier, find_value};
 use holdfast_postgres_log::changes::{BoundTable, ColumnSpan, Event, NeededValues};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
@@ -21,15 +29,7 @@ use std::sync::Arc;
 use super::comparison::Obstacle;
 use super::live_tables::LiveTable;
 use crate::difference::{DifferenceBuilder, Projection, RowMarker, Side, TableDifference};
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::courses::BasedCourse;
-use holdfast_postgres_history::labels::StampedLabels;
-use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
-use holdfast_postgres_history::states::WholeTable;
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
-use holdfast_postgres_history::trails::{KeyedRow, RowTrails, TrailBuilder};
-use holdfast_postgres_history::windows::{DatabaseHistory, HistoryWindow};
+use crate::planner::row_marks::RowMarks;
 
 /// A table in which one migration has destroyed values.
 pub(crate) struct LostColumns<'a> {

@@ -2,12 +2,12 @@
 //!
 //! The server then gives the same numbers and positions to other transactions, and a new chain begins.
 
+use holdfast_postgres_history::windows::{CLOCK_SLACK, DatabaseHistory};
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_types::undo::Undo;
 use holdfast_types::{ErrorCode, Fault};
 
 use super::undone_changes::UndoneChanges;
-use holdfast_postgres_history::windows::{CLOCK_SLACK, DatabaseHistory};
 
 /// Refuses commits that a later full backup lacks, or that the server may have lost before it. A restored copy
 /// may have them, so whoever allows another database decides.

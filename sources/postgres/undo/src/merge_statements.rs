@@ -1,5 +1,5 @@
 //! The SQL with which a merge treats the columns that were written again, by the
-//! [rules](super::merge_rules). The aliases are those of [`super::checks`].
+//! [rules](crate::planner::merge_rules). The aliases are those of [`super::checks`].
 //!
 //! A merge makes one *kept* table for each live table with a key. It has the keys of the rows in which
 //! a later value stays that may have built on a wrong one, and these columns:
@@ -10,16 +10,18 @@
 //! | `holdfast_parts` | the same as text, with the keys of a `jsonb`, which only a plan may show |
 
 use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::layout::Column;
 use holdfast_types::Millis;
 use holdfast_types::undo::OnConflict;
 
-use super::checks::is_same;
-use super::merge_rules::{
-    AccidentPeriod, CLOCK_SKEW, LONGEST_TRANSACTION, MergeRule, ZONE_STEP, ZONES,
-};
+use super::checks::{is_marked_repaired, is_same};
+use super::live_tables::LiveTable;
 use super::staging::list_columns;
 use super::{UndoTable, UndoWork};
-use crate::row_marks::ColumnSet;
+use crate::planner::merge_rules::{
+    AccidentPeriod, CLOCK_SKEW, LONGEST_TRANSACTION, MergeRule, ZONE_STEP, ZONES,
+};
+use crate::planner::row_marks::ColumnSet;
 
 /// The condition that a part `p` of a `jsonb` is compared key by key.
 const IS_OPENED: &str = "(coalesce(jsonb_typeof(p.earlier), 'object') = 'object' AND jsonb_typeof(p.wrong) = 'object' AND jsonb_typeof(p.live) = 'object' AND p.live::text <> p.wrong::text)";
@@ -31,7 +33,7 @@ const IS_WRONG: &str = "p.live::text IS NOT DISTINCT FROM p.wrong::text";
 const MAX_NAMED_KEYS: usize = 5;
 
 /// Returns the condition that the changes have set a column, and that it has a third value now.
-fn has_third_value(name: &String) -> String {
+pub(crate) fn has_third_value(name: &String) -> String {
     format!(
         "b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL AND l.ctid IS NOT NULL AND NOT ({} OR {} OR {})",
         is_same("b.", "a.", name),
@@ -60,11 +62,14 @@ fn merge_keys(name: &str) -> String {
     )
 }
 
-/// Returns the text that names the keys of a `jsonb` column with third values, or null if it has none.
-fn name_rewritten_keys(name: &str) -> String {
+/// Returns the text that names the keys of a `jsonb` column that were written again, or null if it has none. A key
+/// with its old value only counts in a [marked](super::old_values) column.
+fn name_rewritten_keys(column: &Column) -> String {
+    let name = &column.name;
+    let is_marked = is_marked_repaired(column);
     format!(
         "({} SELECT string_agg(array_to_string({}::text || r.path, '.'), ', ' ORDER BY r.path) FROM (SELECT p.path FROM holdfast_parts p
-    WHERE {IS_OPENED} IS NOT true AND NOT {IS_WRONG} AND p.live::text IS DISTINCT FROM p.earlier::text ORDER BY 1 LIMIT {MAX_NAMED_KEYS}) r)",
+    WHERE {IS_OPENED} IS NOT true AND NOT {IS_WRONG} AND ({is_marked} OR p.live::text IS DISTINCT FROM p.earlier::text) ORDER BY 1 LIMIT {MAX_NAMED_KEYS}) r)",
         list_parts(name),
         literal(name)
     )
@@ -94,17 +99,21 @@ fn has_clock_readings(name: &str, has_zone: bool, period: AccidentPeriod) -> Str
     )
 }
 
-impl UndoTable {
-    fn find_merge_rule(&self, name: &str) -> MergeRule {
-        let mut columns = self.live.columns.iter();
-        let live = columns.find(|live| live.column.name == name);
-        live.map_or(MergeRule::Whole, MergeRule::of)
+impl LiveTable {
+    pub(crate) fn find_merge_rule(&self, name: &str) -> MergeRule {
+        let mut columns = self.columns.iter();
+        let Some(live) = columns.find(|live| live.column.name == name) else {
+            return MergeRule::Whole;
+        };
+        MergeRule::of_type(live.base_type.as_ref().unwrap_or(&live.column.type_name))
     }
+}
 
+impl UndoTable {
     /// Returns the condition that an updated column has a third value with keys to set back, unless its
     /// type has no keys.
     pub(crate) fn has_wrong_keys(&self, name: &String) -> Option<String> {
-        (self.find_merge_rule(name) == MergeRule::ByKey).then(|| {
+        (self.live.find_merge_rule(name) == MergeRule::ByKey).then(|| {
             format!(
                 "CASE WHEN {} THEN EXISTS ({} SELECT FROM holdfast_parts p WHERE {IS_WRONG}) ELSE false END",
                 has_third_value(name),
@@ -115,7 +124,7 @@ impl UndoTable {
 
     /// Returns the branch of a `CASE` that merges such a column, or else nothing.
     pub(crate) fn choose_merged_keys(&self, name: &String) -> String {
-        if self.find_merge_rule(name) != MergeRule::ByKey {
+        if self.live.find_merge_rule(name) != MergeRule::ByKey {
             return String::new();
         }
         format!(" WHEN {} THEN {}", has_third_value(name), merge_keys(name))
@@ -140,9 +149,9 @@ impl UndoTable {
             ));
         }
         if self.difference.updated_columns.contains(&place) {
-            let parts = match self.find_merge_rule(name) {
+            let parts = match self.live.find_merge_rule(name) {
                 MergeRule::Whole => text,
-                MergeRule::ByKey => name_rewritten_keys(name),
+                MergeRule::ByKey => name_rewritten_keys(&self.columns.columns[place]),
                 MergeRule::Clock { has_zone } => format!(
                     "CASE WHEN {} THEN NULL ELSE {text} END",
                     has_clock_readings(name, has_zone, period)

@@ -4,6 +4,9 @@
 //! changes the schema. The record gets a separate transaction if the migration has `CREATE INDEX
 //! CONCURRENTLY`, and in Django also if it has a foreign key.
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::transaction_test::is_in_period;
+use holdfast_postgres_history::walk::{HistoryPart, Visitor};
 use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record, is_orm_record};
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::changes::{Alteration, TransactionSummary};
@@ -11,9 +14,6 @@ use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::moves::Commits;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::transaction_test::is_in_period;
-use holdfast_postgres_history::walk::{HistoryPart, Visitor};
 
 /// The longest time between a part of a migration and the migration's record.
 const MAX_DISTANCE: Millis = Millis(5 * 60_000);

@@ -4,6 +4,9 @@
 //! of them would lose or double it. The keys that moves connect are therefore a *group*, which is
 //! undone as a whole or not at all.
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::lines::{ChangeSink, CommitTest, LineRequest, Reshaped};
+use holdfast_postgres_history::transaction_test::TransactionTest;
 use holdfast_postgres_log::changes::{ChangePosition, Event, Transaction};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -12,10 +15,6 @@ use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::lines::{ChangeSink, CommitTest, LineRequest, Reshaped};
-use holdfast_postgres_history::transaction_test::TransactionTest;
 
 /// The number of keys that are told apart. Beyond it, all rows of the tables with moves are one group.
 const MAX_KEYS: usize = 1_000_000;

@@ -3,18 +3,18 @@
 //! For example, an accident deletes a post's only comment, and lowers the post's count to 0. A new comment raises the
 //! count to 1. That looks like a finished undo, but the count must be 2 once the old comment is back.
 //!
-//! An undo leaves no record, so its writes are recognised by what they cover. A write was no undo if
-//!
-//! * its transaction also wrote rows that the accident did not, which the log shows (`repairs`),
-//! * it also gave the row a new value, such as the time of the write (`row_course`), or
-//! * most rows of its table still have the wrong values, which the server counts here.
+//! Only a [recorded undo](super::earlier_undos) explains an old value. If none has written a table's rows, the server
+//! marks all such values here, which needs no log. Otherwise the log marks those of the application (`repairs`).
 
 use holdfast_postgres_server::layout::Column;
 
 use super::UndoTable;
-use super::checks::{has_other_change, is_marked_repaired, is_same};
+use super::checks::{OLD_VALUE, is_marked_repaired, is_same};
+use super::earlier_undos::EarlierUndos;
+use super::merge_statements::has_third_value;
 use crate::difference::Side;
-use crate::row_marks::{ColumnSet, OtherChange};
+use crate::planner::merge_rules::MergeRule;
+use crate::planner::row_marks::ColumnSet;
 
 /// The condition that the changes have updated a row, and that the row is still there.
 const IS_UPDATED: &str = "b.holdfast_copies IS NOT NULL AND a.holdfast_copies IS NOT NULL AND l.ctid IS NOT NULL AND a.holdfast_group = 0";
@@ -56,27 +56,38 @@ impl UndoTable {
         join_any(columns.map(|column| self.has_old_value_again(column)))
     }
 
+    /// Returns the condition that the target table has more than rows whose old values are all there.
+    pub(crate) fn has_rows_to_change(&self) -> String {
+        let mut conditions = format!("holdfast_conflict IS DISTINCT FROM '{OLD_VALUE}'");
+        if self.knows_wrong_values() {
+            conditions += &format!(
+                " OR holdfast_row IN (SELECT holdfast_row FROM {} WHERE NOT ({}))",
+                self.join_live(),
+                self.are_set_as("b.")
+            );
+        }
+        format!("EXISTS (SELECT FROM {} WHERE {conditions})", self.target())
+    }
+
     /// Returns the statement that marks the columns with old values, unless an undo can explain them.
-    pub(crate) fn mark_old_values(&self) -> Option<String> {
-        if !self.knows_wrong_values() || self.difference.counts.updated == 0 {
+    pub(crate) fn mark_old_values(&self, undos: &EarlierUndos) -> Option<String> {
+        if !self.knows_wrong_values() || self.difference.counts.updated == 0 || self.has_logged_undo
+        {
             return None;
         }
         let bits = self.updated_columns().map(|column| {
             let bit = ColumnSet::of([column.attnum]).0;
-            format!(
-                "CASE WHEN {} THEN {bit} ELSE 0 END::int8",
-                is_as_before(column)
-            )
+            let mut is_old = is_as_before(column);
+            // Single keys of a `jsonb` may have their old values.
+            if self.live.find_merge_rule(&column.name) == MergeRule::ByKey {
+                is_old += &format!(" OR {}", has_third_value(&column.name));
+            }
+            format!("CASE WHEN {is_old} THEN {bit} ELSE 0 END::int8")
         });
-        let is_untouched = format!(
-            "a.holdfast_repaired = 0 AND {} AND {}",
-            has_other_change(OtherChange::None),
-            self.are_set_as("a.")
-        );
         Some(format!(
             include_str!("old_values/mark.sql"),
             old_columns = bits.collect::<Vec<_>>().join(" | "),
-            is_untouched = is_untouched,
+            is_of_undo = undos.has_written_row(),
             joined_rows = self.join_live(),
             IS_UPDATED = IS_UPDATED,
             after = self.staged(Side::After)

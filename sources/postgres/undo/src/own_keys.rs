@@ -1,5 +1,8 @@
 //! Tells the rows of one transaction from those of others, where the log has only their keys.
 
+use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use holdfast_postgres_history::states::WholeState;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_log::changes::Event;
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
@@ -9,10 +12,6 @@ use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
 use holdfast_types::changes::{RowCounts, TransactionSummary};
 use std::sync::Arc;
-
-use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
-use holdfast_postgres_history::states::WholeState;
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 /// The keys of a table that were changed between two whole states.
 pub(crate) struct OwnKeys {

@@ -1,6 +1,9 @@
 //! Finds the rows of an undo, and sends them to the live server.
 
 use holdfast_env::Env;
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::live_database::{LiveDatabase, is_same_database};
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_schema::application_path;
 use holdfast_postgres_schema::expressions::join_paths;
@@ -15,10 +18,10 @@ use std::sync::Arc;
 use super::compared_tables::ComparedTables;
 use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
 use super::departures::{Departures, describe_unseen};
+use super::earlier_undos::EarlierUndos;
 use super::later_migrations::list_later_migrations;
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
-use super::merge_rules::AccidentPeriod;
 use super::moves::{Commits, RowMoves};
 use super::repairs::Repairs;
 use super::staging::RowSender;
@@ -26,9 +29,7 @@ use super::table_names::TableNames;
 use super::triggers::TriggerMode;
 use super::undone_changes::{UndoneChanges, choose_database};
 use super::{PreparedUndo, UndoWork, dependents, left_out, lost_history, report, rights};
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::live_database::{LiveDatabase, is_same_database};
-use holdfast_postgres_history::windows::DatabaseHistory;
+use crate::planner::merge_rules::AccidentPeriod;
 
 /// An undo to prepare.
 #[derive(Clone, Copy)]
@@ -126,6 +127,7 @@ impl PreparedUndo {
             tables,
             on_conflict: undo.on_conflict,
             period: AccidentPeriod::of(&undo.scope),
+            earlier_undos: comparison.earlier_undos.clone(),
             search_path,
         };
         report::describe_tables(&work, &mut plan);
@@ -173,7 +175,8 @@ async fn begin_comparison<'a>(
     if !is_same || undone.range.is_empty() {
         harmed.clear();
     }
-    let repairs = Box::pin(Repairs::find(whole, &harmed, undone)).await?;
+    let earlier_undos = EarlierUndos::read(whole.last().chain.layer_reader).await?;
+    let repairs = Box::pin(Repairs::find(whole, &harmed, undone, &earlier_undos)).await?;
     let later_rows = Box::pin(LaterRows::find(whole, &keyless)).await?;
     let mut later_migrations = Vec::new();
     if is_same && !undone.range.is_empty() {
@@ -199,6 +202,7 @@ async fn begin_comparison<'a>(
         repairs: Arc::new(repairs),
         later_rows,
         later_migrations,
+        earlier_undos,
     })
 }
 

@@ -6,7 +6,9 @@
 //!
 //! The same reading finds the values that the application has written, which may be [old values](super::old_values).
 
-use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange};
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use holdfast_postgres_log::changes::{ChangePosition, Event, RowChange, Transaction};
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
@@ -14,17 +16,17 @@ use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
-use tokio_postgres::types::Type;
 use twox_hash::XxHash3_64;
 
-use super::cells::{Cell, decode_cells, encode_cells, list_cells};
+use super::earlier_undos::EarlierUndos;
 use super::moves::Commits;
-use super::row_course::{LaterValues, RowCourse, Writer};
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use crate::planner::cells::{Cell, decode_cells, encode_cells, list_cells};
+use crate::planner::row_course::{LaterValues, RowCourse, Writer};
+use crate::planner::row_marks::RowMarks;
 
 /// The number of keys that are remembered. Beyond it, the later versions of all rows are sorted.
 const MAX_KEYS: usize = 1_000_000;
@@ -33,6 +35,8 @@ const MAX_KEYS: usize = 1_000_000;
 pub(crate) struct Repairs {
     /// The [`LaterValues`] of each key.
     keys: ChangedKeys,
+    /// The tables in which an earlier undo has written such a row.
+    with_undo: BTreeSet<Oid>,
     _scratch: ScratchDir,
 }
 
@@ -43,44 +47,30 @@ struct VersionSink {
     /// The hashes of the keys that the undone transactions have written. `None` stands for all keys, if there
     /// are too many or the table was truncated.
     written: Option<BTreeSet<u64>>,
-    application: ApplicationCommits,
     /// The last truncation of each table.
     truncated: BTreeMap<Oid, ChangePosition>,
     /// Each row has a [`Cell`] for each value that the log shows.
     fold: Fold,
 }
 
-/// Finds the later commits that have written both rows of the undone transactions and other rows. No undo of those
-/// transactions does that.
-#[derive(Default)]
-struct ApplicationCommits {
-    commits: BTreeSet<WalPosition>,
-    /// The last commit that wrote a row of the undone transactions, and the last that wrote another row.
-    last_undone_row: Option<WalPosition>,
-    last_other_row: Option<WalPosition>,
+/// Knows who has made each commit.
+struct Writers {
+    chosen: Commits,
+    undos: BTreeSet<WalPosition>,
+    /// The commits that only layers have. A layer does not keep the numbers of transactions beside their rows.
+    unnumbered: Vec<Range<WalPosition>>,
 }
 
-impl ApplicationCommits {
-    fn add_write(&mut self, commit: WalPosition, is_undone_row: bool) {
-        if is_undone_row {
-            self.last_undone_row = Some(commit);
+impl Writers {
+    fn find(&self, commit: WalPosition) -> Writer {
+        if self.chosen.has(commit) {
+            Writer::Chosen
+        } else if self.undos.contains(&commit) {
+            Writer::Undo
+        } else if self.unnumbered.iter().any(|range| range.contains(&commit)) {
+            Writer::Unknown
         } else {
-            self.last_other_row = Some(commit);
-        }
-        if self.last_undone_row == self.last_other_row && self.commits.len() < MAX_KEYS {
-            self.commits.insert(commit);
-        }
-    }
-}
-
-impl Writer {
-    fn of(commit: WalPosition, undone: &Commits, application: &ApplicationCommits) -> Self {
-        if undone.has(commit) {
-            Self::Undone
-        } else if application.commits.contains(&commit) {
-            Self::Application
-        } else {
-            Self::Unknown
+            Writer::Application
         }
     }
 }
@@ -95,10 +85,7 @@ impl VersionSink {
                 let is_first_change = written.insert(hash);
                 !is_first_change || row.is_some()
             } else {
-                let is_undone_row = written.contains(&hash);
-                self.application
-                    .add_write(change.position.commit, is_undone_row);
-                is_undone_row
+                written.contains(&hash)
             };
             if written.len() > MAX_KEYS {
                 self.written = None;
@@ -149,13 +136,21 @@ impl Repairs {
         history: &JoinedHistory<'_>,
         tables: &BTreeSet<Oid>,
         commits: &Commits,
+        undos: &EarlierUndos,
     ) -> Result<Self, Fault> {
+        let undo_commits = Mutex::new(BTreeSet::new());
+        let notice_undo = |transaction: &Transaction| {
+            if undos.has(transaction.xid) {
+                undo_commits.lock().insert(transaction.commit);
+            }
+            true
+        };
+        let mut unnumbered = Vec::new();
         let scratch = history.last().chain.scratch_dirs.take().await?;
         let mut sink = VersionSink {
             commits: commits.clone(),
             layouts: BTreeMap::new(),
             written: Some(BTreeSet::new()),
-            application: ApplicationCommits::default(),
             truncated: BTreeMap::new(),
             fold: scratch
                 .blocking(|scratch| new_fold(&scratch, KeepVersions::All, "versions"))
@@ -171,25 +166,33 @@ impl Repairs {
             if sink.layouts.is_empty() {
                 continue;
             }
+            if own.window.segments.is_none() {
+                unnumbered.push(own.commits.clone());
+            }
             let request = LineRequest {
                 layouts: sink.layouts.values().cloned().collect(),
                 bound: Vec::new(),
                 commits: own.commits,
-                is_wanted: &|_| true,
+                is_wanted: &notice_undo,
                 reshaped: Reshaped::NamedColumns,
             };
             sink = own.history.read_lines(own.window, &request, sink).await?;
         }
+        let writers = Writers {
+            chosen: commits.clone(),
+            undos: undo_commits.into_inner(),
+            unnumbered,
+        };
         scratch
-            .blocking(move |scratch| Self::sum_up(sink, scratch))
+            .blocking(move |scratch| Self::sum_up(sink, &writers, scratch))
             .await
     }
 
     /// Follows each row through its sorted versions. Blocking.
-    fn sum_up(sink: VersionSink, scratch: ScratchDir) -> Result<Self, Fault> {
+    fn sum_up(sink: VersionSink, writers: &Writers, scratch: ScratchDir) -> Result<Self, Fault> {
         let mut found = new_fold(&scratch, KeepVersions::Last, "repairs")?;
         let history = sink.fold.finish_history()?;
-        let find_writer = |commit| Writer::of(commit, &sink.commits, &sink.application);
+        let mut with_undo = BTreeSet::new();
         let mut versions = history.versions();
         let mut next = versions.next_entry()?;
         while let Some(version) = next.as_ref().map(|entry| entry.version.clone()) {
@@ -199,7 +202,7 @@ impl Repairs {
             let mut course = RowCourse::default();
             let mut truncated = sink.truncated.get(&version.relation).copied();
             let truncate = |course: &mut RowCourse, at: ChangePosition| {
-                course.add(None::<std::iter::Empty<Cell>>, find_writer(at.commit));
+                course.add(None::<std::iter::Empty<Cell>>, writers.find(at.commit));
             };
             while let Some(entry) = next.take_if(is_of_row) {
                 if let Some(at) = truncated.take_if(|position| *position < entry.version.position) {
@@ -209,7 +212,11 @@ impl Repairs {
                     Op::Put { row, .. } => Some(decode_cells(row)),
                     Op::Delete => None,
                 };
-                course.add(cells, find_writer(entry.version.position.commit));
+                let writer = writers.find(entry.version.position.commit);
+                if writer == Writer::Undo {
+                    with_undo.insert(version.relation);
+                }
+                course.add(cells, writer);
                 next = versions.next_entry()?;
             }
             if let Some(at) = truncated {
@@ -223,8 +230,13 @@ impl Repairs {
         }
         Ok(Self {
             keys: found.finish()?.touched()?,
+            with_undo,
             _scratch: scratch,
         })
+    }
+
+    pub(crate) fn has_undo(&self, table: Oid) -> bool {
+        self.with_undo.contains(&table)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -243,14 +255,7 @@ impl Repairs {
             return Ok(());
         };
         let values = LaterValues::decode(decode_cells(&row));
-        // An undo merges the keys of a `jsonb`, so a new value of that type says nothing about its writer.
-        let is_merged = |attnum: i16| {
-            let mut merged = columns
-                .iter()
-                .filter(|column| column.type_oid.0 == Type::JSONB.oid());
-            merged.any(|column| column.attnum == attnum)
-        };
-        values.mark(&list_cells(columns, before).collect(), is_merged, marks);
+        values.mark(&list_cells(columns, before).collect(), marks);
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! Tells the user what an undo does. Only a plan has values, because more people may see a job.
 
+use holdfast_postgres_history::values::{MAX_SHOWN, shorten};
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
@@ -11,12 +12,11 @@ use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
 
 use super::conflict_list::add_conflicts;
 use super::live_constraints::RuleIndex;
-use super::newer_columns::{ColumnFill, NewerColumn, follows_dropped_column};
 use super::staging::text_of;
 use super::triggers::TriggerMode;
 use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
-use holdfast_postgres_history::values::{MAX_SHOWN, shorten};
+use crate::planner::newer_columns::{ColumnFill, NewerColumn, follows_dropped_column};
 
 /// How the user of a job gets the rows that it has only counted.
 const LISTING_HINT: &str =

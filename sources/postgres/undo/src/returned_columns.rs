@@ -2,6 +2,7 @@
 //!
 //! The undo of a migration adds such a column under a new number, so only its name and type connect the two.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_types::count_of;
@@ -11,7 +12,6 @@ use super::UndoTable;
 use super::checks::{is_same, join_all};
 use super::columns::ColumnMatch;
 use super::live_tables::{LiveColumn, LiveTable};
-use holdfast_postgres_history::chains::JoinedHistory;
 
 /// Whether a new column continues the dropped column of the same name. `presence` says for each layout of the
 /// table, oldest first, whether it has the old and the new column.

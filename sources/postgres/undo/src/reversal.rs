@@ -7,10 +7,14 @@ mod live_checks;
 mod renames;
 mod table_steps;
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::states::WholeState;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::lineage::LayerCatalog;
 use holdfast_postgres_schema::table_items::TableItems;
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
 use holdfast_postgres_server::identifier::{literal, qualified};
+use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::sql_tokens::split_tokens;
@@ -21,10 +25,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::live_checks::{ask_existence, ask_if_of_other, find_relation};
 use super::migrations::list_steps;
 use super::moves::Commits;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::states::WholeState;
-use holdfast_postgres_history::windows::DatabaseHistory;
-use holdfast_postgres_server::layout::WalPosition;
 
 /// The length of the longest statement that is printed, in bytes.
 const MAX_STATEMENT_BYTES: usize = 2000;

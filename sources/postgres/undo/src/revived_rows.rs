@@ -3,6 +3,10 @@
 //! Such a row came back without the column's value. If its key and all its other values are as before the
 //! deletion, it counts as the same row, and gets the value.
 
+use holdfast_postgres_history::availability::Availability::Available;
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::stretches::{TableStretch, TableStretches};
+use holdfast_postgres_history::trails::{KeyedRow, RowStep};
 use holdfast_postgres_log::carry::RowCarrier;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
@@ -14,18 +18,14 @@ use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
 use super::UndoTable;
-use super::cells::list_cells;
 use super::checks::has_other_change;
 use super::departures::Departures;
 use super::live_tables::LiveTable;
 use super::lost_columns::LostColumns;
 use super::report::ask;
 use crate::difference::RowMarker;
-use crate::row_marks::OtherChange;
-use holdfast_postgres_history::availability::Availability::Available;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::stretches::{TableStretch, TableStretches};
-use holdfast_postgres_history::trails::{KeyedRow, RowStep};
+use crate::planner::cells::list_cells;
+use crate::planner::row_marks::OtherChange;
 
 /// The number of deleted rows that are followed. Any further one stays a conflict.
 const MAX_KEYS: usize = 1_000_000;

@@ -5,6 +5,7 @@
 //! is reported as a problem, with the statements that would remove it. The ORM's record of the migration then
 //! stays too.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::qualified_name::QualifiedName;
@@ -20,7 +21,6 @@ use super::migrations::{Migrations, has_ddl_since};
 use super::reversal::{Remedy, ReverseStep, SchemaDifference, StepKind, StepObject};
 use super::undone_changes::{TableChanges, UndoneChanges, list};
 use super::{UndoTable, UndoWork};
-use holdfast_postgres_history::chains::JoinedHistory;
 
 /// What is left to do to the schema.
 #[derive(Debug, Default)]

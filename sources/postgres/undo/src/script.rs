@@ -8,7 +8,7 @@ use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{ByteCount, Fault, printable};
 
-use super::checks::compare_rows;
+use super::checks::{LOCK_OUT_UNDOS, compare_rows};
 use super::writes::{fail_if, write_rows};
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::difference::{LEADING_COLUMNS, Side};
@@ -126,7 +126,13 @@ fn write_guards(work: &UndoWork, database: &str) -> String {
         "an earlier statement of the undo has failed",
     ));
     if work.on_conflict == OnConflict::Stop {
-        let has_conflicts = format!("EXISTS ({})", select_conflicts(work));
+        // A script leaves no record, so its second run finds old values. It only fails if anything is left to do.
+        let is_due = work.tables.iter().map(UndoTable::has_rows_to_change);
+        let has_conflicts = format!(
+            "EXISTS ({})\n  AND ({})",
+            select_conflicts(work),
+            is_due.collect::<Vec<_>>().join("\n  OR ")
+        );
         guards.push(fail_if(&has_conflicts, "conflicts have stopped the undo"));
     }
     guards.concat()
@@ -173,6 +179,7 @@ pub(crate) async fn write(
         session.wait_briefly(),
         set_path(&work.search_path)
     ));
+    script.push(format!("-- Wait for any other undo.\n{LOCK_OUT_UNDOS}"));
     if let Some(sql) = work.stop_triggers() {
         script.push(format!("-- No trigger fires.\n{}\n", sql.trim_end()));
     }

@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use futures::stream;
 use holdfast_env::Env;
+use holdfast_postgres_history::values::number_column;
 use holdfast_postgres_log::fold::{FoldEntry, FoldedRows, Op};
 use holdfast_postgres_restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use holdfast_postgres_server::identifier::{parse_as, quote};
@@ -14,7 +15,6 @@ use holdfast_types::Fault;
 use super::live_tables::LiveColumn;
 use super::{CONTEXT, UndoTable};
 use crate::difference::{LEADING_COLUMNS, Side, TableDifference};
-use holdfast_postgres_history::values::number_column;
 
 /// The bytes of rows that are read from disk at once.
 const BLOCK_BYTES: usize = 1 << 20;

@@ -5,6 +5,12 @@
 //! and the plan says so. The undo of a transaction uses them only for the rows that no other transaction has
 //! changed in between.
 
+use holdfast_postgres_history::availability::Availability::Available;
+use holdfast_postgres_history::listing;
+use holdfast_postgres_history::states::{Cut, WholeState};
+use holdfast_postgres_history::transaction_test::is_in_period;
+use holdfast_postgres_history::walk::{HistoryPart, Visitor};
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::lineage::broken;
 use holdfast_postgres_log::summary::OtherTransactions;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
@@ -17,7 +23,6 @@ use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::count_rules::{CountsBetweenStates, explains_difference};
 use super::migrations::list_retyped;
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
@@ -25,12 +30,7 @@ use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list, list_absent};
 use super::unpublished_tables::{enclose_period, list_unpublished};
-use holdfast_postgres_history::availability::Availability::Available;
-use holdfast_postgres_history::listing;
-use holdfast_postgres_history::states::{Cut, WholeState};
-use holdfast_postgres_history::transaction_test::is_in_period;
-use holdfast_postgres_history::walk::{HistoryPart, Visitor};
-use holdfast_postgres_history::windows::DatabaseHistory;
+use crate::planner::count_rules::{CountsBetweenStates, explains_difference};
 
 /// By how much whole states may widen a period at either end.
 const MAX_WIDENING: Millis = Millis(5 * 60_000);

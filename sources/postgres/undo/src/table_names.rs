@@ -1,14 +1,13 @@
 //! Resolves the table names in the log's summaries. A summary has only unquoted names, in which `"a.b".c` and
 //! `a."b.c"` look the same.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 use holdfast_types::changes::{RowCounts, TransactionSummary};
 use std::collections::BTreeSet;
-
-use holdfast_postgres_history::chains::JoinedHistory;
 
 const LIVE_TABLES: &str = "SELECT n.nspname::text, c.relname::text
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')";

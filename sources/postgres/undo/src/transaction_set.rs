@@ -1,5 +1,12 @@
 //! Chooses the transactions of an undo by a list or by filters.
 
+use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
+use holdfast_postgres_history::live_database::LiveDatabase;
+use holdfast_postgres_history::row_filter::find_matches;
+use holdfast_postgres_history::stretches::TableStretches;
+use holdfast_postgres_history::transaction_test::{
+    ChangedRanges, TransactionTally, TransactionTest,
+};
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Fault;
@@ -13,13 +20,6 @@ use super::moves::Commits;
 use super::schema_work::is_destructive;
 use super::table_names::SHARED_COUNTS;
 use super::undone_changes::{TableChanges, UndoneChanges};
-use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
-use holdfast_postgres_history::live_database::LiveDatabase;
-use holdfast_postgres_history::row_filter::find_matches;
-use holdfast_postgres_history::stretches::TableStretches;
-use holdfast_postgres_history::transaction_test::{
-    ChangedRanges, TransactionTally, TransactionTest,
-};
 
 /// The number of the first transactions that a plan lists, and of the last.
 const LISTED: usize = 3;

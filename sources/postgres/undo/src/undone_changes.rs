@@ -1,5 +1,10 @@
 //! Finds the changes that an undo takes back, and the tables that they are in.
 
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::live_database::LiveDatabase;
+use holdfast_postgres_history::patterns::TablePatterns;
+use holdfast_postgres_history::states::WholeState;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::course::Courses;
 use holdfast_postgres_layer::fingerprint::RowForms;
@@ -21,11 +26,6 @@ use super::state_pairs::TablePair;
 use super::table_names::TableNames;
 use super::transaction_set::{ChosenTransactions, TableSteps};
 use super::unpublished_tables::list_unpublished;
-use holdfast_postgres_history::chains::JoinedHistory;
-use holdfast_postgres_history::live_database::LiveDatabase;
-use holdfast_postgres_history::patterns::TablePatterns;
-use holdfast_postgres_history::states::WholeState;
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 /// The number of tables that a message names.
 const MAX_NAMED: usize = 20;

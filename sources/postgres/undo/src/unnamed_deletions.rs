@@ -8,6 +8,13 @@
 //! The number of removed rows must match the number of logged changes, or the table is refused. The same
 //! numbers show how many rows come back although other transactions had removed them.
 
+use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
+use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
+use holdfast_postgres_history::same_values::SameValues;
+use holdfast_postgres_history::states::{WholeState, WholeTable};
+use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
+use holdfast_postgres_history::trails::{KeyedRow, RowStep};
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::course::TableCourse;
 use holdfast_postgres_log::carry::{AddedValue, RowCarrier};
 use holdfast_postgres_log::changes::{ALWAYS, BoundTable, ChangePosition, Event, NeededValues};
@@ -26,13 +33,6 @@ use super::comparison::Obstacle;
 use super::deleted_parents::DeletedParents;
 use super::live_tables::LiveTable;
 use super::moves::Commits;
-use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
-use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
-use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::states::{WholeState, WholeTable};
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
-use holdfast_postgres_history::trails::{KeyedRow, RowStep};
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 const UNEXPLAINED: &str = "it has no key, and the log does not explain its rows of that time";
 

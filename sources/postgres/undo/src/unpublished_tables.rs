@@ -1,5 +1,6 @@
 //! Finds the new tables of a chain with a publication. Until they are published, the log shows nothing of them.
 
+use holdfast_postgres_history::chains::{JoinedHistory, OwnWindow};
 use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_layer::description::Description;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
@@ -8,8 +9,6 @@ use holdfast_postgres_state::segment::SegmentState;
 use holdfast_types::{Fault, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-
-use holdfast_postgres_history::chains::{JoinedHistory, OwnWindow};
 
 /// Returns the tables that some commits may have changed before the publication had them.
 pub(crate) async fn list_unpublished(

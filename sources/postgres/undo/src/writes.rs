@@ -6,11 +6,11 @@
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_types::{fail_point, undo::OnConflict};
 
-use super::actions::ActionFacts;
 use super::checks::make_block;
 use super::constraint_checks::WRITTEN;
 use super::staging::{list_columns, text_of};
 use super::{UndoTable, UndoWork};
+use crate::planner::actions::ActionFacts;
 
 /// The planner settings that are turned off so that an update finds each live row by its address, in the
 /// order of the target rows. `jit` is among them because the high cost of a disabled scan would trigger it.

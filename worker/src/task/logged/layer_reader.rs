@@ -228,6 +228,17 @@ impl LayerReader for JobLayerReader {
         self.layers.catalogs(layer_member).await
     }
 
+    async fn list_undos(&self) -> Result<Vec<u64>, Fault> {
+        self.gate.check()?;
+        self.layers.store.list_undos().await
+    }
+
+    async fn record_undo(&self, transaction: u64) -> Result<(), Fault> {
+        self.gate.check()?;
+        let full = self.path(0).full;
+        self.layers.store.record_undo(&full, transaction).await
+    }
+
     fn databases(&self) -> Vec<RelationId> {
         let newest = self.layers.layers.last().into_iter();
         let members = newest.flat_map(|layer| &layer.manifest.members);

@@ -1,5 +1,8 @@
 //! Compares a table whose columns were dropped or rewritten.
 
+use holdfast_postgres_history::labels::LabelChanges;
+use holdfast_postgres_history::same_values::SameValues;
+use holdfast_postgres_history::states::WholeTable;
 use holdfast_postgres_server::layout::{Column, Layout, WalPosition};
 use holdfast_types::Fault;
 use std::sync::Arc;
@@ -11,12 +14,9 @@ use crate::difference::{DifferenceBuilder, EarlierValue, ProjectedColumn, Projec
 use crate::dropped_columns::DroppedColumns;
 use crate::live_tables::LiveTable;
 use crate::lost_columns::LostColumns;
+use crate::planner::row_marks::RowMarks;
 use crate::reversal::ReverseStep;
 use crate::revived_rows::RevivedRows;
-use crate::row_marks::RowMarks;
-use holdfast_postgres_history::labels::LabelChanges;
-use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::states::WholeTable;
 
 impl UndoComparison<'_> {
     pub(super) async fn read_dropped(

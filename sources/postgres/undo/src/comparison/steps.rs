@@ -1,5 +1,10 @@
 //! Compares a table by adding up the changes that the undone transactions made to it.
 
+use holdfast_postgres_history::availability::Availability::{Available, Unavailable};
+use holdfast_postgres_history::labels::LabelChanges;
+use holdfast_postgres_history::same_values::SameValues;
+use holdfast_postgres_history::stretches::TableStretch;
+use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_types::undo::OnConflict;
@@ -9,19 +14,14 @@ use std::sync::Arc;
 use super::{ComparedRows, Obstacle, UndoComparison};
 use crate::UndoTable;
 use crate::columns::ColumnMatch;
-use crate::count_rules::explains_steps;
 use crate::deleted_parents::{DeletedParents, list_references};
 use crate::live_constraints::read_foreign_keys;
 use crate::live_tables::LiveTable;
-use crate::merge_rules::RowMerger;
 use crate::net_steps::NetSteps;
+use crate::planner::count_rules::explains_steps;
+use crate::planner::merge_rules::{MergeRule, RowMerger};
 use crate::transaction_set::TableSteps;
 use crate::unnamed_deletions::KeylessTable;
-use holdfast_postgres_history::availability::Availability::{Available, Unavailable};
-use holdfast_postgres_history::labels::LabelChanges;
-use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::stretches::TableStretch;
-use holdfast_postgres_history::windows::DatabaseHistory;
 
 /// What adding up the changes of one table needs.
 struct StepTarget<'a> {
@@ -158,7 +158,14 @@ impl UndoComparison<'_> {
     async fn begin_steps(&self, target: &StepTarget<'_>, has_key: bool) -> Result<NetSteps, Fault> {
         let columns = &target.columns.columns;
         let values = SameValues::of(columns, target.history.newest());
-        let merger = RowMerger::new(columns, target.live, self.period);
+        let rules = columns.iter().map(|stored| {
+            if stored.as_text {
+                MergeRule::Whole
+            } else {
+                target.live.find_merge_rule(&stored.name)
+            }
+        });
+        let merger = RowMerger::new(rules.collect(), self.period);
         let creating = move |scratch| NetSteps::new(&scratch, has_key, values, merger);
         target.scratch.blocking(creating).await
     }

@@ -1,5 +1,5 @@
 WITH updated AS (
-    SELECT holdfast_row, {old_columns} AS old_columns, {is_untouched} AS is_untouched
+    SELECT holdfast_row, {old_columns} AS old_columns, {is_of_undo} AS is_of_undo
     FROM {joined_rows}
     WHERE {IS_UPDATED}
 )
@@ -8,4 +8,4 @@ SET holdfast_repaired = a.holdfast_repaired | u.old_columns
 FROM updated u
 WHERE u.holdfast_row = a.holdfast_row
   AND u.old_columns <> 0
-  AND (SELECT count(*) FILTER (WHERE u.is_untouched) >= count(*) FILTER (WHERE u.old_columns <> 0) FROM updated u);
+  AND NOT (SELECT bool_or(is_of_undo) FROM updated);

@@ -38,7 +38,7 @@ impl ActionFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::count_rules::tests::count;
+    use crate::planner::count_rules::tests::count;
 
     #[test]
     fn only_overwriting_needs_more_than_the_opposite_of_each_change() {

@@ -1,17 +1,15 @@
 //! The rules by which a merge treats a column that was written again after the changes to undo.
 //!
-//! [`super::merge_statements`] applies them to the live rows. This file applies them to the writes
+//! [`crate::merge_statements`] applies them to the live rows. This file applies them to the writes
 //! between two chosen transactions.
 
-use holdfast_postgres_server::layout::Column;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_types::changes::ChangeScope;
 use holdfast_types::{Fault, Millis, Timestamp};
 use std::ops::RangeInclusive;
 
 use super::json_merge::merge_json;
-use super::live_tables::{LiveColumn, LiveTable};
-use crate::row_marks::ColumnSet;
+use super::row_marks::ColumnSet;
 
 /// How far the clocks of an application and its server may differ.
 pub(crate) const CLOCK_SKEW: Millis = Millis(60_000);
@@ -44,11 +42,7 @@ pub(crate) enum MergeRule {
 }
 
 impl MergeRule {
-    pub(crate) fn of(column: &LiveColumn) -> Self {
-        let name = column
-            .base_type
-            .as_ref()
-            .unwrap_or(&column.column.type_name);
+    pub(crate) fn of_type(name: &str) -> Self {
         if name == "jsonb" {
             Self::ByKey
         } else if name.starts_with("timestamp") && name.ends_with(" time zone") {
@@ -121,18 +115,8 @@ pub(crate) struct RowMerger {
 }
 
 impl RowMerger {
-    pub(crate) fn new(columns: &[Column], live: &LiveTable, period: AccidentPeriod) -> Self {
-        let find_rule = |stored: &Column| {
-            let mut columns = live.columns.iter();
-            match columns.find(|live| live.column.name == stored.name) {
-                Some(live) if !stored.as_text => MergeRule::of(live),
-                _ => MergeRule::Whole,
-            }
-        };
-        Self {
-            rules: columns.iter().map(find_rule).collect(),
-            period,
-        }
+    pub(crate) fn new(rules: Vec<MergeRule>, period: AccidentPeriod) -> Self {
+        Self { rules, period }
     }
 
     /// Applies to `before` the writes that have turned `after` into `theirs`. Also returns the indexes of the
@@ -166,7 +150,7 @@ impl RowMerger {
             return (before.map(Vec::from), false);
         }
         let is_doubtful = match self.rules.get(place) {
-            _ if before == after || before == theirs => false,
+            _ if before == after => false,
             Some(MergeRule::ByKey) => {
                 let texts =
                     [before, after, theirs].map(|value| value?.strip_prefix(&[JSONB_VERSION]));

@@ -27,7 +27,7 @@ fn merge_at_depth(
     if theirs == after {
         return (before.map(Vec::from), false);
     }
-    if before == after || before == theirs {
+    if before == after {
         return (theirs.map(Vec::from), false);
     }
     let objects = [before.or(Some(b"{}")), after, theirs].map(|text| split_object(text?));
@@ -95,6 +95,7 @@ mod tests {
             r#"{"o": {"a": 1}}|{"o": {"a": 2, "n": 0}}|{"o": {"a": 2, "b": [1, 2], "n": 0}}|{"o": {"a": 1, "b": [1, 2]}}"#,
             r#"-|{"a": 1}|{"a": 1, "b": 2}|{"b": 2}"#,
             r#"{"a": 1, "b": 1}|{"a": 2, "b": 2}|{"a": 3, "b": 2}|{"a": 3, "b": 1}!"#,
+            r#"{"a": 1}|{"a": 0}|{"a": 1}|{"a": 1}!"#,
             r#"{"a": [1]}|{"a": []}|{"a": [2]}|{"a": [2]}!"#,
             r#"{"a": 1}|-|{"b": 1}|{"b": 1}!"#,
         ];

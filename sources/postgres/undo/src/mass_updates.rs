@@ -1,0 +1,103 @@
+//! Finds the later transactions that updated most of a table while the rows of an undo were deleted.
+//!
+//! For example, somebody runs `UPDATE payments SET amount = amount * 100` by hand. No ORM records that, and no
+//! definition changes, so only its size tells it from the application's writes.
+
+use holdfast_postgres_history::walk::{HistoryPart, Visitor};
+use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record};
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_types::changes::TransactionSummary;
+use holdfast_types::{Fault, Timestamp, count_of};
+
+use super::UndoTable;
+use super::comparison::UndoComparison;
+use super::report::ask;
+
+/// An ordinary request may update all rows of a smaller table.
+const MIN_ROWS: u64 = 10;
+
+/// The rows of a larger table are estimated, and not counted.
+const MAX_COUNTED_BYTES: u64 = 8 << 20;
+
+/// Collects the transactions that updated many rows of one table.
+struct LargeUpdates {
+    table: String,
+    min_rows: u64,
+    since: Timestamp,
+    until: Timestamp,
+    found: Vec<TransactionSummary>,
+}
+
+impl Visitor for LargeUpdates {
+    fn needs(&self, part: &HistoryPart) -> bool {
+        part.overlaps(self.since, self.until)
+    }
+
+    fn take_others(
+        &mut self,
+        others: &OtherTransactions,
+        _: &[TransactionSummary],
+        _: &HistoryPart,
+    ) -> bool {
+        let largest = others.maxima.get(&self.table);
+        largest.is_none_or(|counts| counts.updated < self.min_rows)
+    }
+
+    fn take(&mut self, transaction: TransactionSummary) {
+        let counts = transaction.tables.get(&self.table);
+        if counts.is_some_and(|counts| counts.updated >= self.min_rows) {
+            self.found.push(transaction);
+        }
+    }
+}
+
+impl UndoComparison<'_> {
+    /// Describes the first such transaction that no undo has taken back. A recorded migration has its own problem.
+    pub(crate) async fn describe_mass_update(
+        &self,
+        table: &UndoTable,
+    ) -> Result<Option<String>, Fault> {
+        if !self.is_same {
+            return Ok(None);
+        }
+        let mut updates = LargeUpdates {
+            table: table.live.name.to_string(),
+            min_rows: MIN_ROWS.max(self.estimate_rows(table).await?.div_ceil(2)),
+            since: self.period.since,
+            until: self.history.last().kept_until(),
+            found: Vec::new(),
+        };
+        self.history.walk(&mut updates).await?;
+        let is_later = |commit| self.commits.range.start < commit && !self.commits.has(commit);
+        let mut later = updates.found;
+        later.retain(|update| update.commit.map(WalPosition).is_some_and(is_later));
+        later.sort_by_key(|update| update.commit);
+        let mut lasting = Vec::new();
+        for update in later.into_iter().filter(|update| !has_orm_record(update)) {
+            if update.number.is_some_and(|xid| self.earlier_undos.has(xid)) {
+                lasting.pop();
+            } else {
+                lasting.push(update);
+            }
+        }
+        Ok(lasting.first().and_then(|update| {
+            Some(format!(
+                "transaction {} updated {} of {} while the rows that come back were deleted: if it converted their values, repeat it for them",
+                update.id()?,
+                count_of(table.count_updates(update), "row"),
+                table.live.name
+            ))
+        }))
+    }
+
+    async fn estimate_rows(&self, table: &UndoTable) -> Result<u64, Fault> {
+        let sql = format!(
+            include_str!("mass_updates/estimate_rows.sql"),
+            MAX_COUNTED_BYTES = MAX_COUNTED_BYTES,
+            table = table.live.quoted,
+            regclass = table.live.regclass()
+        );
+        let rows = ask(self.session, &sql).await?;
+        rows.first().map_or(Ok(0), |row| row.number(0))
+    }
+}
