@@ -24,6 +24,8 @@ use crate::submit::catch_up;
 const POINT_TIMEOUT: Duration = Duration::from_secs(50);
 /// The interval between two looks at a database's log.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between two looks for a newer chain.
+const SUCCESSOR_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A chain that is followed, opened with its key.
 struct FollowedChain {
@@ -49,8 +51,7 @@ pub(super) async fn create(
             create_in_source(core, &source.parse()?, &name).await?
         }
         ("", collection) if !collection.is_empty() => {
-            let chain = open_collection(core, request).await?;
-            vec![chain.create_point(core, &name).await?]
+            vec![create_in_collection(core, &request, &name).await?]
         }
         _ => return Err(Fault::invalid("name either a source or a collection")),
     };
@@ -95,6 +96,22 @@ async fn create_in_source(
         });
     }
     Ok(points)
+}
+
+/// Creates a point in the newest chain that has a log. Just after a full, that is still the chain before it.
+async fn create_in_collection(
+    core: &Core,
+    request: &v1::CreatePointRequest,
+    name: &PointName,
+) -> Result<CreatedPoint, Fault> {
+    loop {
+        let chain = open_collection(core, request.clone()).await?;
+        tokio::select! {
+            biased;
+            point = chain.create_point(core, name) => return point,
+            () = chain.wait_for_successor() => {}
+        }
+    }
 }
 
 pub(super) async fn list(
@@ -158,6 +175,16 @@ async fn open_source(core: &Core, source: &SourceName) -> Result<Vec<FollowedCha
     Ok(chains)
 }
 
+/// Returns the full of the newest chain that has a log.
+async fn find_newest_log(store: &CollectionStore) -> Result<Option<String>, Fault> {
+    for chain in store.summaries().await?.into_iter().rev() {
+        if store.log_until(&chain.full).await?.is_some() {
+            return Ok(Some(chain.full));
+        }
+    }
+    Ok(None)
+}
+
 /// Opens the newest chain of a collection that has a log.
 async fn open_collection(
     core: &Core,
@@ -166,17 +193,10 @@ async fn open_collection(
     let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
     let keys = ReadKeys::parse(request.encryption)?;
     let store = core.open_existing(&collection).await?;
-    let finding = async {
-        for chain in store.summaries().await?.into_iter().rev() {
-            if store.log_until(&chain.full).await?.is_some() {
-                return Ok(chain.full);
-            }
-        }
-        Err(not_followed(&collection.to_string()))
-    };
     let full = core
-        .bounded(format!("listing {collection}"), finding)
-        .await?;
+        .bounded(format!("listing {collection}"), find_newest_log(&store))
+        .await?
+        .ok_or_else(|| not_followed(&collection.to_string()))?;
     Ok(FollowedChain {
         store: keys.open(core, &collection, &store, &full).await?.store,
         collection: collection.to_string(),
@@ -193,6 +213,17 @@ impl FollowedChain {
         let is_live = |job: &Job| self.is_followed_by(job) && !job.state().is_terminal();
         while core.replica.read(|ledger| ledger.open_jobs().any(is_live)) {
             tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Waits until a newer chain has a log. The wait for the point reports a store that fails.
+    async fn wait_for_successor(&self) {
+        loop {
+            tokio::time::sleep(SUCCESSOR_INTERVAL).await;
+            let newest = find_newest_log(&self.store).await;
+            if newest.is_ok_and(|full| full.is_some_and(|full| full > self.full)) {
+                return;
+            }
         }
     }
 

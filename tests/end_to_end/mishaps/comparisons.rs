@@ -2,7 +2,8 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_tests::{
-    Cluster, Process, SMALL, ShopServer, assert_ends, eventually, holdfast_binary, register_servers,
+    Cluster, Process, SMALL, STEP_TIMEOUT, ShopServer, assert_ends, eventually, holdfast_binary,
+    register_servers,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -271,6 +272,23 @@ async fn the_last_incremental_of_a_chain_does_not_hide_the_log_of_the_next() {
     let restore = "holdfast restore ./c --table shop.orders --as-of latest --to $SERVER/shop";
     shop.types(restore).assert_ok();
     assert_eq!(shop.sql("TABLE orders"), "1");
+}
+
+#[tokio::test]
+async fn a_point_that_is_requested_as_a_chain_ends_is_made_in_the_next() {
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    shop.follow().await.kill();
+    let collection = shop.directory.path("c");
+    let words = ["point", "add", "deploy", &collection].map(String::from);
+    let mut point = Process::start("point", shop.directory.root(), words.to_vec());
+    eventually("the point is requested", || async {
+        shop.files("c", ".request").pop()
+    })
+    .await;
+    std::fs::remove_dir_all(shop.directory.path("follower")).expect("the state is removed");
+    let _follower = shop.start_follower(&collection);
+    assert_eq!(point.wait(STEP_TIMEOUT), 0, "{}", point.log());
+    assert_eq!(shop.files("c", "BACKUP-LOCK").len(), 2);
 }
 
 #[tokio::test]
