@@ -40,8 +40,14 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
     accident
         .undo("--on-conflict merge --sql undo.sql")
         .assert_ok();
-    let script = shop.types("psql -X -v ON_ERROR_STOP=1 $SERVER/shop -f undo.sql");
+    // A script leaves no record, so the rows that it has set back would be conflicts below.
+    let trial = "sed 's/^COMMIT;$/SELECT settings FROM users; ROLLBACK;/' undo.sql";
+    let script = shop.types(&format!(
+        "{trial} | psql -X -v ON_ERROR_STOP=1 $SERVER/shop"
+    ));
     assert_ends(&script, 0, "settings.plan, visits");
+    assert_ends(&script, 0, MERGED.trim_end_matches(" 10"));
+    assert_eq!(accident.undo("--on-conflict merge --yes").code, 8);
     assert_eq!(read_user(shop, 1), MERGED);
     assert_eq!(
         read_user(shop, 2),

@@ -57,6 +57,8 @@ pub(crate) struct RowCourse {
     last_of_application: RowValues,
     /// The values that a chosen transaction had left, and that the application has written again.
     returned: RowValues,
+    /// Whether others have deleted the row since the last chosen transaction.
+    is_replaced: bool,
 }
 
 /// What an undo must know about the course of a row. It is judged once the row's earlier values are known.
@@ -88,9 +90,16 @@ impl RowCourse {
                 self.add_write(&inserted, writer);
                 self.now = Some(inserted.into_iter().collect());
             }
-            (None, _) => self.now = None,
+            (None, _) => {
+                self.now = None;
+                self.is_replaced |= writer != Writer::Chosen;
+            }
         }
         if writer == Writer::Chosen {
+            // The values that earlier chosen transactions left went with their row.
+            if std::mem::take(&mut self.is_replaced) {
+                self.returned.clear();
+            }
             self.left.clone_from(&self.now);
             self.between = PastValues::default();
             self.forget_application();
