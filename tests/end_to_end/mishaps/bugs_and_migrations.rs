@@ -227,6 +227,11 @@ fn a_condition_and_a_key_mean_what_they_mean_in_the_database() {
         Some(1)
     );
     assert_eq!(count("--where 'old.note IS NULL'"), Some(0));
+    let partly = list("--where 'note IS NOT NULL OR price = 0'").to_string();
+    assert!(
+        partly.contains("only some columns of the condition"),
+        "{partly}"
+    );
     let row = list("--table t --key 'due=2026-06-01 22:00'").to_string();
     assert!(row.contains("too old."), "{row}");
 }

@@ -18,6 +18,8 @@ use crate::stretches::{TableStretch, TableStretches};
 use crate::trails::RowStep;
 use crate::transaction_test::{ChangedRanges, TransactionTally, TransactionTest};
 
+const PARTLY_FITTING: &str = "it has only some columns of the condition; give each side of the OR by itself, or choose the tables";
+
 /// The transactions of one database whose rows pass a filter.
 #[derive(Debug, Default)]
 pub struct RowMatches {
@@ -198,7 +200,12 @@ impl RowSearch<'_> {
                 .chain(stretches.iter().map(TableStretch::layout))
                 .collect();
             layouts.dedup_by_key(|layout| &layout.columns);
+            let fits_partly = layouts.iter().any(|layout| self.may_fit_partly(layout));
             let Some(fitting) = self.find_fitting(layouts).await? else {
+                if fits_partly {
+                    fits = true;
+                    tested.why = Some(PARTLY_FITTING.to_owned());
+                }
                 continue;
             };
             fits = true;
@@ -238,6 +245,12 @@ impl RowSearch<'_> {
     fn has_columns(&self, layout: &Layout) -> bool {
         let rows = &self.test.filter.rows;
         rows.columns.is_empty() || !find_columns(rows, layout).is_empty()
+    }
+
+    fn may_fit_partly(&self, layout: &Layout) -> bool {
+        let condition = self.condition.as_ref();
+        self.has_columns(layout)
+            && condition.is_some_and(|condition| condition.may_fit_partly(layout))
     }
 
     async fn fits(&mut self, layout: &Layout) -> Result<bool, Fault> {

@@ -19,7 +19,7 @@ use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::{Column, FIRST_USER_OID, Layout, Oid};
 use holdfast_postgres_server::session::{Session, sql_state};
-use holdfast_postgres_server::sql_tokens::split_tokens;
+use holdfast_postgres_server::sql_tokens::{Token, Tokens, split_tokens};
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, run};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::new_fold;
@@ -100,6 +100,19 @@ impl Condition {
         places
             .filter(|place| text.contains(&layout.columns[*place].name.to_lowercase()))
             .collect()
+    }
+
+    /// Whether a table that does not [fit](Self::fits) may still meet one alternative of an `OR`.
+    pub(super) fn may_fit_partly(&self, layout: &Layout) -> bool {
+        let is_column = |token: Token<'_>| {
+            let mut names = layout.columns.iter().map(|column| &column.name);
+            match token {
+                Token::Word(word) => names.any(|name| *name == word.to_lowercase()),
+                Token::Name(quoted) => names.any(|name| *name == quoted),
+                Token::Sign(_) => false,
+            }
+        };
+        has_alternatives(&self.text) && Tokens(&self.text).any(is_column)
     }
 
     /// Chooses the values that the server gets of the rows in a stretch.
@@ -244,6 +257,20 @@ impl Condition {
     }
 }
 
+/// Whether a condition has `OR` outside of all parentheses.
+fn has_alternatives(condition: &str) -> bool {
+    let mut depth = 0;
+    Tokens(condition).any(|token| {
+        match token {
+            Token::Sign('(') => depth += 1,
+            Token::Sign(')') => depth -= 1,
+            Token::Word(word) => return depth == 0 && word.eq_ignore_ascii_case("or"),
+            _ => {}
+        }
+        false
+    })
+}
+
 /// Turns `old.price` into `(old).price`, because an index has only one table. Returns `None` if the
 /// condition does not name the old row.
 fn select_old_fields(condition: &str) -> Option<String> {
@@ -371,6 +398,12 @@ fn read_part(mut entries: FoldedRows) -> Result<(RowBlock, FoldedRows), Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_outer_or_makes_alternatives() {
+        assert!(has_alternatives("(a = 1) Or b = 2"));
+        assert!(!has_alternatives("a = 'x or y' AND (b = 1 OR \"or\" = 2)"));
+    }
 
     #[test]
     fn only_the_word_old_becomes_a_field() {
