@@ -184,3 +184,35 @@ async fn what_clients_remember_stops_a_cutover_and_a_failed_check_leads_back() {
         "SELECT count(*) FROM outbox WHERE writer < pg_snapshot_xmin(pg_current_snapshot())";
     assert_eq!(new.psql("shop", visible), "1");
 }
+
+#[tokio::test]
+async fn a_trial_stalls_no_other_pool_that_is_logging_in() {
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    // Each login of this pool outlasts the cutover's patience, and a failed one would stall the pool for good.
+    let settings = format!(
+        "server_login_retry = 600\nquery_wait_timeout = 30\nserver_lifetime = 0\n[databases]\n\
+         slow = host=127.0.0.1 port={} dbname=postgres connect_query='SELECT pg_sleep(1.5)'",
+        shop.source.server.port()
+    );
+    let pooler = shop.start_pooler(("app", PASSWORD), &settings);
+    let slow = pooler.dsn_as("app", "slow");
+    std::thread::scope(|scope| {
+        let trial = scope.spawn(|| shop.cut_over(&[&pooler], "--dry-run"));
+        while !trial.is_finished() {
+            assert_eq!(run_psql(&slow, "SELECT 1").as_deref(), Ok("1"));
+        }
+        assert_ends(
+            &trial.join().expect("a dry run"),
+            0,
+            "the move can go ahead",
+        );
+    });
+    let config = run_psql(&pooler.dsn_as("boss", "pgbouncer"), "SHOW CONFIG");
+    assert!(
+        config
+            .expect("the settings")
+            .contains("server_login_retry|600")
+    );
+}

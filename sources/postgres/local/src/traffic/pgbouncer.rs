@@ -1,6 +1,7 @@
 //! Pauses, redirects and resumes the entries of one PgBouncer that lead to the old databases.
 
 mod processes;
+mod reloading;
 mod trial;
 
 use futures::future::try_join_all;
@@ -414,7 +415,7 @@ impl PgBouncer {
             self.redirect_entries(file, route)?;
         }
         for console in self.open_consoles().await? {
-            self.ask(&console, "RELOAD").await?;
+            self.ask_between_logins(&console, "RELOAD").await?;
             self.refuse_old_entries(&console, route).await?;
         }
         Ok(())

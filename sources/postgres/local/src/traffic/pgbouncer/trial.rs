@@ -128,7 +128,7 @@ impl PgBouncer {
             return Ok(());
         }
         for console in self.open_consoles().await? {
-            self.ask(&console, "RELOAD").await?;
+            self.ask_between_logins(&console, "RELOAD").await?;
         }
         Ok(())
     }
@@ -259,7 +259,7 @@ impl PgBouncer {
     /// Closes the server connections of an entry. One that stayed open would prove no login.
     async fn reconnect(&self, consoles: &[PoolerConnection], name: &str) -> Result<(), Fault> {
         for console in consoles {
-            self.ask(console, &format!("RECONNECT {}", quote_name(name)))
+            self.ask_between_logins(console, &format!("RECONNECT {}", quote_name(name)))
                 .await?;
         }
         Ok(())
