@@ -96,6 +96,24 @@ impl Deploy {
 }
 
 #[tokio::test]
+async fn changes_of_a_table_that_only_complete_points_have_are_undone() {
+    let deploy = Deploy::begin("").await;
+    // A file in the place of their directory keeps the follower's incrementals away.
+    std::fs::write(deploy.shop.directory.path("c/incrementals"), "").expect("a file");
+    deploy.commit("CREATE TABLE orders (id int PRIMARY KEY, amount int)");
+    deploy.add_point();
+    deploy.commit("INSERT INTO orders SELECT n, n FROM generate_series(1, 600) n");
+    let orders = deploy.read_rows("orders");
+    let accident = deploy.commit("UPDATE orders SET amount = 0 WHERE id = 1");
+    deploy.add_point();
+    deploy.undo(&accident, "--yes").assert_ok();
+    let migration = deploy.commit("ALTER TABLE orders DROP amount");
+    deploy.add_point();
+    deploy.undo(&migration, "--yes").assert_ok();
+    assert_eq!(deploy.read_rows("orders"), orders);
+}
+
+#[tokio::test]
 async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
     let deploy = Deploy::begin("").await;
     let shop = &deploy.shop;

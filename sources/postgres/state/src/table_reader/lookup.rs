@@ -11,7 +11,7 @@ use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::row_identity::KeyBuffers;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_server::copy::rows_of;
-use holdfast_source::{KeyLookup, LayerReader, TupleBlock};
+use holdfast_source::{KeyLookup, LayerReader, POINT_LAYER, TupleBlock};
 use holdfast_types::Fault;
 use std::sync::Arc;
 
@@ -199,6 +199,10 @@ impl RowLookup<'_> {
         table: &Arc<TableReader>,
         keys: &Arc<KeySet>,
     ) -> Result<Option<TupleBlock>, Fault> {
+        // A table that is newer than the last layer begins at a complete point, which has no index.
+        if table.layer == POINT_LAYER {
+            return Ok(None);
+        }
         let Some(lookup) = table.describe_lookup(keys) else {
             return Ok(None);
         };
