@@ -1,5 +1,7 @@
 //! A cutover tries the application's way to the new server before it closes the old database.
 
+mod newer_releases;
+
 use holdfast_postgres_testing::{Options, Pooler, Server, run_psql};
 use holdfast_tests::{Output, assert_ends};
 

@@ -17,7 +17,12 @@ pub(crate) const END_TO_END: &str = "end_to_end";
 
 /// The tests that need what no step installs: their modules, the variable that names it, and the way to
 /// run them.
-const NEEDY_TESTS: [(&str, &str, &str); 2] = [
+const NEEDY_TESTS: [(&str, &str, &str); 3] = [
+    (
+        "standby::poolers::newer_releases::",
+        "HOLDFAST_TEST_PGBOUNCER",
+        "name a PgBouncer of 1.20 or later in that variable",
+    ),
     (
         "mishaps::timescale::",
         "HOLDFAST_TIMESCALE_SERVER",

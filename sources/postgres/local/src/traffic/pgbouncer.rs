@@ -62,6 +62,8 @@ pub(super) struct PgBouncer {
     files: BTreeSet<PathBuf>,
     /// The query with which the pooler may ask a server for passwords.
     auth_query: String,
+    /// The entries in which it asks for them, as far as those stay on the old server.
+    left_auth_entries: BTreeSet<String>,
     /// The application's roles whose passwords the user has given.
     logins: Vec<Dsn>,
 }
@@ -98,6 +100,7 @@ impl PgBouncer {
             entries: Vec::new(),
             files: BTreeSet::new(),
             auth_query: String::new(),
+            left_auth_entries: BTreeSet::new(),
             logins: options.logins.clone(),
         };
         for console in pooler.find_processes().await? {
@@ -156,6 +159,10 @@ impl PgBouncer {
                 });
             }
         }
+        let auth_entry = find_setting("auth_dbname");
+        let left = self.list_left_auth_entries(auth_entry, &databases, file.as_deref(), route);
+        let left = left.await?;
+        self.left_auth_entries.extend(left);
         if let Some(file) = file {
             self.check_file(&file, &databases)?;
             self.files.insert(file);
@@ -163,6 +170,34 @@ impl PgBouncer {
         find_setting("auth_query").clone_into(&mut self.auth_query);
         self.processes += 1;
         Ok(())
+    }
+
+    /// Lists the entries that an `auth_dbname` names, that lead to the old server, and that the cutover does not switch.
+    async fn list_left_auth_entries(
+        &self,
+        default: &str,
+        databases: &[ConsoleRow],
+        file: Option<&Path>,
+        route: &Route,
+    ) -> Result<BTreeSet<String>, Fault> {
+        let mut left = BTreeSet::new();
+        for entry in &self.entries {
+            let line = file.map(|file| self.find_line(file, entry)).transpose()?;
+            let own = line
+                .as_ref()
+                .and_then(|line| line.find_value("auth_dbname"));
+            let name = own.unwrap_or(default);
+            let row = databases.iter().find(|row| read_cell(row, "name") == name);
+            if let Some(row) = row
+                && self.entries.iter().all(|switched| switched.name != name)
+                && self
+                    .leads_to(read_cell(row, "host"), read_cell(row, "port"), &route.old)
+                    .await
+            {
+                left.insert(name.to_owned());
+            }
+        }
+        Ok(left)
     }
 
     fn add_entry(&mut self, entry: Entry) {
@@ -362,14 +397,27 @@ impl PgBouncer {
 
     pub(super) fn list_differences(&self) -> impl Iterator<Item = Difference> {
         let with_sessions = self.entries.iter().filter(|entry| entry.has_sessions);
-        with_sessions.map(|entry| {
+        let left = self.left_auth_entries.iter().map(|name| {
+            let what = format!(
+                "{} asks for passwords in {}, which stays on the old server, so logins will fail without that server",
+                self.name(),
+                name.escape_debug()
+            );
+            Difference::new(
+                "auth-database",
+                what,
+                "point that entry at the new server, or move its database too",
+            )
+        });
+        let unpausable = with_sessions.map(|entry| {
             let what = format!(
                 "{} pools {} by session, so it cannot be paused, and its clients will be disconnected",
                 self.name(),
                 entry.name.escape_debug()
             );
             Difference::new(format!("pool:{}", entry.name), what, "set pool_mode = transaction, if the application allows that")
-        })
+        });
+        left.chain(unpausable)
     }
 
     pub(super) fn describe_way_out(&self) -> Option<String> {
