@@ -46,6 +46,12 @@ INSERT INTO derived TABLE payments;
 INSERT INTO converted TABLE payments;
 CREATE TABLE by_hand (LIKE payments INCLUDING ALL);
 INSERT INTO by_hand TABLE payments;
+CREATE TABLE repriced (LIKE payments INCLUDING ALL);
+INSERT INTO repriced TABLE payments;
+CREATE TABLE copied (LIKE payments INCLUDING ALL);
+INSERT INTO copied SELECT n, n FROM generate_series(1, 300) n;
+CREATE TABLE twice (LIKE payments INCLUDING ALL);
+INSERT INTO twice TABLE payments;
 CREATE TABLE schema_migrations (version text PRIMARY KEY);
 CREATE TABLE amounts (LIKE payments INCLUDING ALL);
 
@@ -64,6 +70,7 @@ async fn an_undo_repairs_or_names_what_has_changed_around_its_rows() {
     let shop = FollowedDatabase::new(TABLES).await;
     shop.run_to_point("").await;
     an_old_value_that_the_application_wrote_is_a_conflict(&shop).await;
+    a_repeated_undo_and_an_old_script_keep_the_newest_writes(&shop).await;
     sequences_move_past_the_rows_or_are_named(&shop).await;
     a_later_migration_is_a_problem_unless_it_kept_the_values(&shop).await;
 }
@@ -117,6 +124,36 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
     assert_ends(&shop.undo(&spoiling, &["--yes"]), 0, "nothing to undo");
     // That undo has written the old value of another accident too, which explains nothing.
     assert_ends(&shop.undo(&dislike, &["--yes"]), 4, why);
+}
+
+async fn a_repeated_undo_and_an_old_script_keep_the_newest_writes(shop: &FollowedDatabase) {
+    let accident = "DELETE FROM twice WHERE id <= 2; UPDATE twice SET amount = 0 WHERE id <= 4";
+    let accident = shop.commit(accident).await;
+    let script = shop.undo(&accident, &["--on-conflict", "merge", "--sql", "-"]);
+    let assert_refused = |before: &str, reason: &str| {
+        let sql = format!(
+            "BEGIN; {before}; {}",
+            script.stdout.replace(" ISOLATION LEVEL READ COMMITTED", "")
+        );
+        let refusal = shop.server.try_psql(&shop.database, &sql);
+        assert!(
+            refusal.as_ref().is_err_and(|text| text.contains(reason)),
+            "{refusal:?}"
+        );
+    };
+    assert_refused("ALTER TABLE twice ADD cents int", "was altered since");
+    assert_refused(
+        "ALTER TABLE twice ALTER amount TYPE int USING amount * 100",
+        "was altered since",
+    );
+
+    shop.merge(&accident).assert_ok();
+    // The collection may have neither that undo nor these writes yet.
+    shop.psql("DELETE FROM twice WHERE id = 1; UPDATE twice SET amount = 0 WHERE id = 3");
+    let expected = shop.rows(&["twice"]);
+    assert_ends(&shop.merge(&accident), 8, "it was deleted since");
+    assert_refused("", "were set back since this script was written");
+    assert_eq!(shop.rows(&["twice"]), expected);
 }
 
 async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
@@ -183,7 +220,13 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         by_hand,
     ] = &deletions;
     let spoiling = shop.psql(&super::numbered("UPDATE derived SET amount = 0"));
+    let zeroing = shop.psql(&super::numbered(
+        "UPDATE repriced SET amount = 0 WHERE id <= 10",
+    ));
+    let purge = shop.psql(&super::numbered("DELETE FROM copied WHERE id <= 10"));
     shop.run_to_point("").await;
+    shop.psql("UPDATE repriced SET amount = amount * 100");
+    shop.run_to_point("BEGIN; CREATE TABLE details (id int PRIMARY KEY); INSERT INTO details SELECT id FROM copied; COMMIT").await;
     for table in ["filled", "derived"] {
         shop.psql(&format!("ALTER TABLE {table} ADD twice int"));
         shop.psql(&format!("UPDATE {table} SET twice = 2 * amount"));
@@ -219,6 +262,16 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         &shop.merge(converted),
         8,
         "updated 20 rows of public.converted",
+    );
+    assert_ends(
+        &shop.merge(&zeroing),
+        8,
+        "updated 30 rows of public.repriced",
+    );
+    assert_ends(
+        &shop.merge(&purge),
+        8,
+        "filled the new table public.details",
     );
     assert_ends(&shop.merge(by_hand), 8, "updated 20 rows of public.by_hand");
     assert_ends(

@@ -216,9 +216,10 @@ impl UndoTable {
 
     /// Returns the condition that a column to set back has its value from a later write.
     fn has_repaired_value(&self) -> String {
+        let was_set_back = has_other_change(OtherChange::SetBackSince);
         let conditions = self.updated_columns().map(|column| {
             format!(
-                " OR {} AND {}",
+                " OR ({} OR {was_set_back}) AND {}",
                 is_marked_repaired(column),
                 is_set_back(&column.name, true)
             )

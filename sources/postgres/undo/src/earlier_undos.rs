@@ -29,6 +29,12 @@ impl EarlierUndos {
         self.0.contains(&xid)
     }
 
+    /// Lists those that began after a transaction.
+    pub(crate) fn list_after(&self, xid: u32) -> impl Iterator<Item = u32> {
+        let ids = self.0.iter().copied();
+        ids.filter(move |id| id.wrapping_sub(xid).cast_signed() > 0)
+    }
+
     /// Returns the condition that one of them was the last to write the live row `l`.
     pub(crate) fn has_written_row(&self) -> String {
         let ids: Vec<String> = self.0.iter().map(u32::to_string).collect();

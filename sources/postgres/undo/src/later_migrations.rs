@@ -7,12 +7,13 @@ use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_types::changes::{Alteration, RowCounts, TransactionSummary};
+use holdfast_types::changes::{Alteration, RowCounts, SchemaChange, TransactionSummary};
 use holdfast_types::{Fault, Timestamp, count_of};
 
 use super::UndoTable;
 use super::comparison::UndoComparison;
 use super::live_tables::LiveColumn;
+use super::mass_updates::count_most;
 use super::migrations::list_steps;
 use super::moves::Commits;
 use super::report::{Remarks, ask};
@@ -66,25 +67,32 @@ impl UndoComparison<'_> {
             .collect()
     }
 
-    /// Describes what the rows that come back may lack.
+    /// Describes what the rows that are put or set back may lack.
     pub(crate) async fn describe_missed_migrations(
         &self,
         table: &UndoTable,
     ) -> Result<Vec<String>, Fault> {
         let mut problems = Vec::new();
-        if !table.has_whole_rows || table.difference.counts.deleted == 0 {
+        let counts = table.difference.counts;
+        if !table.has_whole_rows || counts.deleted + counts.updated == 0 {
             return Ok(problems);
         }
         for column in table.newer_columns() {
             let mut returned = table.returned_columns.iter();
-            if !returned.any(|other| other.name == column.column.name) {
+            if counts.deleted > 0 && !returned.any(|other| other.name == column.column.name) {
                 problems.extend(table.check_new_column(self.session, column).await?);
             }
         }
         let migrations = self.list_lasting(table);
         problems.extend(migrations.filter_map(|migration| table.describe_updated(migration)));
-        if problems.is_empty() {
-            problems.extend(self.describe_mass_update(table).await?);
+        if self.is_same {
+            let rows = self.estimate_rows(table).await?;
+            if problems.is_empty() {
+                problems.extend(self.describe_mass_update(table, rows).await?);
+            }
+            let migrations = self.list_lasting(table);
+            problems
+                .extend(migrations.filter_map(|migration| table.describe_copy(migration, rows)));
         }
         Ok(problems)
     }
@@ -201,11 +209,25 @@ impl UndoTable {
         let id = migration.id()?;
         (records.inserted + records.updated > 0 && updated > 0).then(|| {
             format!(
-                "the migration in transaction {id} updated {} of {} while the rows that come back were deleted: if it concerns them, repeat it for them",
+                "the migration in transaction {id} updated {} of {} while the undone rows were missing or wrong: if it concerns them, repeat it for them",
                 count_of(updated, "row"),
                 self.live.name
             )
         })
+    }
+
+    /// Describes a migration that has filled a new table with about as many rows as this one has.
+    fn describe_copy(&self, migration: &TransactionSummary, rows: u64) -> Option<String> {
+        let id = migration.id()?;
+        let (name, counts) = migration.tables.iter().find(|(name, counts)| {
+            migration.schema.get(*name) == Some(&SchemaChange::Created)
+                && (count_most(rows)..=2 * rows).contains(&counts.inserted)
+        })?;
+        Some(format!(
+            "the migration in transaction {id} filled the new table {name} with {}: if it took them from {}, repeat it for the undone rows",
+            count_of(counts.inserted, "row"),
+            self.live.name
+        ))
     }
 
     /// Describes a migration that has dropped a column, and has written rows that may have taken its values.

@@ -109,7 +109,7 @@ struct UndoTable {
     doubt: Option<String>,
     /// The problems to report because a later migration may have converted or moved a column.
     conversions: Vec<String>,
-    /// The problems to report if rows come back, because a later migration may have changed the other rows.
+    /// The problems to report if rows are written, because a later migration may have changed the other rows.
     missed_migrations: Vec<String>,
     /// Whether the next complete point would show what a later migration has done.
     awaits_point: bool,

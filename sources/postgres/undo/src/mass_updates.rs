@@ -1,4 +1,4 @@
-//! Finds the later transactions that updated most of a table while the rows of an undo were deleted.
+//! Finds the later transactions that updated most of a table while the rows of an undo were missing or wrong.
 //!
 //! For example, somebody runs `UPDATE payments SET amount = amount * 100` by hand. No ORM records that, and no
 //! definition changes, so only its size tells it from the application's writes.
@@ -18,6 +18,11 @@ const MIN_ROWS: u64 = 10;
 
 /// The rows of a larger table are estimated, and not counted.
 const MAX_COUNTED_BYTES: u64 = 8 << 20;
+
+/// Returns how many rows are most of a table's.
+pub(crate) fn count_most(rows: u64) -> u64 {
+    MIN_ROWS.max(rows.div_ceil(2))
+}
 
 /// Collects the transactions that updated many rows of one table.
 struct LargeUpdates {
@@ -56,13 +61,11 @@ impl UndoComparison<'_> {
     pub(crate) async fn describe_mass_update(
         &self,
         table: &UndoTable,
+        rows: u64,
     ) -> Result<Option<String>, Fault> {
-        if !self.is_same {
-            return Ok(None);
-        }
         let mut updates = LargeUpdates {
             table: table.live.name.to_string(),
-            min_rows: MIN_ROWS.max(self.estimate_rows(table).await?.div_ceil(2)),
+            min_rows: count_most(rows),
             since: self.period.since,
             until: self.history.last().kept_until(),
             found: Vec::new(),
@@ -82,7 +85,7 @@ impl UndoComparison<'_> {
         }
         Ok(lasting.first().and_then(|update| {
             Some(format!(
-                "transaction {} updated {} of {} while the rows that come back were deleted: if it converted their values, repeat it for them",
+                "transaction {} updated {} of {} while the undone rows were missing or wrong: if it converted values, repeat it for those rows",
                 update.id()?,
                 count_of(table.count_updates(update), "row"),
                 table.live.name
@@ -90,7 +93,7 @@ impl UndoComparison<'_> {
         }))
     }
 
-    async fn estimate_rows(&self, table: &UndoTable) -> Result<u64, Fault> {
+    pub(crate) async fn estimate_rows(&self, table: &UndoTable) -> Result<u64, Fault> {
         let sql = format!(
             include_str!("mass_updates/estimate_rows.sql"),
             MAX_COUNTED_BYTES = MAX_COUNTED_BYTES,

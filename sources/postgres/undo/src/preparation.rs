@@ -97,6 +97,9 @@ impl PreparedUndo {
             &mut plan,
         );
         let comparison = Box::pin(beginning).await?;
+        if may_await_point && comparison.repairs.lacks_undo && whole.last().kept_until() < began {
+            return Ok(None);
+        }
         let comparing = ComparedTables::find(&comparison, &changes, &mut schema.steps, steps);
         let mut compared = Box::pin(comparing).await?;
         if may_await_point && compared.awaits_point {

@@ -37,6 +37,8 @@ pub(crate) struct Repairs {
     keys: ChangedKeys,
     /// The tables in which an earlier undo has written such a row.
     with_undo: BTreeSet<Oid>,
+    /// Whether an undo was recorded since the accident that the log does not show, perhaps not yet.
+    pub(crate) lacks_undo: bool,
     _scratch: ScratchDir,
 }
 
@@ -51,6 +53,15 @@ struct VersionSink {
     truncated: BTreeMap<Oid, ChangePosition>,
     /// Each row has a [`Cell`] for each value that the log shows.
     fold: Fold,
+}
+
+/// What the log shows of the recorded undos.
+#[derive(Default)]
+struct LoggedUndos {
+    /// The number of the first undone transaction.
+    first_chosen: Option<u32>,
+    /// By the undos' numbers.
+    commits: BTreeMap<u32, WalPosition>,
 }
 
 /// Knows who has made each commit.
@@ -138,10 +149,14 @@ impl Repairs {
         commits: &Commits,
         undos: &EarlierUndos,
     ) -> Result<Self, Fault> {
-        let undo_commits = Mutex::new(BTreeSet::new());
+        let logged = Mutex::new(LoggedUndos::default());
         let notice_undo = |transaction: &Transaction| {
+            let mut logged = logged.lock();
+            if commits.has(transaction.commit) && transaction.xid != 0 {
+                logged.first_chosen.get_or_insert(transaction.xid);
+            }
             if undos.has(transaction.xid) {
-                undo_commits.lock().insert(transaction.commit);
+                logged.commits.insert(transaction.xid, transaction.commit);
             }
             true
         };
@@ -178,14 +193,22 @@ impl Repairs {
             };
             sink = own.history.read_lines(own.window, &request, sink).await?;
         }
+        let logged = logged.into_inner();
+        let lacks_undo = logged.first_chosen.is_some_and(|xid| {
+            undos
+                .list_after(xid)
+                .any(|undo| !logged.commits.contains_key(&undo))
+        });
         let writers = Writers {
             chosen: commits.clone(),
-            undos: undo_commits.into_inner(),
+            undos: logged.commits.into_values().collect(),
             unnumbered,
         };
-        scratch
-            .blocking(move |scratch| Self::sum_up(sink, &writers, scratch))
-            .await
+        let summing = scratch.blocking(move |scratch| Self::sum_up(sink, &writers, scratch));
+        Ok(Self {
+            lacks_undo,
+            ..summing.await?
+        })
     }
 
     /// Follows each row through its sorted versions. Blocking.
@@ -231,6 +254,7 @@ impl Repairs {
         Ok(Self {
             keys: found.finish()?.touched()?,
             with_undo,
+            lacks_undo: false,
             _scratch: scratch,
         })
     }

@@ -305,8 +305,8 @@ async fn check_target_rows(
         if rows.inserted > 0 {
             let missing = table.describe_missing_values(rows.inserted);
             remarks.problems.extend(missing);
-            remarks.problems.extend_from_slice(&table.missed_migrations);
         }
+        remarks.problems.extend_from_slice(&table.missed_migrations);
         table
             .check_sequences(session, work, rows.inserted, &mut remarks)
             .await?;

@@ -1,5 +1,7 @@
 //! Writes an undo as a script, with its rows as text.
 
+mod staleness;
+
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_restore::set_path;
 use holdfast_postgres_server::identifier::{literal, quote};
@@ -202,7 +204,11 @@ pub(crate) async fn write(
             "\n-- List the conflicts.\n{};\n",
             select_conflicts(work)
         ));
-        let writing = write_rows(work, &write_guards(work, &plan.database));
+        let mut guards = write_guards(work, &plan.database);
+        for table in &work.tables {
+            guards += &table.write_staleness_guards(session).await?;
+        }
+        let writing = write_rows(work, &guards);
         script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
     script.push(work.restart_triggers());

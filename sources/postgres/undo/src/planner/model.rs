@@ -260,7 +260,8 @@ fn compare(
             continue;
         }
         let may_set_back = is_untouched || merges && !was_deleted;
-        if is_marked || live[column] != after[column] || !may_set_back {
+        let was_set_back = marks.other_change == OtherChange::SetBackSince;
+        if is_marked || was_set_back || live[column] != after[column] || !may_set_back {
             return None;
         }
         live[column] = before[column];
@@ -323,16 +324,23 @@ proptest! {
         first in any_row(),
         steps in prop::collection::vec((any::<bool>(), any_statement()), 1..4),
         later in prop::collection::vec(any_statement(), 0..4),
+        is_log_behind: bool,
         on_conflict in any_choice(),
     ) {
         let mut world = World::new(Some(first), &steps);
         let Some(undone) = world.undo(on_conflict) else { return Ok(()) };
-        if undone != world.live {
+        let live_before = world.live;
+        if undone != live_before {
             world.write(Writer::Undo, undone);
         }
         prop_assert_eq!(world.undo(on_conflict), Some(undone));
+        let logged = world.log.len();
         for statement in later {
             world.run(Writer::Application, statement);
+        }
+        // Without the log, a row that the undo has removed cannot be told from an equal new one.
+        if is_log_behind && undone != live_before && undone.is_some() {
+            world.log.truncate(logged);
         }
         if let Some(row) = world.undo(on_conflict) {
             prop_assert_eq!(row, world.live, "{:?}", world);

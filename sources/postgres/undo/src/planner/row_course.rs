@@ -55,6 +55,8 @@ pub(crate) struct RowCourse {
     /// Those of them that the application has written, and its last one in each column.
     of_application: PastValues,
     last_of_application: RowValues,
+    /// Those that earlier undos have written.
+    of_undos: PastValues,
     /// The values that a chosen transaction had left, and that the application has written again.
     returned: RowValues,
     /// Whether others have deleted the row since the last chosen transaction.
@@ -64,8 +66,10 @@ pub(crate) struct RowCourse {
 /// What an undo must know about the course of a row. It is judged once the row's earlier values are known.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct LaterValues {
-    /// The values that a deleted row had, before it was deleted again.
+    /// The values that a deleted row has had since. If the row is missing now, it was deleted again.
     while_back: BTreeSet<Cell>,
+    /// The values that earlier undos have written in an updated row.
+    of_undos: BTreeSet<Cell>,
     /// A column is marked if one of these is its earlier value.
     suspects: BTreeSet<Cell>,
     /// The wrong values that the application has written again. Their columns are always marked.
@@ -102,6 +106,7 @@ impl RowCourse {
             }
             self.left.clone_from(&self.now);
             self.between = PastValues::default();
+            self.of_undos = PastValues::default();
             self.forget_application();
             return;
         }
@@ -117,10 +122,13 @@ impl RowCourse {
         if writer == Writer::Undo && changed.is_empty() {
             self.forget_application();
         }
-        if writer != Writer::Application {
-            return;
-        }
         for &(attnum, hash) in changed {
+            if writer == Writer::Undo && self.find_left(attnum) != Some(hash) {
+                self.of_undos.add((attnum, hash));
+            }
+            if writer != Writer::Application {
+                continue;
+            }
             if self.find_left(attnum) == Some(hash) {
                 self.returned.insert(attnum, hash);
             }
@@ -146,7 +154,8 @@ impl RowCourse {
                 values.while_back.extend(self.between.list());
                 values.returned_before_deletion.extend(returned);
             }
-            (None, Some(_)) | (Some(_), None) => {}
+            (None, Some(_)) => values.while_back.extend(self.between.list()),
+            (Some(_), None) => {}
             (Some(left), Some(now)) => {
                 let is_wrong = |(attnum, _): &Cell| left.get(attnum) == now.get(attnum);
                 let last = self.last_of_application.clone();
@@ -155,6 +164,7 @@ impl RowCourse {
                     .suspects
                     .extend(written.filter(|cell| !is_wrong(cell)));
                 values.suspects.extend(self.between.list().filter(is_wrong));
+                values.of_undos.extend(self.of_undos.list());
                 values.returned.extend(returned.filter(is_wrong));
             }
         }
@@ -169,6 +179,7 @@ impl LaterValues {
     pub(crate) fn encode(&self) -> impl Iterator<Item = Cell> {
         let sets = [
             &self.while_back,
+            &self.of_undos,
             &self.suspects,
             &self.returned,
             &self.returned_before_deletion,
@@ -184,6 +195,7 @@ impl LaterValues {
         };
         Self {
             while_back: read_set(),
+            of_undos: read_set(),
             suspects: read_set(),
             returned: read_set(),
             returned_before_deletion: read_set(),
@@ -197,6 +209,9 @@ impl LaterValues {
         }
         if marks.other_change == OtherChange::None && !self.returned_before_deletion.is_empty() {
             marks.other_change = OtherChange::ChangedBetween;
+        }
+        if marks.other_change == OtherChange::None && !self.of_undos.is_disjoint(before) {
+            marks.other_change = OtherChange::SetBackSince;
         }
         let cells = self.suspects.intersection(before).chain(&self.returned);
         marks.repaired = ColumnSet::of(cells.map(|(attnum, _)| *attnum));
@@ -243,8 +258,9 @@ mod tests {
             "Xa aa -!",
         ];
         for versions in explained {
-            assert_eq!(judge(versions), RowMarks::default(), "{versions}");
+            assert_eq!(judge(versions).repaired, ColumnSet::default(), "{versions}");
         }
+        assert_eq!(judge("Xa aa").other_change, OtherChange::SetBackSince);
         let misleading = [
             "Xa aa Xa",
             "Xa aa Xb!",
@@ -260,9 +276,11 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_came_back_and_went_again_is_marked() {
-        assert_eq!(judge("- aa -").other_change, OtherChange::DeletedSince);
-        for versions in ["- aa ab", "- ab -", "- aa - bb"] {
+    fn a_row_that_came_back_is_marked_in_case_it_is_missing_again() {
+        for versions in ["- aa", "- aa ab!", "- aa -!"] {
+            assert_eq!(judge(versions).other_change, OtherChange::DeletedSince);
+        }
+        for versions in ["- ab!", "- ab! -!"] {
             assert_eq!(judge(versions), RowMarks::default(), "{versions}");
         }
     }

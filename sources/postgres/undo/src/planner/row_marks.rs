@@ -7,6 +7,8 @@ use holdfast_types::Fault;
 pub(crate) enum OtherChange {
     #[default]
     None,
+    /// An earlier undo has set the row back. So a wrong value is a later write, even if the log lacks that write.
+    SetBackSince,
     /// Other transactions changed the row between two of the undone changes.
     ChangedBetween,
     /// The row was deleted after the undone changes. Another row may have its key.
@@ -16,8 +18,9 @@ pub(crate) enum OtherChange {
 }
 
 impl OtherChange {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::None,
+        Self::SetBackSince,
         Self::ChangedBetween,
         Self::DeletedSince,
         Self::MovedSince,
