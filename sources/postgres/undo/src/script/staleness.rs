@@ -25,10 +25,7 @@ impl UndoTable {
         }
         let name = &self.live.name;
         let table = self.live.regclass();
-        let columns = format!(
-            "SELECT encode(sha256(convert_to(string_agg(attname || ' ' || atttypmod || (SELECT typname FROM pg_catalog.pg_type t WHERE t.oid = atttypid), ', ' ORDER BY attname), getdatabaseencoding())), 'hex')
-  FROM pg_catalog.pg_attribute WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped"
-        );
+        let columns = format!(include_str!("column_digest.sql"), table = table);
         // A copy of the database has other numbers, so this only tests the table itself.
         let is_rewritten = format!(
             "{table}::oid = {} AND pg_catalog.pg_relation_filenode({table}) <> {}",
