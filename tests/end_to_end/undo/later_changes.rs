@@ -8,7 +8,8 @@ const TABLES: &str = "
 CREATE TABLE seeded (id serial PRIMARY KEY);
 CREATE SEQUENCE shared_ids;
 CREATE TABLE shared (id int PRIMARY KEY DEFAULT nextval('shared_ids'));
-INSERT INTO seeded SELECT FROM generate_series(1, 30);
+INSERT INTO seeded SELECT FROM generate_series(1, 40);
+DELETE FROM seeded WHERE id > 30;
 INSERT INTO shared SELECT FROM generate_series(1, 30);
 CREATE TABLE guests (id serial PRIMARY KEY);
 INSERT INTO guests VALUES (2147483647);
@@ -52,6 +53,10 @@ CREATE TABLE copied (LIKE payments INCLUDING ALL);
 INSERT INTO copied SELECT n, n FROM generate_series(1, 300) n;
 CREATE TABLE twice (LIKE payments INCLUDING ALL);
 INSERT INTO twice TABLE payments;
+CREATE TABLE invoices (id int PRIMARY KEY, total numeric, state text, email text, views int);
+INSERT INTO invoices SELECT n, n, (ARRAY['new', 'open', 'paid'])[n % 3 + 1], 'U' || n, n FROM generate_series(1, 300) n;
+CREATE TABLE zeroed (LIKE payments INCLUDING ALL);
+INSERT INTO zeroed TABLE payments;
 CREATE TABLE schema_migrations (version text PRIMARY KEY);
 CREATE TABLE amounts (LIKE payments INCLUDING ALL);
 
@@ -73,6 +78,7 @@ async fn an_undo_repairs_or_names_what_has_changed_around_its_rows() {
     a_repeated_undo_and_an_old_script_keep_the_newest_writes(&shop).await;
     sequences_move_past_the_rows_or_are_named(&shop).await;
     a_later_migration_is_a_problem_unless_it_kept_the_values(&shop).await;
+    a_conversion_is_a_problem_however_it_was_run(&shop).await;
 }
 
 async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDatabase) {
@@ -147,6 +153,11 @@ async fn a_repeated_undo_and_an_old_script_keep_the_newest_writes(shop: &Followe
         "was altered since",
     );
 
+    assert_refused(
+        "UPDATE twice SET amount = amount * 100",
+        "perhaps by a conversion",
+    );
+
     shop.merge(&accident).assert_ok();
     // The collection may have neither that undo nor these writes yet.
     shop.psql("DELETE FROM twice WHERE id = 1; UPDATE twice SET amount = 0 WHERE id = 3");
@@ -167,7 +178,7 @@ async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
         "shared_ids moves past the rows",
     );
     let insertions = "INSERT INTO seeded DEFAULT VALUES RETURNING id; INSERT INTO shared DEFAULT VALUES RETURNING id";
-    assert_eq!(shop.psql(insertions), "31\n31");
+    assert_eq!(shop.psql(insertions), "41\n31");
     assert_eq!(shop.psql("TABLE ddl_log"), "");
     shop.run_to_point("DROP EVENT TRIGGER logged").await;
 
@@ -289,4 +300,42 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         8,
         "dropped column amount of public.split, and wrote public.amounts",
     );
+}
+
+async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
+    let zeroing = shop.psql(&super::numbered("UPDATE zeroed SET amount = 0"));
+    let deletion = shop.commit("DELETE FROM invoices WHERE id <= 6").await;
+    let run_in_batches = |update: &str, batches: u32, size: u32| {
+        shop.psql(&format!(
+            "DO $$ BEGIN FOR n IN 0..{batches} LOOP {update} AND id / {size} = n; COMMIT; END LOOP; END $$"
+        ))
+    };
+    run_in_batches("UPDATE invoices SET views = views + 1 WHERE true", 190, 1);
+    shop.psql("UPDATE invoices SET state = 'paid' WHERE id BETWEEN 200 AND 260");
+    let plan = shop.undo(&deletion, &[]);
+    assert!(!plan.stdout.contains("PROBLEM"), "{}", plan.stdout);
+
+    run_in_batches("UPDATE invoices SET total = total * 100 WHERE true", 60, 1);
+    run_in_batches(
+        "UPDATE invoices SET email = lower(email) WHERE id > 100",
+        9,
+        20,
+    );
+    run_in_batches(
+        "UPDATE invoices SET state = 'draft' WHERE state = 'new'",
+        300,
+        1,
+    );
+    let undone = shop.merge(&deletion);
+    for expected in [
+        "total were multiplied",
+        "email were computed anew",
+        "state were replaced",
+    ] {
+        assert_ends(&undone, 8, expected);
+    }
+
+    run_in_batches("UPDATE zeroed SET amount = amount * 100 WHERE true", 3, 10);
+    shop.run("").await;
+    assert_ends(&shop.merge(&zeroing), 8, "and later ones updated 20 rows");
 }

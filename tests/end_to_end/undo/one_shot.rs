@@ -57,7 +57,8 @@ fn an_accident_is_found_in_a_layer_and_undone() {
 fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
     let shop = ShopServer::new(
         "CREATE TABLE seeded (id serial PRIMARY KEY, amount int);
-         INSERT INTO seeded (amount) SELECT 1 FROM generate_series(1, 3);
+         INSERT INTO seeded (amount) SELECT 1 FROM generate_series(1, 5);
+         DELETE FROM seeded WHERE id > 3;
          CREATE ROLE mender LOGIN;
          GRANT ALL ON seeded TO mender",
     );
@@ -71,7 +72,11 @@ fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
         .assert_ok();
     let to = shop.server.dsn_as("mender", "shop");
     let plan = format!("holdfast undo ./c --transaction {accident} --to {to}");
-    assert_ends(&shop.types(&plan), 0, "role mender may not read it");
+    assert_ends(
+        &shop.types(&plan),
+        0,
+        "PROBLEM: sequence public.seeded_id_seq may be behind",
+    );
     shop.sql("GRANT SELECT ON seeded_id_seq TO mender");
     assert_ends(
         &shop.types(&plan),
@@ -85,7 +90,7 @@ fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
     std::fs::write(&records, "").expect("a file");
     let undo = format!("{plan} --yes");
     assert_ends(&shop.types(&undo), 0, "has no record of this undo");
-    assert_eq!(shop.sql("SELECT nextval('seeded_id_seq')"), "4");
+    assert_eq!(shop.sql("SELECT nextval('seeded_id_seq')"), "6");
     assert_ends(&shop.types(&undo), 4, "has its old value again");
     std::fs::remove_file(records).expect("the file is removed");
     shop.types(&format!("{undo} --on-conflict overwrite"))

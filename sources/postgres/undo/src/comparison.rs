@@ -409,6 +409,9 @@ impl UndoComparison<'_> {
         let moved = self.describe_moved_columns(&table);
         table.conversions.extend(moved);
         table.missed_migrations = Box::pin(self.describe_missed_migrations(&table)).await?;
+        if changes.find_last_layout()?.is_some() {
+            table = Box::pin(self.check_later_conversions(stored.history, layout, table)).await?;
+        }
         Ok(table)
     }
 

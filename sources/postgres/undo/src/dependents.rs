@@ -4,6 +4,8 @@
 //! user: large objects that are gone, other sequences that were set back, and materialized views.
 
 use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_layer::catalog::from_json;
+use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::event_triggers;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::layout::Oid;
@@ -22,18 +24,28 @@ use super::{UndoTable, UndoWork};
 /// last segment before an accident may already show its values.
 const SEQUENCE_READINGS: usize = 3;
 
-/// Adds to a plan what needs no comparison of rows.
+/// Adds to a plan what needs no comparison of rows. The columns' sequences get their earlier values.
 pub(crate) async fn describe(
     session: &Session,
     history: &JoinedHistory<'_>,
-    work: &UndoWork,
+    work: &mut UndoWork,
     plan: &mut UndoPlan,
 ) -> Result<(), Fault> {
     if work.tables.is_empty() {
         return Ok(());
     }
-    plan.problems
-        .extend(describe_reset_sequences(session, history, work).await?);
+    let loses_rows =
+        |table: &UndoTable| table.live.is_original && table.difference.counts.deleted > 0;
+    if work.tables.iter().any(loses_rows) {
+        let issued = read_stored_sequences(history, work.period.since).await?;
+        for table in work.tables.iter_mut().filter(|table| loses_rows(table)) {
+            for sequence in &mut table.live.sequences {
+                sequence.take_issued(&issued);
+            }
+        }
+        plan.problems
+            .extend(describe_reset_sequences(session, issued).await?);
+    }
     plan.notes.extend(describe_views(session, work).await?);
     if work.event_triggers_off.is_none() && event_triggers::exist(session).await? {
         plan.notes.push(format!(
@@ -55,7 +67,7 @@ async fn describe_views(session: &Session, work: &UndoWork) -> Result<Option<Str
     }))
 }
 
-/// Reads the values that sequences have issued, as the last segments before a time have them.
+/// Reads the values that sequences have issued, as the last segments before a time have them, or else the last layer.
 async fn read_stored_sequences(
     history: &JoinedHistory<'_>,
     time: Timestamp,
@@ -74,6 +86,19 @@ async fn read_stored_sequences(
             issued.extend(was_issued.then_some((sequence, value)));
         }
     }
+    let layer = history
+        .layers
+        .iter()
+        .rfind(|layer| layer.catalog.ended_at < time);
+    if let Some(layer) = layer.filter(|_| issued.is_empty()) {
+        let reading = history
+            .chain
+            .layer_reader
+            .blob(layer.layer, &layer.catalog.sequences);
+        let sequences: Vec<SequenceValue> = from_json(&reading.await?)?;
+        let called = sequences.iter().filter(|sequence| sequence.is_called);
+        issued.extend(called.map(|sequence| (sequence.oid, sequence.last_value)));
+    }
     Ok(issued)
 }
 
@@ -81,15 +106,8 @@ async fn read_stored_sequences(
 /// as Hibernate takes its keys from such sequences.
 async fn describe_reset_sequences(
     session: &Session,
-    history: &JoinedHistory<'_>,
-    work: &UndoWork,
+    stored: BTreeSet<(Oid, i64)>,
 ) -> Result<Vec<String>, Fault> {
-    let loses_rows =
-        |table: &UndoTable| table.live.is_original && table.difference.counts.deleted > 0;
-    if !work.tables.iter().any(loses_rows) {
-        return Ok(Vec::new());
-    }
-    let stored = read_stored_sequences(history, work.period.since).await?;
     let stored = stored
         .into_iter()
         .map(|(sequence, value)| (sequence.0, value));

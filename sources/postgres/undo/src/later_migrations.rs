@@ -124,9 +124,7 @@ impl UndoTable {
         };
         let sql = format!(
             include_str!("later_migrations/count_filled.sql"),
-            table = self.live.quoted,
-            SAMPLE_BYTES = SAMPLE_BYTES,
-            regclass = self.live.regclass(),
+            sample = self.write_sample(SAMPLE_BYTES),
             is_filled = is_filled
         );
         for row in ask(session, &sql).await? {

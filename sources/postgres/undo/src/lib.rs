@@ -7,7 +7,7 @@
 //! `later_rows`), or only look undone (`old_values`). The `planner` has the rules for those, without any I/O.
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
-//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `mass_updates`).
+//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`).
 //!
 //! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
 //!
@@ -31,6 +31,7 @@ mod dropped_columns;
 mod earlier_undos;
 mod groups;
 mod last_commits;
+mod later_conversions;
 mod later_migrations;
 mod later_rewrites;
 mod later_rows;

@@ -1,7 +1,8 @@
 //! Finds the later transactions that updated most of a table while the rows of an undo were missing or wrong.
 //!
 //! For example, somebody runs `UPDATE payments SET amount = amount * 100` by hand. No ORM records that, and no
-//! definition changes, so only its size tells it from the application's writes.
+//! definition changes. Its size tells it from the application's writes, even where no other row can show what became
+//! of the values (`later_conversions`).
 
 use holdfast_postgres_history::walk::{HistoryPart, Visitor};
 use holdfast_postgres_log::summary::{OtherTransactions, has_orm_record};
@@ -57,15 +58,18 @@ impl Visitor for LargeUpdates {
 }
 
 impl UndoComparison<'_> {
-    /// Describes the first such transaction that no undo has taken back. A recorded migration has its own problem.
+    /// Describes such transactions, unless an undo has taken them back. A recorded migration has its own problem.
     pub(crate) async fn describe_mass_update(
         &self,
         table: &UndoTable,
         rows: u64,
     ) -> Result<Option<String>, Fault> {
+        let most = count_most(rows);
+        // Batches are only added up if no sample can judge them.
+        let has_other_rows = table.columns.has_key() && table.difference.counts.updated < most;
         let mut updates = LargeUpdates {
             table: table.live.name.to_string(),
-            min_rows: count_most(rows),
+            min_rows: if has_other_rows { most } else { MIN_ROWS },
             since: self.period.since,
             until: self.history.last().kept_until(),
             found: Vec::new(),
@@ -83,11 +87,17 @@ impl UndoComparison<'_> {
                 lasting.push(update);
             }
         }
-        Ok(lasting.first().and_then(|update| {
+        let updated: u64 = lasting
+            .iter()
+            .map(|update| table.count_updates(update))
+            .sum();
+        let first = lasting.first().filter(|_| updated >= most);
+        Ok(first.and_then(|update| {
+            let others = if lasting.len() > 1 { " and later ones" } else { "" };
             Some(format!(
-                "transaction {} updated {} of {} while the undone rows were missing or wrong: if it converted values, repeat it for those rows",
+                "transaction {}{others} updated {} of {} while the undone rows were missing or wrong: if that converted values, repeat it for those rows",
                 update.id()?,
-                count_of(table.count_updates(update), "row"),
+                count_of(updated, "row"),
                 table.live.name
             ))
         }))

@@ -5,10 +5,11 @@
 //! the live row, because that must happen under the row's lock (`checks`).
 //!
 //! For each table, the planner decides whether the log can be trusted (`count_rules`), and which statements and
-//! values the undo needs (`actions`, `newer_columns`).
+//! values the undo needs (`actions`, `newer_columns`). It judges whether a column was converted since (`conversions`).
 
 pub(crate) mod actions;
 pub(crate) mod cells;
+pub(crate) mod conversions;
 pub(crate) mod count_rules;
 pub(crate) mod departure;
 mod json_merge;

@@ -123,7 +123,7 @@ impl PreparedUndo {
         let tables = compared.conclude(&changes, &schema, &mut plan)?;
         let ancestors = tables.iter().flat_map(|table| &table.live.ancestors);
         let ancestors: Vec<u32> = ancestors.copied().collect();
-        let work = UndoWork {
+        let mut work = UndoWork {
             foreign_keys: read_foreign_keys(&session, &ancestors).await?,
             triggers: TriggerMode::choose(&session, &tables, undo.fires_triggers).await?,
             event_triggers_off: event_triggers::off_setting(&session).await?,
@@ -134,7 +134,7 @@ impl PreparedUndo {
             search_path,
         };
         report::describe_tables(&work, &mut plan);
-        Box::pin(dependents::describe(&session, &whole, &work, &mut plan)).await?;
+        Box::pin(dependents::describe(&session, &whole, &mut work, &mut plan)).await?;
         left_out::describe(&session, &changes, &work, &mut plan).await?;
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
         Ok(Some(Self {

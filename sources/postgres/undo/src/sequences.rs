@@ -3,8 +3,10 @@
 //! A sequence is behind those rows after `TRUNCATE … RESTART IDENTITY`, or after a seed script has set it back.
 
 use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
+use std::collections::BTreeSet;
 
 use super::report::{Remarks, ask};
 use super::{UndoTable, UndoWork};
@@ -15,6 +17,7 @@ const MAX_STEPS: u32 = 100_000;
 /// A sequence from which a column takes its values.
 #[derive(Debug)]
 pub(crate) struct ColumnSequence {
+    oid: Oid,
     column: String,
     /// Quoted and qualified.
     pub(crate) name: String,
@@ -22,6 +25,8 @@ pub(crate) struct ColumnSequence {
     first_value: i64,
     /// The last value that both the sequence and the column allow.
     end_value: i64,
+    /// The furthest value that it is known to have issued before the changes.
+    issued: Option<i64>,
     /// Whether the session's role may call `pg_sequence_last_value`, `nextval` and `setval`.
     may_read: bool,
     may_take: bool,
@@ -34,11 +39,13 @@ impl ColumnSequence {
         let sql = include_str!("sequences/of_columns.sql");
         let rows = session.query(sql, &[&tables]).await?.into_iter();
         let sequences = rows.map(|row| Self {
+            oid: Oid(row.get("oid")),
             column: row.get("column_name"),
             name: row.get("name"),
             increment: row.get("increment"),
             first_value: row.get("first_value"),
             end_value: row.get("end_value"),
+            issued: None,
             may_read: row.get("may_read"),
             may_take: row.get("may_take"),
             may_set: row.get("may_set"),
@@ -50,9 +57,30 @@ impl ColumnSequence {
         format!("{}::regclass", literal(&self.name))
     }
 
-    /// Names the aggregate that finds the furthest of its values.
-    fn name_furthest(&self) -> &'static str {
-        if self.increment > 0 { "max" } else { "min" }
+    /// Takes its own from the values that sequences had issued before the changes.
+    pub(crate) fn take_issued(&mut self, issued: &BTreeSet<(Oid, i64)>) {
+        let own = issued.iter().filter(|(sequence, _)| *sequence == self.oid);
+        let values = own.map(|(_, value)| *value);
+        self.issued = if self.increment > 0 {
+            values.max()
+        } else {
+            values.min()
+        };
+    }
+
+    /// Returns the aggregate for the furthest value that its column has, or that it had issued. Rows that were deleted
+    /// before the changes keep their keys too, because other systems may remember them.
+    fn write_furthest(&self) -> String {
+        let (of_rows, of_values) = if self.increment > 0 {
+            ("max", "greatest")
+        } else {
+            ("min", "least")
+        };
+        let in_rows = format!("{of_rows}({})", quote(&self.column));
+        match self.issued {
+            Some(issued) => format!("{of_values}({in_rows}, {issued})"),
+            None => in_rows,
+        }
     }
 
     /// Returns the query for the furthest value that is written to `target`, if the sequence is behind that value.
@@ -73,8 +101,7 @@ impl ColumnSequence {
         format!(
             include_str!("sequences/lag.sql"),
             may_advance = may_advance,
-            furthest = self.name_furthest(),
-            column = quote(&self.column),
+            furthest = self.write_furthest(),
             sequence = self.regclass(),
             target = target,
             first_value = format_args!("({})", self.first_value),
@@ -122,9 +149,10 @@ impl UndoTable {
             let name = &sequence.name;
             if !sequence.may_read {
                 if inserted > 0 {
-                    remarks.notes.push(format!(
-                        "sequence {name} is not checked, because role {} may not read it: if it was set back, move it past the rows of {table}",
-                        session.info().user
+                    let role = &session.info().user;
+                    remarks.problems.push(format!(
+                        "sequence {name} may be behind the rows that come back in {table}, and role {role} may not read it: before the undo, run `GRANT USAGE, UPDATE ON SEQUENCE {name} TO {};`, or afterwards move it past those rows",
+                        quote(role)
                     ));
                 }
                 continue;
@@ -136,10 +164,9 @@ impl UndoTable {
                     ));
                 } else {
                     remarks.problems.push(format!(
-                        "sequence {name} stays behind the rows that come back in {table}, so an insertion may find its key taken: if those rows got their keys from it, run `SELECT setval({}, {}({})) FROM {};`",
+                        "sequence {name} stays behind the rows that come back in {table}, so an insertion may find its key taken: if those rows got their keys from it, run `SELECT setval({}, {}) FROM {};`",
                         literal(name),
-                        sequence.name_furthest(),
-                        quote(&sequence.column),
+                        sequence.write_furthest(),
                         self.live.quote_name()
                     ));
                 }

@@ -1,4 +1,5 @@
 SELECT DISTINCT ON (s.seqrelid, a.attname)
+       s.seqrelid AS oid,
        a.attname::text AS column_name,
        s.seqrelid::regclass::text AS name,
        s.seqincrement AS increment,
