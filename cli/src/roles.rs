@@ -16,7 +16,7 @@ use holdfast_client::{ControlApi, Logins};
 use holdfast_collection::{StoreOptions, SystemStores};
 use holdfast_console::ConsoleServer;
 use holdfast_coordinator::{
-    AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, RaftConfig,
+    AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, LogSyncs, RaftConfig,
 };
 use holdfast_env::{Env, Net, is_loopback};
 use holdfast_metrics::MetricsServer;
@@ -219,6 +219,7 @@ pub async fn start_coordinator(
         raft.snapshot_bytes = SNAPSHOT_BYTES_ALONE;
         // No follower needs older entries.
         raft.kept_entries = 0;
+        raft.log_syncs = LogSyncs::Once;
     }
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
     if !role.for_good {

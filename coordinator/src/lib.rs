@@ -68,5 +68,5 @@ mod worker_requests;
 pub use access::AuditSink;
 pub use api::{ControlLimits, ControlService, Coordinator, MAX_CONTROL_MESSAGE, PASSED_ON};
 pub use config::{ApplyHook, Bootstrap, CoordinatorConfig, ViolationHook};
-pub use holdfast_raft::RaftConfig;
+pub use holdfast_raft::{LogSyncs, RaftConfig};
 pub use server::CoordinatorHandle;

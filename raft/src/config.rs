@@ -31,6 +31,16 @@ pub(crate) const MAX_FORWARD_SIZE: usize = 4 * 1024 * 1024;
 const _: () = assert!(MAX_APPEND_SIZE + MAX_COMMAND_SIZE < MAX_RAFT_MESSAGE);
 const _: () = assert!(MAX_FORWARD_SIZE + MAX_COMMAND_SIZE < MAX_RAFT_MESSAGE);
 
+/// How often the log is synced for one transaction. Either way, a crash loses nothing that was acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogSyncs {
+    /// A last transaction that the disk damages later looks like an interrupted one, and is rolled back. That suits a
+    /// node which has promised nothing to others.
+    Once,
+    /// Such damage is reported.
+    Twice,
+}
+
 /// The configuration of one node. All times are real time on the node's own clock.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
@@ -77,6 +87,8 @@ pub struct RaftConfig {
     pub disk_check_interval: Duration,
     /// Memory for the log store's pages, in bytes.
     pub cache_bytes: usize,
+    /// How the log's transactions are made durable.
+    pub log_syncs: LogSyncs,
 }
 
 impl RaftConfig {
@@ -108,6 +120,7 @@ impl RaftConfig {
             disk_reserve: 256 * 1024 * 1024,
             disk_check_interval: Duration::from_secs(1),
             cache_bytes: 32 * 1024 * 1024,
+            log_syncs: LogSyncs::Twice,
         }
     }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
+use crate::config::LogSyncs;
 use crate::log_engine::{LogWrite, encode_entry};
 use crate::log_store::LogStore;
 use crate::machine::{Machine, SharedMachine};
@@ -26,7 +27,7 @@ impl StoreBuilder<TypeConfig, LogStore, MachineStore, TempDir> for Builder {
         let directory = TempDir::new().expect("a temporary directory");
         let path = directory.path().to_str().expect("a text path");
         let env = Env::system();
-        let (log, _) = LogStore::open(&env, path, 1024 * 1024)
+        let (log, _) = LogStore::open(&env, path, 1024 * 1024, LogSyncs::Twice)
             .await
             .expect("a new log");
         let machine: Arc<dyn Machine> = Arc::new(SharedMachine::<Ledger>::new(None));
@@ -54,7 +55,7 @@ async fn log_on(disk: &MemoryDisk) -> LogStore {
         disk: Arc::new(disk.clone()),
         ..Env::system()
     };
-    let (log, _) = LogStore::open(&env, "/data", 1024 * 1024)
+    let (log, _) = LogStore::open(&env, "/data", 1024 * 1024, LogSyncs::Twice)
         .await
         .expect("opens");
     log
@@ -177,7 +178,7 @@ async fn a_record_that_is_wrong_inside_a_sound_file_is_named() {
             disk: Arc::new(disk.clone()),
             ..Env::system()
         };
-        let fault = LogStore::open(&env, "/data", 1024 * 1024)
+        let fault = LogStore::open(&env, "/data", 1024 * 1024, LogSyncs::Twice)
             .await
             .expect_err("is wrong");
         assert_eq!(fault.code, ErrorCode::Corrupted, "{fault}");

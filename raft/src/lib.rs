@@ -49,7 +49,7 @@ mod status;
 mod type_config;
 mod wire;
 
-pub use config::{MAX_COMMAND_SIZE, RaftConfig};
+pub use config::{LogSyncs, MAX_COMMAND_SIZE, RaftConfig};
 pub use holdfast_ledger::LogPosition;
 pub use key_check::KeyCheck;
 pub use leadership::{Leadership, Participation};

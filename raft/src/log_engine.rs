@@ -8,6 +8,7 @@ use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::config::LogSyncs;
 use crate::record;
 use crate::type_config::{Entry, LogId, Vote};
 use openraft::entry::RaftEntry;
@@ -77,6 +78,7 @@ pub(crate) struct StoredLog {
 #[derive(Debug)]
 pub(crate) struct LogEngine {
     path: String,
+    syncs: LogSyncs,
     /// `None` once closed.
     database: RwLock<Option<Database>>,
 }
@@ -90,6 +92,7 @@ impl LogEngine {
         disk: &dyn Disk,
         path: &str,
         cache: usize,
+        syncs: LogSyncs,
     ) -> Result<(Self, StoredLog), Fault> {
         let file = disk.open(path).map_err(|error| match error.kind() {
             io::ErrorKind::WouldBlock => {
@@ -116,6 +119,7 @@ impl LogEngine {
         };
         let engine = Self {
             path: path.to_owned(),
+            syncs,
             database: RwLock::new(Some(database)),
         };
         let loaded = engine
@@ -134,9 +138,7 @@ impl LogEngine {
     pub(crate) fn commit(&self, writes: &[LogWrite]) -> io::Result<()> {
         self.with(|database| {
             let mut transaction = database.begin_write()?;
-            // With one-phase commit, a damaged last commit looks like an interrupted one and is
-            // rolled back. An acknowledged vote or entry would then be lost silently.
-            transaction.set_two_phase_commit(true);
+            transaction.set_two_phase_commit(self.syncs == LogSyncs::Twice);
             {
                 let mut entries = transaction.open_table(ENTRIES)?;
                 let mut marks = transaction.open_table(MARKS)?;

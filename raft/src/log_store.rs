@@ -28,7 +28,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use crate::config::MAX_APPEND_SIZE;
+use crate::config::{LogSyncs, MAX_APPEND_SIZE};
 use crate::log_engine::{LogEngine, LogWrite, SnapshotPointer, encode_entry, missing};
 use crate::log_tail::Tail;
 use crate::log_writer::LogWriter;
@@ -66,11 +66,12 @@ impl LogStore {
         env: &Env,
         data_dir: &str,
         cache: usize,
+        syncs: LogSyncs,
     ) -> Result<(Self, Option<SnapshotPointer>), Fault> {
         let path = format!("{data_dir}/{FILE}");
         let disk = Arc::clone(&env.disk);
         let (engine, loaded) = env
-            .blocking(move || LogEngine::open(disk.as_ref(), &path, cache))
+            .blocking(move || LogEngine::open(disk.as_ref(), &path, cache, syncs))
             .await?;
         let pointer = loaded.pointer.clone();
         let tail = Arc::new(Mutex::new(Tail::resume(&loaded)));

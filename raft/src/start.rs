@@ -137,7 +137,8 @@ async fn open_stores(
     machine: &Arc<dyn Machine>,
 ) -> Result<NodeStorage, Fault> {
     let data_dir = &config.data_dir;
-    let (log, pointer) = LogStore::open(env, data_dir, config.cache_bytes).await?;
+    let (log, pointer) =
+        LogStore::open(env, data_dir, config.cache_bytes, config.log_syncs).await?;
     let writer = log.writer();
     let reader = log.reader();
     let snapshots = SnapshotStore::new(env, data_dir, writer.clone(), reader.clone());
