@@ -65,7 +65,7 @@ impl CollectionStore {
 }
 
 impl TupleObject {
-    /// Streams the rows, one run of neighbouring blocks at a time. Only that run is in memory. The
+    /// Streams the rows of each block. Only one run of neighbouring blocks is in memory. The
     /// stream ends after its first error.
     #[must_use]
     pub fn read(&self) -> BoxStream<'static, Result<TupleRows, Fault>> {
@@ -96,9 +96,10 @@ impl TupleObject {
                 return Ok(None);
             };
             let (rows, decoder) = object.read_run(run, decoder).await?;
-            Ok(Some((rows, (object, runs, decoder))))
+            let blocks = stream::iter(rows).map(Ok);
+            Ok::<_, Fault>(Some((blocks, (object, runs, decoder))))
         })
-        .into_stream()
+        .try_flatten()
         .boxed()
     }
 
@@ -106,7 +107,7 @@ impl TupleObject {
         &self,
         run: BlockRun,
         decoder: TupleDecoder,
-    ) -> Result<(TupleRows, TupleDecoder), Fault> {
+    ) -> Result<(Vec<TupleRows>, TupleDecoder), Fault> {
         // A failed attempt drops the decoder's buffers, and the next one allocates new ones.
         let buffers = parking_lot::Mutex::new(Some(decoder));
         self.store
@@ -143,12 +144,12 @@ impl BlockRun {
         index: &TupleIndex,
         mut stored: Bytes,
         decoder: &mut TupleDecoder,
-    ) -> Result<TupleRows, Fault> {
+    ) -> Result<Vec<TupleRows>, Fault> {
         let blocks = self.blocks.iter().map(|block| {
             let length = (block.bytes.end - block.bytes.start) as usize;
             index.decode(block, &stored.split_to(length.min(stored.len())), decoder)
         });
-        blocks.collect::<Result<_, _>>().map(TupleRows::join)
+        blocks.collect()
     }
 }
 

@@ -291,7 +291,8 @@ fn cut(
             (bound(0, first), each * count as u64)
         })
         .collect();
-    if database.state.has_changes(relation) {
+    // One span can load a single object and its changes frozen.
+    if database.state.has_changes(relation) && objects != 1 {
         bounds.push((bound(1, 0), part_size.0.max(1)));
     }
     if let Some(size) = database.sample.measure_parts(oid) {

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use self::copy::load_parts_noted;
 use self::postponed_rows::{postpone, postponed};
 use self::small_tables::load_groups;
 use crate::begin::bound;
@@ -39,7 +40,7 @@ use crate::select::{SelectedDatabase, SelectedRelation, Selection};
 use crate::test_owners::fit_to_role;
 use crate::{
     DatabaseDestination, LoadOutcome, LoadTarget, RestoreServer, RowBlock, is_check_violation,
-    load_noted, lock, prefer_fast_compression, verify_noted,
+    lock, prefer_fast_compression, verify_noted,
 };
 
 /// A part of a table that the sample of a restore test can have.
@@ -153,6 +154,7 @@ struct PartLoader<'a> {
     writes: bool,
     /// Whether only the first part of the changed rows is loaded.
     is_sampled: bool,
+    part_size: u64,
     layer_reader: &'a dyn LayerReader,
 }
 
@@ -312,8 +314,12 @@ impl<'a> SpanLoader<'a> {
         target.is_lenient = on_rejection == OnRejection::LeaveOut;
         let changed = table.changed_parts(self.restore.part_size.0);
         let objects = table.base_objects();
-        target.freezes =
-            objects == 1 && changed.is_none() && matches!(destination, DatabaseDestination::New(_));
+        let is_sampled = self.database.sample.is_partial(layout.oid);
+        // A frozen load empties the table first, so no other span may load changed rows.
+        let has_all_changes = covered.changed == (0, u32::MAX) && !is_sampled;
+        target.freezes = objects == 1
+            && (changed.is_none() || has_all_changes)
+            && matches!(destination, DatabaseDestination::New(_));
         let (session, _open) = self
             .resources
             .limits
@@ -323,7 +329,7 @@ impl<'a> SpanLoader<'a> {
         check_condition(&session, &target, &layout.display_name()).await?;
         prefer_fast_compression(&session).await?;
         let forms = RowForms::read(&session, layout, &target.schema, &target.table).await?;
-        let loader = PartLoader {
+        let mut loader = PartLoader {
             resources: self.resources,
             session,
             destination,
@@ -331,7 +337,8 @@ impl<'a> SpanLoader<'a> {
             forms: Arc::new(forms),
             table,
             oid: layout.oid,
-            is_sampled: self.database.sample.is_partial(layout.oid),
+            is_sampled,
+            part_size: self.restore.part_size.0,
             writes: !self.restore.options.schema_only,
             layer_reader: self.layer_reader,
         };
@@ -346,6 +353,7 @@ impl<'a> SpanLoader<'a> {
                 .report_progress(progress, bound(0, number + 1), done)
                 .await?;
         }
+        loader.target.freezes = false;
         if let Some(parts) = changed
             && covered.changed.0 < covered.changed.1
             && is_loaded(TablePart::FirstChanges)
@@ -414,10 +422,11 @@ impl PartLoader<'_> {
             .await
     }
 
-    /// Loads a part. Returns `None` if it was postponed.
+    /// Loads a part. Returns `None` if it was postponed. `rows` may also have those of a part that is `included`.
     async fn part(
         &self,
         part: &str,
+        included: Option<&str>,
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
         sum: &Mutex<TableSum>,
     ) -> Result<Option<LoadOutcome>, Fault> {
@@ -437,7 +446,16 @@ impl PartLoader<'_> {
                 .await
                 .map(Some);
         }
-        match load_noted(&self.session, marks, &self.target, part, rows, note).await {
+        match load_parts_noted(
+            &self.session,
+            marks,
+            &self.target,
+            (part, included),
+            rows,
+            note,
+        )
+        .await
+        {
             Err(fault) if !self.target.is_lenient => {
                 if !marks.rejects_rows(&self.session, &fault).await? {
                     return Err(fault);
@@ -449,13 +467,34 @@ impl PartLoader<'_> {
         }
     }
 
-    /// Loads the rows of a base object that are still valid.
-    async fn base(&self, number: u32) -> Result<PartTotals, Fault> {
+    /// Loads the rows of a base object that are still valid. A frozen load also takes the first part of the changed
+    /// rows.
+    async fn base(&mut self, number: u32) -> Result<PartTotals, Fault> {
+        let first_changes = changed_part(self.oid, 0);
+        let mut changed = self.table.changed_parts(self.part_size);
+        if changed.is_some() && self.target.freezes {
+            // An earlier try may have postponed the base, and loaded changed rows.
+            let prefix = format!("part/{}/c/", self.oid);
+            let loaded = self
+                .destination
+                .marks()
+                .with_prefix(&self.session, &prefix)
+                .await?;
+            self.target.freezes = loaded.is_empty() && self.writes && !self.target.is_lenient;
+        }
+        let changed = changed.take_if(|_| self.target.freezes);
+        let changed = changed.map(|parts| Arc::new(Mutex::new(parts)));
         let sum = Arc::default();
-        let rows =
+        let mut rows: BoxStream<'_, _> =
             self.table
                 .read_base_object(number as usize, &self.forms, &sum, self.layer_reader);
-        let outcome = self.part(&base_part(self.oid, number), rows, &sum).await?;
+        if let Some(parts) = &changed {
+            rows = rows.chain(self.read_changed(parts, &sum)).boxed();
+        }
+        let included = changed.is_some().then_some(first_changes.as_str());
+        let outcome = self
+            .part(&base_part(self.oid, number), included, rows, &sum)
+            .await?;
         Ok(loaded(outcome, &sum))
     }
 
@@ -474,12 +513,9 @@ impl PartLoader<'_> {
             }
             let sum = Arc::new(Mutex::new(TableSum::default()));
             if number >= covered.0 {
-                let rows = stream::try_unfold((), |()| async {
-                    let batch = self.batch(&parts, &sum).await?;
-                    Ok::<_, Fault>((batch.rows > 0).then_some((batch, ())))
-                });
+                let rows = self.read_changed(&parts, &sum);
                 let part = changed_part(self.oid, number);
-                let outcome = self.part(&part, rows.boxed(), &sum).await?;
+                let outcome = self.part(&part, None, rows, &sum).await?;
                 let done = loaded(outcome, &sum);
                 self.report_progress(progress, bound(1, number + 1), done)
                     .await?;
@@ -498,8 +534,22 @@ impl PartLoader<'_> {
         }
         let none = Mutex::new(self.table.start_sum());
         let part = last_part(self.oid);
-        self.part(&part, stream::empty().boxed(), &none).await?;
+        self.part(&part, None, stream::empty().boxed(), &none)
+            .await?;
         Ok(())
+    }
+
+    /// Streams the rest of the current part of the changed rows.
+    fn read_changed<'s>(
+        &'s self,
+        parts: &'s Arc<Mutex<ChangedParts>>,
+        sum: &'s Arc<Mutex<TableSum>>,
+    ) -> BoxStream<'s, Result<RowBlock, Fault>> {
+        let rows = stream::try_unfold((), move |()| async move {
+            let batch = self.batch(parts, sum).await?;
+            Ok::<_, Fault>((batch.rows > 0).then_some((batch, ())))
+        });
+        rows.boxed()
     }
 
     async fn batch(

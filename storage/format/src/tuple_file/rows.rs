@@ -21,23 +21,6 @@ impl TupleRows {
         Self { bytes, ends }
     }
 
-    /// Joins blocks that have less than 4 GiB together.
-    #[must_use]
-    pub fn join(blocks: Vec<Self>) -> Self {
-        let blocks = match <[Self; 1]>::try_from(blocks) {
-            Ok([only]) => return only,
-            Err(blocks) => blocks,
-        };
-        let mut bytes = Vec::with_capacity(blocks.iter().map(|block| block.bytes.len()).sum());
-        let mut ends: Vec<u32> = Vec::new();
-        for block in blocks {
-            let start = ends.last().copied().unwrap_or_default();
-            ends.extend(block.ends.iter().map(|end| end.saturating_add(start)));
-            bytes.extend_from_slice(&block.bytes);
-        }
-        Self::new(bytes.into(), ends)
-    }
-
     /// Returns the bytes of all rows.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {

@@ -139,6 +139,16 @@ impl Marks {
         self.replacing_statement(&format!("{NOTED}{part}"), note)
     }
 
+    /// Builds the statement that records a mark, and fails if it exists. See [`Self::begin_fleeting`].
+    pub(crate) fn adding_statement(&self, mark: &str, is_fleeting: bool) -> String {
+        let table = if is_fleeting {
+            self.fleeting_table()
+        } else {
+            self.table()
+        };
+        format!("INSERT INTO {table} (mark) VALUES ({});", literal(mark))
+    }
+
     /// Builds the statement that records a mark, or replaces its note.
     pub fn replacing_statement(&self, mark: &str, note: &str) -> String {
         format!(

@@ -102,6 +102,18 @@ pub async fn load_noted(
     rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
     note: impl FnOnce() -> Option<String> + Send,
 ) -> Result<LoadOutcome, Fault> {
+    load_parts_noted(session, marks, target, (part, None), rows, note).await
+}
+
+/// Like [`load_noted`]. The rows may be those of two parts, which then both get their marks. The note is the first's.
+pub(crate) async fn load_parts_noted(
+    session: &Session,
+    marks: &Marks,
+    target: &LoadTarget,
+    (part, second): (&str, Option<&str>),
+    rows: impl Stream<Item = Result<RowBlock, Fault>> + Send,
+    note: impl FnOnce() -> Option<String> + Send,
+) -> Result<LoadOutcome, Fault> {
     let mark = format!("part/{part}");
     let table = LoadFacts::read(session, target).await?;
     let target = &LoadTarget {
@@ -125,7 +137,9 @@ pub async fn load_noted(
     match loaded {
         Ok(rows) => {
             let noted = note().map_or(String::new(), |note| marks.note_statement(part, &note));
-            let end = format!("{noted} COMMIT");
+            let second = second
+                .map(|part| marks.adding_statement(&format!("part/{part}"), table.is_unlogged));
+            let end = format!("{}{noted} COMMIT", second.unwrap_or_default());
             run(session, &context, &end).await?;
             Ok(LoadOutcome::Loaded { rows })
         }
