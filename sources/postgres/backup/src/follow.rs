@@ -14,14 +14,17 @@ pub(crate) mod idle;
 mod kept_tables;
 mod last_changes;
 pub(crate) mod line_watch;
+pub(crate) mod lock_signs;
 mod observer;
 mod oldest_writer;
 mod partition_watch;
 pub(crate) mod removals;
 mod resting;
 pub(crate) mod seats;
+pub(crate) mod shared_look;
 mod stream_guard;
 pub(crate) mod summaries;
+mod transport;
 mod unreadable_tables;
 mod visibility;
 pub(crate) mod waiting_backup;
@@ -58,7 +61,7 @@ use feed::Feed;
 use followed_server::FollowedServer;
 use kept_tables::{KeptScope, KeptTables};
 use line_watch::{LineWatch, SharedLines};
-use observer::Observer;
+use observer::{DigestedSnapshot, Observer};
 use oldest_writer::OldestWriter;
 use removals::{RemovalEnds, Removals, SharedRemovals};
 use resting::{IdleRound, StillRounds};
@@ -85,6 +88,14 @@ struct Follower {
     seated: Option<Seated>,
     /// When a round last had something to store.
     busy_at: Duration,
+    /// When the database last needed a stream.
+    stream_needed_at: Duration,
+    /// Whether the follower's session [claims](idle) the slot, and reads it without a stream.
+    has_claim: bool,
+    /// Whether an application waited for the last round.
+    is_hurried: bool,
+    /// Whether the last round had changes of rows.
+    was_written: bool,
     /// When a seated follower last renewed its lock on the database.
     locked_at: Duration,
     /// The time of the first of the last quiet rounds.
@@ -172,7 +183,10 @@ pub(crate) async fn start(
     };
     let ddl = DdlWatch::new(&base.catalog, inherited);
     let _visit = member.seats.visit().await?;
-    let session = member.control(&base.catalog.facts.name).await?;
+    let session = member
+        .control(&base.catalog.facts.name)
+        .await?
+        .keeping_plans();
     let server = FollowedServer::of(member, &session, &base.catalog).await?;
     check_history(member, &session, &base.catalog, log.as_deref()).await?;
     let clock_watch = Box::pin(ClockWatch::start(
@@ -190,6 +204,7 @@ pub(crate) async fn start(
         &base.catalog,
         names.clone(),
         position,
+        true,
     ))
     .await?;
     Ok(Box::new(Follower {
@@ -204,6 +219,10 @@ pub(crate) async fn start(
         base,
         seated: seat.map(|seat| Seated { session, seat }),
         busy_at: member.env.clock.monotonic(),
+        stream_needed_at: member.env.clock.monotonic(),
+        has_claim: false,
+        is_hurried: false,
+        was_written: false,
         locked_at: member.env.clock.monotonic(),
         quiet_since: None,
         still: None,
@@ -281,6 +300,8 @@ struct ReadEnd {
     is_behind: bool,
     /// The position before which all commits are visible.
     visible_before: WalPosition,
+    /// A snapshot from before the read that sees all of its commits, if no definition had changed by then.
+    unchanged_at: Option<DigestedSnapshot>,
 }
 
 impl Follower {
@@ -306,6 +327,7 @@ impl Follower {
         // Unflushed log can be lost in a crash, and other records then take its positions.
         wait_until_flushed(session, server_end).await?;
 
+        let mut before = None;
         if let Some(decoder) = &mut self.feed.decoder
             && server_end > self.position
         {
@@ -313,7 +335,10 @@ impl Follower {
                 target: &self.request.target,
                 base: &self.base.catalog,
             };
-            Box::pin(self.kept.update(session, scope, decoder)).await?;
+            decoder.check_origins(session).await?;
+            let snapshot = self.observer.begin_snapshot(&self.server, session).await?;
+            Box::pin(self.kept.update(session, &snapshot.digest, scope, decoder)).await?;
+            before = Some(snapshot);
         }
         let reading = self
             .feed
@@ -334,8 +359,18 @@ impl Follower {
         if has_new_removal || has_new_table {
             self.spoilt_until = Some(clock(session).await?);
         }
-        let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
-        let remaining = self.feed.keep_alive_during(waiting).await??;
+        let unchanged_at = before.filter(|snapshot| {
+            let mut committed = read.open_committed.iter();
+            self.observer.describes(snapshot) && committed.all(|xid| snapshot.ids.sees(*xid))
+        });
+        let remaining = if let Some(snapshot) = &unchanged_at {
+            open.into_iter()
+                .filter(|xid| !snapshot.ids.sees(*xid))
+                .collect()
+        } else {
+            let waiting = Box::pin(wait_for_logged(session, open, &read.open_committed));
+            self.feed.keep_alive_during(waiting).await??
+        };
         let samples = std::mem::take(&mut read.lines).finish();
         self.lines.lock().samples.add_all(samples);
         Ok(ReadEnd {
@@ -343,6 +378,7 @@ impl Follower {
             end,
             is_behind: end < server_end,
             visible_before: self.writers.visible_before(&remaining),
+            unchanged_at,
         })
     }
 
@@ -379,7 +415,11 @@ impl Follower {
                 target: &self.request.target,
                 base: &self.base.catalog,
             };
-            let describing = Box::pin(self.observer.describe(session, scope, &read_end));
+            let describing =
+                Box::pin(
+                    self.observer
+                        .describe(&self.server, session, scope, &read_end),
+                );
             let has_ddl = self.feed.keep_alive_during(describing).await??;
             reads += 1;
             let is_unsteady = Box::pin(self.observer.partitions.poll(session)).await?;
@@ -451,6 +491,8 @@ impl Follower {
             .summaries
             .roll_up(summary.clone(), self.position, until);
         let is_hurried = is_hurried(session).await?;
+        self.is_hurried = is_hurried;
+        self.was_written = read.transactions > 0;
         let is_quiet = read.transactions == 0
             && !is_hurried
             && large_changes.is_empty()
@@ -504,6 +546,7 @@ impl Follower {
             base,
             names,
             self.position,
+            !self.has_claim,
         ))
         .await?;
         self.kept.forget_digest();
@@ -519,6 +562,9 @@ impl Follower {
         if let Some(round) = Box::pin(self.repeat_round(&seated.session)).await? {
             self.seated = Some(seated);
             return Ok(round);
+        }
+        if self.server.is_seated() {
+            Box::pin(self.choose_transport(&seated.session)).await?;
         }
         let mut round = Box::pin(self.run_round(&seated.session, sink)).await?;
         let member = &self.server.member;
@@ -536,6 +582,7 @@ impl Follower {
             self.server.set_seated(false);
             self.reopen_feed(&seated.session).await?;
             self.still = None;
+            self.has_claim = false;
             drop(seated.seat);
         } else {
             Box::pin(self.become_idle(&seated.session, &mut round)).await?;
@@ -546,6 +593,9 @@ impl Follower {
 
     /// Connects for one round. A busy database stays if there is a seat.
     async fn visit(&mut self, sink: &mut dyn LogSink) -> Result<LogRound, Fault> {
+        if let Some(round) = self.repeat_visit().await {
+            return Ok(round);
+        }
         let member = self.server.member.clone();
         let _visit = member.seats.visit().await?;
         let session = self.server.connect(Purpose::Control).await?;
@@ -561,10 +611,13 @@ impl Follower {
             }
             self.slot_watch.check(&session).await?;
         }
-        let round = Box::pin(self.run_round(&session, sink)).await?;
+        let mut round = Box::pin(self.run_round(&session, sink)).await?;
         if !self.is_busy(&round) {
+            Box::pin(self.become_idle(&session, &mut round)).await?;
             return Ok(round);
         }
+        self.still = None;
+        self.stream_needed_at = member.env.clock.monotonic();
         self.busy_at = member.env.clock.monotonic();
         match member.seats.take(connections) {
             Some(seat) => {
@@ -589,7 +642,11 @@ impl LogFollower for Follower {
         let env = self.base.env.clone();
         let reading = Box::pin(BaseState::read(&env, self.request.database, layer_reader));
         let base = match &self.seated {
-            Some(seated) => self.feed.rest(&seated.session, reading).await??,
+            Some(seated) => {
+                self.feed
+                    .rest(&self.server, &seated.session, reading)
+                    .await??
+            }
             None => reading.await?,
         };
         if base.catalog.timeline != self.base.catalog.timeline {
@@ -672,7 +729,7 @@ impl LogFollower for Follower {
                 Box::pin(self.rest_seated(&seated.session, pause)).await?;
                 self.seated = Some(seated);
             }
-            None => pause.await,
+            None => self.rest_visitor(pause).await,
         }
         Ok(())
     }

@@ -19,6 +19,7 @@
 //! working directory, which is emptied when the process starts.
 
 mod begin;
+mod catalog_memory;
 mod check;
 mod compaction;
 mod early_reads;
@@ -69,12 +70,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
-use follow::idle::ActivityWatch;
+use catalog_memory::CatalogMemory;
+use follow::idle::ServerActivity;
+use follow::lock_signs::LockSigns;
 use follow::seats::Seats;
+use follow::shared_look::SharedLook;
 pub use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holds::UnplacedHolds;
 use idle_sessions::IdleSessions;
 use log_drain::DrainTimes;
+use read::WholeReads;
 use replica::ReadReplica;
 pub use replica::check_replica;
 use rollback::LastMark;
@@ -150,7 +155,10 @@ pub struct PostgresMember {
     unplaced: Opaque<UnplacedHolds>,
     lookouts: Opaque<Lookouts>,
     seats: Arc<Seats>,
-    activity: Opaque<ActivityWatch>,
+    activity: Opaque<SharedLook<ServerActivity>>,
+    lock_signs: Opaque<SharedLook<Arc<LockSigns>>>,
+    catalogs: Opaque<CatalogMemory>,
+    whole_reads: Opaque<WholeReads>,
     /// When a follower next looks whether the server shuts down.
     next_probe: Arc<Mutex<Duration>>,
     /// Held while a follower connects to its slot.
@@ -219,6 +227,9 @@ impl PostgresMember {
             lookouts: Opaque::default(),
             seats: Arc::default(),
             activity: Opaque::default(),
+            lock_signs: Opaque::default(),
+            catalogs: Opaque::default(),
+            whole_reads: Opaque::default(),
             next_probe: Arc::default(),
             tool: Arc::default(),
             restorer: Opaque::new(restorer),
@@ -242,6 +253,13 @@ impl PostgresMember {
             ..self.clone()
         };
         self.replica = Some(Opaque::new(ReadReplica::new(client)));
+        self
+    }
+
+    /// Takes over what an earlier client of the same address knows of the databases' definitions.
+    #[must_use]
+    pub fn with_knowledge_of(mut self, earlier: &Self) -> Self {
+        self.catalogs = earlier.catalogs.clone();
         self
     }
 

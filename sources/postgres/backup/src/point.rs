@@ -299,7 +299,8 @@ impl DatabasePoints {
         let base = self.base.as_mut().ok_or_else(out_of_order)?;
         base.check_continues(snapshot)?;
         let began = meter.cost();
-        let digest = definitions::digest(control).await?;
+        let own = self.server.last_digest.read(control, snapshot).await?;
+        let digest = definitions::digest(control, own).await?;
         self.digest = Some(digest.clone());
         if self
             .definitions
@@ -307,7 +308,8 @@ impl DatabasePoints {
             .is_none_or(|known| known.digest != digest)
         {
             self.definitions = None;
-            let reading = PointDefinitions::read(control, &self.request, base, digest);
+            let catalogs = &self.server.member.catalogs;
+            let reading = PointDefinitions::read(catalogs, control, &self.request, base, digest);
             let definitions = Box::pin(reading).await?;
             control.execute(UNLOCK).await?;
             self.server.check_names(control).await?;
@@ -381,8 +383,14 @@ impl DatabasePoints {
         {
             Some(schema) => schema,
             None => {
-                let dumping =
-                    DumpedSchema::dump(&self.server, control, exported, definitions, meter);
+                let dumping = DumpedSchema::dump(
+                    &self.server,
+                    &self.request.target,
+                    control,
+                    exported,
+                    definitions,
+                    meter,
+                );
                 self.schema.insert(Box::pin(dumping).await?)
             }
         };

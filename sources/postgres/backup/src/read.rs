@@ -5,6 +5,7 @@ mod part_sink;
 mod part_size;
 mod ring_scan;
 mod span_reader;
+mod whole_reads;
 
 use bytes::{Bytes, BytesMut};
 use holdfast_postgres_server::layout::Layout;
@@ -17,6 +18,7 @@ use crate::log_drain::{DrainScope, LogDrain};
 
 pub(crate) use part_size::PART_TIME;
 pub(crate) use span_reader::SpanReader;
+pub(crate) use whole_reads::WholeReads;
 
 /// The size of one block of rows, in bytes.
 const BLOCK: usize = 256 << 10;
@@ -49,24 +51,27 @@ pub(crate) struct RowWriter<'a> {
     bytes: u64,
 }
 
+async fn begin_object(layer_writer: &mut dyn TupleWriter, layout: &Layout) -> Result<(), Fault> {
+    let columns = u16::try_from(layout.columns.len())
+        .map_err(|_| Fault::corrupted(format!("{} has too many columns", layout.display_name())))?;
+    if layout.is_tracked() {
+        let key = TupleKey {
+            table: layout.oid.0,
+            columns: layout.key.clone(),
+        };
+        layer_writer.begin_keyed_tuples(columns, key).await
+    } else {
+        layer_writer.begin_tuples(columns).await
+    }
+}
+
 impl<'a> RowWriter<'a> {
     /// Begins an object of rows of a relation.
     pub(crate) async fn begin(
         layer_writer: &'a mut dyn TupleWriter,
         layout: &Layout,
     ) -> Result<Self, Fault> {
-        let columns = u16::try_from(layout.columns.len()).map_err(|_| {
-            Fault::corrupted(format!("{} has too many columns", layout.display_name()))
-        })?;
-        if layout.is_tracked() {
-            let key = TupleKey {
-                table: layout.oid.0,
-                columns: layout.key.clone(),
-            };
-            layer_writer.begin_keyed_tuples(columns, key).await?;
-        } else {
-            layer_writer.begin_tuples(columns).await?;
-        }
+        begin_object(layer_writer, layout).await?;
         Ok(Self {
             layer_writer,
             block: BytesMut::new(),
@@ -93,6 +98,22 @@ impl<'a> RowWriter<'a> {
         self.bytes
     }
 
+    /// Ends the object, and begins another for the same relation. Returns the bytes of the first.
+    async fn begin_next(&mut self, layout: &Layout) -> Result<u64, Fault> {
+        self.end_object().await?;
+        begin_object(self.layer_writer, layout).await?;
+        Ok(std::mem::take(&mut self.bytes))
+    }
+
+    async fn end_object(&mut self) -> Result<Option<String>, Fault> {
+        if !self.block.is_empty() {
+            self.layer_writer
+                .tuples(self.block.split().freeze())
+                .await?;
+        }
+        self.layer_writer.end_tuples().await
+    }
+
     /// Ends the object, adds it to `names` and `bytes`, and begins a new one.
     pub(crate) async fn next(
         mut self,
@@ -101,12 +122,7 @@ impl<'a> RowWriter<'a> {
         bytes: &mut u64,
     ) -> Result<Self, Fault> {
         *bytes += self.bytes;
-        if !self.block.is_empty() {
-            self.layer_writer
-                .tuples(self.block.split().freeze())
-                .await?;
-        }
-        names.extend(self.layer_writer.end_tuples().await?);
+        names.extend(self.end_object().await?);
         Self::begin(self.layer_writer, layout).await
     }
 
@@ -127,11 +143,6 @@ impl<'a> RowWriter<'a> {
 
     /// Ends the object. Returns its name, if it has rows, and its size in bytes.
     pub(crate) async fn end_named(mut self) -> Result<(Option<String>, u64), Fault> {
-        if !self.block.is_empty() {
-            self.layer_writer
-                .tuples(self.block.split().freeze())
-                .await?;
-        }
-        Ok((self.layer_writer.end_tuples().await?, self.bytes))
+        Ok((self.end_object().await?, self.bytes))
     }
 }

@@ -247,7 +247,9 @@ impl<'a> Lookout<'a> {
         last.waits.clear();
         let session = match last.session.take() {
             Some(session) => session,
-            None => LeaseScope::run_outside(Box::pin(any_database(self.member))).await?,
+            None => LeaseScope::run_outside(Box::pin(any_database(self.member)))
+                .await?
+                .keeping_plans(),
         };
         let rows = session.query(WAITS, &[]).await?;
         last.waits = rows.iter().map(Wait::from_row).collect();

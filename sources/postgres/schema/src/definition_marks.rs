@@ -319,15 +319,15 @@ pub async fn digest(session: &Session) -> Result<String, Fault> {
     if session.info().major() >= PUBLISHES_SCHEMAS {
         names.insert("pg_publication_namespace");
     }
-    let mut sql = "SELECT sum(hashtextextended(x, 0))::text FROM (
-SELECT m::text FROM pg_catalog.pg_user_mappings m
-UNION ALL SELECT ROW(s.subname, s.subowner, s.subenabled, s.subpublications)::text FROM pg_catalog.pg_subscription s"
-        .to_owned();
-    for name in names {
-        // Writing to a string cannot fail.
-        let _ = write!(sql, "\nUNION ALL SELECT xmin::text FROM pg_catalog.{name}");
-    }
-    sql.push_str(") AS written(x)");
+    let hash_writers = |name| {
+        format!(
+            ",\n(SELECT pg_catalog.hash_array_extended(pg_catalog.array_agg(xmin), 0) FROM pg_catalog.{name})"
+        )
+    };
+    let sql = format!(
+        include_str!("definition_marks/digest.sql"),
+        catalogs = names.into_iter().map(hash_writers).collect::<String>()
+    );
     Ok(session.query_one(&sql, &[]).await?.get(0))
 }
 

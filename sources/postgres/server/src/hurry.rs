@@ -8,7 +8,7 @@ use holdfast_types::Fault;
 use crate::session::Session;
 
 /// The two halves of the lock's key: "hold" and "move" in ASCII.
-const KEY: (i32, i32) = (0x686f_6c64, 0x6d6f_7665);
+pub const KEY: (i32, i32) = (0x686f_6c64, 0x6d6f_7665);
 
 /// Asks the followers of a session's database to work without a rest, until the session ends.
 ///

@@ -23,6 +23,7 @@ mod locks;
 mod pinned_settings;
 mod pooler;
 mod pooler_connection;
+mod prepared_queries;
 mod row_values;
 mod server_info;
 mod tls;
@@ -53,7 +54,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, Either};
+use futures::future::BoxFuture;
 use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, Opaque};
 use tokio::sync::OwnedMutexGuard;
@@ -98,6 +99,8 @@ pub struct Session {
     pub escapes_literals: bool,
     /// See [`Self::enclose`].
     is_enclosed: bool,
+    /// See [`Self::keeping_plans`].
+    keeps_plans: bool,
 }
 
 impl Session {
@@ -150,6 +153,7 @@ impl Session {
             loan: None,
             escapes_literals: false,
             is_enclosed: false,
+            keeps_plans: false,
         };
         session.info = server_info::read_server_info(&session)
             .await
@@ -167,7 +171,15 @@ impl Session {
             loan: None,
             escapes_literals: self.escapes_literals,
             is_enclosed: self.is_enclosed,
+            keeps_plans: self.keeps_plans,
         }
+    }
+
+    /// Makes the session prepare the queries that it repeats. Use this for one that polls.
+    #[must_use]
+    pub fn keeping_plans(mut self) -> Self {
+        self.keeps_plans = true;
+        self
     }
 
     /// Opens a replication connection to this session's database.
@@ -238,10 +250,17 @@ impl Session {
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        let query = match parameters {
-            [] => Either::Left(self.client().query_typed(sql, &[])),
-            _ => Either::Right(self.client().query(sql, parameters)),
+        let query = async {
+            match parameters {
+                _ if self.keeps_plans => {
+                    let prepared = &self.connection.prepared;
+                    prepared.run(self.client(), sql, parameters).await
+                }
+                [] => self.client().query_typed(sql, &[]).await,
+                _ => self.client().query(sql, parameters).await,
+            }
         };
+        let query = Box::pin(query);
         let result = self.within(STATEMENT_DEADLINE, query).await?;
         self.release_snapshot().await;
         Ok(result)
@@ -256,13 +275,11 @@ impl Session {
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Row, Fault> {
-        let query = match parameters {
-            [] => Either::Left(self.client().query_typed_one(sql, &[])),
-            _ => Either::Right(self.client().query_one(sql, parameters)),
-        };
-        let result = self.within(STATEMENT_DEADLINE, query).await?;
-        self.release_snapshot().await;
-        Ok(result)
+        let rows = self.query(sql, parameters).await?;
+        let [row] = rows.try_into().map_err(|rows: Vec<Row>| {
+            Fault::internal(format!("a query returned {} rows, and not one", rows.len()))
+        })?;
+        Ok(row)
     }
 
     /// Releases the snapshot that a query has left in an open transaction.

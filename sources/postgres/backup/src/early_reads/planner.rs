@@ -4,7 +4,7 @@ use holdfast_postgres_layer::catalog::RelationStamp;
 use holdfast_postgres_log::hold::{self, WaitReporter};
 use holdfast_postgres_log::snapshot::{clock, log_end};
 use holdfast_postgres_schema::coverage::covered_relations;
-use holdfast_postgres_schema::system_catalog;
+use holdfast_postgres_schema::{definition_marks, system_catalog};
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LoggedBackup, LoggedRelation};
@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 use super::choice::{can_read_early, predict_read};
 use super::find_snapshot_limit;
+use crate::PostgresMember;
 use crate::omissions::OmittedObjects;
 use crate::plan::{DatabasePlan, LogPlan, ReadPurpose, RelationPlan};
 use crate::settle::turns::{ComparableTable, choose_turn};
 use crate::settle::window::WindowStart;
 use crate::spans::{RelationSize, SpanCutter, keep_largest};
 use crate::stamps::StampedRelation;
-use crate::{PostgresMember, stamps};
 
 /// The size of all files of the database. Unlike the size of a table, it needs no lock.
 const DATABASE_SIZE: &str = "SELECT pg_catalog.pg_database_size(pg_catalog.current_database())";
@@ -173,7 +173,11 @@ impl EarlyReadPlanner<'_> {
             .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await?;
         let relations = system_catalog::read(session, plugin).await?;
-        let mut stamps = stamps::read(session, names.publication_for(plugin), &names.slot).await?;
+        let digest = definition_marks::digest(session).await?;
+        let catalogs = &self.member.catalogs;
+        let reading =
+            catalogs.read_stamps(session, &digest, names.publication_for(plugin), &names.slot);
+        let mut stamps = reading.await?;
         session.execute("COMMIT").await?;
         let database = &self.plan.name;
         let covered = covered_relations(

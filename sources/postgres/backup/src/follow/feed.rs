@@ -1,15 +1,14 @@
 //! Reads a follower's changes from the slot.
 //!
-//! A WAL sender decodes each record once, so it is preferred. Reading through SQL starts over at
+//! A WAL sender decodes each record once. Reading through SQL starts over at
 //! the slot's restart position each time, but needs no WAL sender and cannot be mistaken for a
-//! synchronous standby.
+//! synchronous standby. [`super::transport`] chooses between them.
 //!
 //! Here a *window* is the range of WAL that one round reads, and a *standby* is a physical replica. A database is
 //! *wanted* while a statement such as `DROP DATABASE` waits for its sessions. The follower must then disconnect.
 
 use super::window_writer::{RoundSummary, WindowWriter};
 use bytes::{Bytes, BytesMut};
-use futures::FutureExt;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::changes::{
     MessageFilter, SlotMessages, TextDecoder, WindowRequest, wait_until_free,
@@ -98,6 +97,7 @@ impl Feed {
         base: &DatabaseCatalog,
         names: HoldNames,
         start: WalPosition,
+        may_stream: bool,
     ) -> Result<Self, Fault> {
         let member = &server.member;
         // Connect one database at a time, so that each counts the WAL senders of the others.
@@ -129,14 +129,17 @@ impl Feed {
         // Only a seated follower may keep its connections, so any other follower connects for each window.
         let transport = if !server.is_seated() {
             FeedConnection::Visiting(Box::new(server.clone()))
-        } else if free < SPARE_SENDERS || matches_all(control).await? {
+        } else if !may_stream || free < SPARE_SENDERS || matches_all(control).await? {
             drop(sender);
             let connecting = Session::connect(&member.env, &dsn, Purpose::Data);
             FeedConnection::Sql(control.unless_database_wanted(connecting).await?)
         } else {
             let connecting = Session::connect(&member.env, &dsn, Purpose::Control);
-            let guard =
-                StreamGuard::start(control.unless_database_wanted(connecting).await?, slot).await?;
+            let session = control
+                .unless_database_wanted(connecting)
+                .await?
+                .keeping_plans();
+            let guard = StreamGuard::start(server, session, slot, sender.pid()).await?;
             wait_until_free(control, slot).await?;
             let stream = LogStream::start(
                 sender,
@@ -264,6 +267,7 @@ impl Feed {
     /// waits for the WAL sender.
     pub(super) async fn rest<T>(
         &mut self,
+        server: &FollowedServer,
         control: &Session,
         pause: impl Future<Output = T>,
     ) -> Result<T, Fault> {
@@ -271,8 +275,7 @@ impl Feed {
             guard.check().await?;
             return self.keep_alive_during(pause).await;
         }
-        control.check_database_unwanted().await?;
-        control.unless_database_wanted(pause.map(Ok)).await
+        server.unless_wanted(control, pause).await
     }
 
     pub(super) fn slot(&self) -> &str {
@@ -290,6 +293,20 @@ impl Feed {
             wait_until_free(control, &self.names.slot).await
         };
         control.with_database_locked(closing).await
+    }
+
+    /// Reads through SQL from now on.
+    pub(super) async fn stop_streaming(
+        &mut self,
+        server: &FollowedServer,
+        control: &Session,
+    ) -> Result<(), Fault> {
+        if matches!(self.transport, FeedConnection::Stream { .. }) {
+            self.close(server, control).await?;
+            let connecting = server.connect(Purpose::Data);
+            self.transport = FeedConnection::Sql(control.unless_database_wanted(connecting).await?);
+        }
+        Ok(())
     }
 
     /// See [`StreamGuard::renew`].

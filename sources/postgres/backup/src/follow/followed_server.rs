@@ -2,7 +2,7 @@
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::hold::is_standbys_own;
-use holdfast_postgres_server::database_lock::yield_database;
+use holdfast_postgres_server::database_lock::{CHECK_INTERVAL, yield_database};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session, sql_state};
@@ -13,7 +13,9 @@ use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
 use super::idle::ServerActivity;
+use super::lock_signs::{self, LockSigns};
 use crate::PostgresMember;
+use crate::catalog_memory::LastDigest;
 use crate::late_ddl::check_names;
 
 /// Selects what tells a server from any other behind the same address, and a database from an earlier
@@ -31,7 +33,8 @@ pub(crate) struct FollowedServer {
     /// The address of the database.
     pub(crate) dsn: Dsn,
     pub(crate) timeline: u32,
-    database: Oid,
+    pub(super) database: Oid,
+    pub(crate) last_digest: Arc<LastDigest>,
     started_at: String,
     is_seated: Arc<AtomicBool>,
 }
@@ -57,6 +60,7 @@ impl FollowedServer {
             dsn: member.dsn.with_database(&base.facts.name),
             timeline: base.timeline,
             database: base.database,
+            last_digest: Arc::default(),
             started_at: read_start_time(session, base.database).await?,
             is_seated: Arc::default(),
         })
@@ -74,7 +78,7 @@ impl FollowedServer {
     pub(crate) async fn connect(&self, purpose: Purpose) -> Result<Session, Fault> {
         let session = Session::connect(&self.member.env, &self.dsn, purpose).await?;
         if read_start_time(&session, self.database).await? == self.started_at {
-            return Ok(session);
+            return Ok(session.keeping_plans());
         }
         Err(Fault::unavailable(
             "the address leads to another server than the one that is followed",
@@ -110,11 +114,44 @@ impl FollowedServer {
         max_age: Duration,
     ) -> Result<ServerActivity, Fault> {
         let member = &self.member;
-        let activity = member.activity.read(&member.env, session, max_age).await?;
+        let asking = ServerActivity::read(session);
+        let activity = member.activity.read(&member.env, max_age, asking).await?;
         if activity.wanted.contains(&self.database) {
             return Err(yield_database());
         }
         Ok(activity)
+    }
+
+    /// Returns a recent look at the server's locks.
+    pub(super) async fn read_locks(&self, session: &Session) -> Result<Arc<LockSigns>, Fault> {
+        let member = &self.member;
+        let asking = async { LockSigns::read(session).await.map(Arc::new) };
+        member
+            .lock_signs
+            .read(&member.env, lock_signs::MAX_AGE, asking)
+            .await
+    }
+
+    /// Waits for `work`, unless a statement wants the database meanwhile. The caller must then close `session`.
+    pub(super) async fn unless_wanted<T>(
+        &self,
+        session: &Session,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Fault> {
+        let mut work = Box::pin(work);
+        loop {
+            if self
+                .read_locks(session)
+                .await?
+                .wanted
+                .contains(&self.database)
+            {
+                return Err(yield_database());
+            }
+            if let Ok(done) = tokio::time::timeout(CHECK_INTERVAL, &mut work).await {
+                return Ok(done);
+            }
+        }
     }
 
     /// Checks that no object was renamed since the snapshot of `then`.

@@ -4,16 +4,13 @@
 //! a sequence can move without either. So a round checks those three, and repeats the one before.
 //!
 //! An idle follower has closed its stream. It *claims* its slot with an advisory lock instead, so that no
-//! backup reads or advances the slot and leaves a hole in the log.
+//! backup reads or advances the slot and leaves a hole in the log. A visitor has no connection, and goes by the
+//! looks of the others.
 
-use holdfast_env::Env;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::session::{CLIENTS, Session};
-use holdfast_postgres_server::text_row::query_rows;
 use holdfast_postgres_server::throttle::Connections;
 use holdfast_types::{Fault, Timestamp};
-use std::time::Duration;
-use tokio::sync::Mutex;
 
 /// The first half of a claim's key: "idle" in ASCII. The second is a hash of the slot's name.
 const CLAIM: i32 = 0x6964_6c65;
@@ -24,13 +21,13 @@ pub(super) struct ServerState {
     pub(super) end: WalPosition,
     pub(super) snapshot: String,
     /// The number of replication slots, which is needed because dropping a slot writes no WAL.
-    slots: u64,
+    slots: i64,
     pub(super) invalidates_idle_slots: bool,
 }
 
 /// The result of one look at a server.
 #[derive(Debug, Clone)]
-pub(super) struct ServerActivity {
+pub(crate) struct ServerActivity {
     /// Every commit that was acknowledged by then is in the state.
     pub(super) time: Timestamp,
     pub(super) state: ServerState,
@@ -40,55 +37,27 @@ pub(super) struct ServerActivity {
 }
 
 impl ServerActivity {
-    async fn read(session: &Session) -> Result<Self, Fault> {
-        // The query uses the time of the statement, because that time precedes its snapshot.
+    pub(super) async fn read(session: &Session) -> Result<Self, Fault> {
+        // The query uses the time of the transaction, because that time precedes its snapshot.
         let sql = format!(
             include_str!("idle/activity.sql"),
             usable = Connections::USABLE,
             clients = CLIENTS
         );
-        let rows = query_rows(session, "cannot check whether the server is idle", &sql).await?;
-        let row = rows
-            .first()
-            .ok_or_else(|| Fault::internal("a query returned no row"))?;
-        let wanted = row.text("wanted_databases");
+        let row = session.query_one(&sql, &[]).await?;
+        let end = row.get::<_, &str>("wal_end").parse();
+        let wanted: Vec<u32> = row.get("wanted_databases");
         Ok(Self {
-            time: Timestamp::from_micros(row.number("now_micros")?),
+            time: Timestamp::from_micros(row.get::<_, i64>("now_micros").cast_unsigned()),
             state: ServerState {
-                end: row.number("wal_end")?,
-                snapshot: row.text("snapshot"),
-                slots: row.number("slots")?,
-                invalidates_idle_slots: row.flag("invalidates_idle_slots"),
+                end: end.map_err(|_| Fault::internal("the server returned no WAL position"))?,
+                snapshot: row.get("snapshot"),
+                slots: row.get("slots"),
+                invalidates_idle_slots: row.get("invalidates_idle_slots"),
             },
-            wanted: wanted.split(' ').flat_map(str::parse).map(Oid).collect(),
-            connections: Connections::of(row.number("usable_connections")?, row.number("clients")?),
+            wanted: wanted.into_iter().map(Oid).collect(),
+            connections: Connections::of(row.get("usable_connections"), row.get("clients")),
         })
-    }
-}
-
-/// The last look at a member, which all its followers share. It only tells them when to look themselves.
-#[derive(Debug, Default)]
-pub(crate) struct ActivityWatch(Mutex<Option<(Duration, ServerActivity)>>);
-
-impl ActivityWatch {
-    /// Looks through `session`, unless the last look is younger than `max_age`.
-    pub(super) async fn read(
-        &self,
-        env: &Env,
-        session: &Session,
-        max_age: Duration,
-    ) -> Result<ServerActivity, Fault> {
-        // One follower's broken connection must not hold up the others.
-        let Ok(mut last) = tokio::time::timeout(max_age, self.0.lock()).await else {
-            return ServerActivity::read(session).await;
-        };
-        let now = env.clock.monotonic();
-        if let Some((_, activity)) = last.as_ref().filter(|(at, _)| now < *at + max_age) {
-            return Ok(activity.clone());
-        }
-        let activity = ServerActivity::read(session).await?;
-        *last = Some((now, activity.clone()));
-        Ok(activity)
     }
 }
 

@@ -3,7 +3,7 @@
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_log::changes::TextDecoder;
 use holdfast_postgres_schema::coverage::covered_relations;
-use holdfast_postgres_schema::{definition_marks, system_catalog};
+use holdfast_postgres_schema::system_catalog;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::qualified_name::QualifiedName;
@@ -28,20 +28,18 @@ impl KeptTables {
         self.digest.clear();
     }
 
-    /// Prepares the decoder for a window whose end is already chosen.
+    /// Prepares the decoder for a window whose end is already chosen, and ends the session's transaction. `digest` is
+    /// that of its snapshot.
     pub(super) async fn update(
         &mut self,
         session: &Session,
+        digest: &str,
         scope: KeptScope<'_>,
         decoder: &mut TextDecoder,
     ) -> Result<(), Fault> {
-        decoder.check_origins(session).await?;
-        let digest = definition_marks::digest(session).await?;
         if digest == self.digest {
-            return Ok(());
+            return session.execute("COMMIT").await;
         }
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-        session.execute(begin).await?;
         let tables = scope.read_tables(session).await?;
         session.execute("COMMIT").await?;
         let current: Vec<Arc<Layout>> = tables.kept.into_iter().map(Arc::new).collect();
@@ -54,7 +52,7 @@ impl KeptTables {
             .chain(earlier)
             .chain(current)
             .collect();
-        self.digest = digest;
+        digest.clone_into(&mut self.digest);
         if scope.has_all_tables() {
             decoder.keep_unknown_tables(tables.names);
         }

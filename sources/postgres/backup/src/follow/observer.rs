@@ -14,7 +14,7 @@ use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_schema::definition_marks::{DefinitionMark, ObjectKey};
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::system_catalog::{self, Closure};
-use holdfast_postgres_schema::{MaterializedView, PG_CLASS, definition_marks, sequences};
+use holdfast_postgres_schema::{MaterializedView, PG_CLASS, sequences};
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
@@ -25,10 +25,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ReadEnd;
 use super::ddl_watch::DdlWatch;
+use super::followed_server::FollowedServer;
 use super::kept_tables::KeptScope;
 use super::partition_watch::PartitionWatch;
 use super::window_writer::RoundSummary;
-use crate::stamps;
 
 /// The number of sequences that one statement reads.
 const SEQUENCE_BATCH: usize = 200;
@@ -54,6 +54,14 @@ pub(super) struct Observation {
     pub(super) has_new_description: bool,
     /// Whether the description and the sequences are as in the previous round.
     pub(super) is_unchanged: bool,
+}
+
+/// A snapshot, with the digest of the system catalogs under it.
+#[derive(Clone)]
+pub(super) struct DigestedSnapshot {
+    text: String,
+    pub(super) ids: SnapshotIds,
+    pub(super) digest: String,
 }
 
 /// Describes one database again and again, and rereads only the parts that may have changed.
@@ -157,20 +165,48 @@ impl Observer {
             .collect()
     }
 
+    /// Begins a transaction, which the caller ends.
+    pub(super) async fn begin_snapshot(
+        &mut self,
+        server: &FollowedServer,
+        session: &Session,
+    ) -> Result<DigestedSnapshot, Fault> {
+        let text = self.snapshots.begin(session).await?;
+        let ids = text.parse()?;
+        let digest = server.last_digest.read(session, &ids).await?;
+        Ok(DigestedSnapshot { text, ids, digest })
+    }
+
+    /// Whether the description has the definitions of a snapshot.
+    pub(super) fn describes(&self, snapshot: &DigestedSnapshot) -> bool {
+        snapshot.digest == self.digest
+    }
+
     /// Describes the database as of now. `session` must be outside a transaction. Returns whether the
     /// log should be read again, because a table was dropped or there was other DDL since the last call.
     pub(super) async fn describe(
         &mut self,
+        server: &FollowedServer,
         session: &Session,
         scope: KeptScope<'_>,
         read_end: &ReadEnd,
     ) -> Result<bool, Fault> {
         let lost_before = self.lost.len();
         let mut has_ddl = false;
-        let snapshot = self.snapshots.begin(session).await?;
-        let ids: SnapshotIds = snapshot.parse()?;
+        let DigestedSnapshot {
+            text: snapshot,
+            ids,
+            digest,
+        } = if let Some(snapshot) = &read_end.unchanged_at {
+            session
+                .execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+                .await?;
+            snapshot.clone()
+        } else {
+            self.begin_snapshot(server, session).await?
+        };
         if snapshot != self.details.snapshot {
-            if let Some(before) = self.update_schema(session).await? {
+            if let Some(before) = self.update_schema(server, session, digest).await? {
                 self.is_new = true;
                 let comparing = self
                     .ddl
@@ -304,14 +340,21 @@ impl Observer {
 
     /// Rereads the definitions if a system catalog was written. Returns the previous ones if they
     /// differ.
-    async fn update_schema(&mut self, session: &Session) -> Result<Option<SchemaState>, Fault> {
-        let digest = definition_marks::digest(session).await?;
+    async fn update_schema(
+        &mut self,
+        server: &FollowedServer,
+        session: &Session,
+        digest: String,
+    ) -> Result<Option<SchemaState>, Fault> {
         if digest == self.digest {
             return Ok(None);
         }
         let publication = self.names.publication_for(self.plugin);
         let slot = &self.names.slot;
-        let mut stamps = stamps::read(session, publication, slot).await?;
+        let catalogs = &server.member.catalogs;
+        let mut stamps = catalogs
+            .read_stamps(session, &digest, publication, slot)
+            .await?;
         let mut relations = BTreeMap::new();
         for row in session.query(RELATIONS, &[]).await? {
             let oid = Oid(row.get("oid"));
@@ -329,7 +372,7 @@ impl Observer {
         }
         let schema = SchemaState {
             publication: stamps.publication,
-            marks: definition_marks::read(session).await?,
+            marks: catalogs.read_marks(session, &digest).await?,
             relations,
             names: self.description.schema.names.clone(),
             partitions: system_catalog::partitions(session).await?,

@@ -1,18 +1,17 @@
-//! What a seated follower does between its rounds, and instead of them on an [idle](super::idle) server.
+//! What a follower does between its rounds, and instead of them on an [idle](super::idle) server.
 
 use futures::future::BoxFuture;
 use holdfast_postgres_layer::point::PointDetails;
 use holdfast_postgres_log::visibility::SnapshotIds;
 use holdfast_postgres_server::database_lock::CHECK_INTERVAL;
-use holdfast_postgres_server::hurry::is_hurried;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::LogRound;
 use holdfast_types::{CompletePoint, Fault, Timestamp};
 use std::time::Duration;
 
-use super::idle::{ServerState, claim_slot, release_claim};
-use super::{Follower, waiting_backup};
+use super::Follower;
+use super::idle::{ServerActivity, ServerState};
 
 /// How often a seated follower looks whether a shutdown waits for it, and renews its lock.
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
@@ -22,6 +21,12 @@ const BACKUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often an idle follower reads the last look at the server, which another may have made.
 const IDLE_POLL: Duration = Duration::from_millis(250);
+
+/// How long an idle visitor waits for a seated follower's next look at the server.
+const LOOK_DEADLINE: Duration = Duration::from_millis(1500);
+
+/// How often an idle visitor logs in all the same. Only a session in its database sees a sequence move.
+const VISIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Consecutive quiet rounds between which the server wrote nothing.
 pub(super) struct StillRounds {
@@ -37,6 +42,8 @@ pub(super) struct IdleRound {
     round: LogRound,
     /// The time since which the sequences are as in that round.
     since: Timestamp,
+    /// The time of that round, before it was repeated.
+    read_at: Timestamp,
 }
 
 impl IdleRound {
@@ -84,17 +91,73 @@ impl Follower {
         if !may_close {
             return Ok(());
         }
-        let is_claimed = claim_slot(session, self.feed.slot()).await?;
-        if is_claimed {
+        if self.server.is_seated() {
+            if !self.claim_slot(session).await? {
+                return Ok(());
+            }
             self.feed.close(&self.server, session).await?;
-            round.is_idle = true;
-            self.idle = Some(IdleRound {
-                state,
-                round: round.clone(),
-                since,
-            });
         }
+        round.is_idle = true;
+        self.idle = Some(IdleRound {
+            state,
+            round: round.clone(),
+            since,
+            read_at: round.until,
+        });
         Ok(())
+    }
+
+    fn is_as_idle(&mut self, idle: &IdleRound, activity: &ServerActivity) -> bool {
+        self.still.is_some()
+            && activity.state == idle.state
+            && self.clock_watch.check_reading(activity.time).is_ok()
+            && self.summaries.of_points.lock().is_empty()
+    }
+
+    fn repeat_at(&mut self, mut idle: IdleRound, time: Timestamp) -> LogRound {
+        self.observer.ddl.skip_to(time);
+        idle.round.until = time;
+        self.idle.insert(idle).round.clone()
+    }
+
+    /// Repeats a visitor's last round without logging in, if a seated follower finds the server still idle.
+    pub(super) async fn repeat_visit(&mut self) -> Option<LogRound> {
+        let idle = self.idle.take()?;
+        let member = &self.server.member;
+        let began = member.env.clock.monotonic();
+        // Without a recent look, no follower is looking.
+        member
+            .activity
+            .find_since(began.saturating_sub(LOOK_DEADLINE))?;
+        let waiting = async {
+            loop {
+                match member.activity.find_since(began) {
+                    Some(activity) => return activity,
+                    None => tokio::time::sleep(IDLE_POLL).await,
+                }
+            }
+        };
+        let activity = tokio::time::timeout(LOOK_DEADLINE, waiting).await.ok()?;
+        let is_due = Duration::from(activity.time.since(idle.read_at)) >= VISIT_INTERVAL;
+        (!is_due && self.is_as_idle(&idle, &activity)).then(|| self.repeat_at(idle, activity.time))
+    }
+
+    /// Waits for `pause`, or until an idle server is seen to be busy again.
+    pub(super) async fn rest_visitor(&mut self, mut pause: BoxFuture<'_, ()>) {
+        let Some(idle) = &self.idle else {
+            return pause.await;
+        };
+        let member = &self.server.member;
+        let began = member.env.clock.monotonic();
+        while tokio::time::timeout(CHECK_INTERVAL, &mut pause)
+            .await
+            .is_err()
+        {
+            let activity = member.activity.find_since(began);
+            if activity.is_some_and(|activity| activity.state != idle.state) {
+                return;
+            }
+        }
     }
 
     /// Repeats the last round if the server is still idle. Otherwise the follower is ready for a whole one.
@@ -102,27 +165,22 @@ impl Follower {
         &mut self,
         session: &Session,
     ) -> Result<Option<LogRound>, Fault> {
-        let Some(mut idle) = self.idle.take() else {
+        let Some(idle) = self.idle.take() else {
             return Ok(None);
         };
         let activity = self.server.read_activity(session, Duration::ZERO).await?;
         let has_room = activity.connections.available >= 0;
         let is_same = has_room
-            && self.still.is_some()
-            && activity.state == idle.state
-            && self.clock_watch.check_reading(activity.time).is_ok()
-            && self.summaries.of_points.lock().is_empty()
+            && self.is_as_idle(&idle, &activity)
             && self.observer.has_same_sequences(session).await?;
         if !is_same {
             self.still = None;
             self.server.set_seated(has_room);
+            // The claim stays, because it may be another database that was written.
             self.reopen_feed(session).await?;
-            release_claim(session, self.feed.slot()).await?;
             return Ok(None);
         }
-        self.observer.ddl.skip_to(activity.time);
-        idle.round.until = activity.time;
-        Ok(Some(self.idle.insert(idle).round.clone()))
+        Ok(Some(self.repeat_at(idle, activity.time)))
     }
 
     /// See [`holdfast_source::LogFollower::rest`].
@@ -141,9 +199,13 @@ impl Follower {
                 tokio::time::timeout(IDLE_POLL, &mut pause).await.is_ok()
             } else {
                 let waiting = tokio::time::timeout(BACKUP_INTERVAL, &mut pause);
-                self.feed.rest(session, waiting).await?.is_ok()
-                    || waiting_backup::is_awaited(session).await?
-                    || is_hurried(session).await?
+                let server = &self.server;
+                self.feed.rest(server, session, waiting).await?.is_ok()
+                    || server
+                        .read_locks(session)
+                        .await?
+                        .urged
+                        .contains(&server.database)
             };
             if is_over {
                 return Ok(());

@@ -17,18 +17,20 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
+use super::followed_server::FollowedServer;
+
 /// Ends the WAL sender of a follower. It spares a backup that reads the slot, because backups use
 /// SQL.
 const END_STREAM: &str = "SELECT pg_catalog.pg_terminate_backend(r.pid)
 FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_replication r ON r.pid = s.active_pid
 WHERE s.slot_name::pg_catalog.text = $1";
 
-/// The interval between two looks for waiting statements.
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval at which the guard reads the last look at the locks, which another follower may have made.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Selects whether a statement waits for this session's transaction, and whether one has waited for that of
-/// the slot's WAL sender for a while.
-const AWAITED: &str = include_str!("stream_guard/awaited.sql");
+/// The number of those intervals after which the guard shows that it is alive. The server ends a transaction with the
+/// lock that has been silent for ten seconds.
+const WATCHES_PER_HEARTBEAT: u32 = 8;
 
 /// Tells the slot's WAL sender to end, if it has one.
 pub(super) async fn end_stream(session: &Session, slot: &str) -> Result<(), Fault> {
@@ -43,14 +45,24 @@ pub(super) struct StreamGuard {
 }
 
 impl StreamGuard {
-    /// Takes the lock in a session that does nothing else.
-    pub(super) async fn start(session: Session, slot: &str) -> Result<Self, Fault> {
+    /// Takes the lock in a session that does nothing else. `sender` is the process that will stream from the slot.
+    pub(super) async fn start(
+        server: &FollowedServer,
+        session: Session,
+        slot: &str,
+        sender: i32,
+    ) -> Result<Self, Fault> {
         if !session.try_lock_database().await? {
             return Err(yield_database());
         }
         let session = Arc::new(Mutex::new(session));
         Ok(Self {
-            watcher: tokio::spawn(watch(Arc::clone(&session), slot.to_owned())),
+            watcher: tokio::spawn(watch(
+                server.clone(),
+                Arc::clone(&session),
+                slot.to_owned(),
+                sender,
+            )),
             session,
             slot: slot.to_owned(),
         })
@@ -89,11 +101,21 @@ impl Drop for StreamGuard {
 }
 
 /// Lets waiting statements pass. Returns the reason once the stream had to end for one.
-async fn watch(session: Arc<Mutex<Session>>, slot: String) -> Result<Infallible, Fault> {
+async fn watch(
+    server: FollowedServer,
+    session: Arc<Mutex<Session>>,
+    slot: String,
+    sender: i32,
+) -> Result<Infallible, Fault> {
+    let mut watches = 0;
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let session = session.lock().await;
-        if let Some(reason) = find_reason_to_yield(&session, &slot).await? {
+        watches = (watches + 1) % WATCHES_PER_HEARTBEAT;
+        if watches == 0 {
+            session.send_heartbeat().await?;
+        }
+        if let Some(reason) = find_reason_to_yield(&server, &session, sender).await? {
             free_slot(&session, &slot).await?;
             session.execute("ROLLBACK").await?;
             return Err(reason);
@@ -102,18 +124,20 @@ async fn watch(session: Arc<Mutex<Session>>, slot: String) -> Result<Infallible,
 }
 
 /// Also moves the lock to a new transaction, if a statement waits for the old one.
-async fn find_reason_to_yield(session: &Session, slot: &str) -> Result<Option<Fault>, Fault> {
-    if session.is_database_wanted().await? {
+async fn find_reason_to_yield(
+    server: &FollowedServer,
+    session: &Session,
+    sender: i32,
+) -> Result<Option<Fault>, Fault> {
+    let signs = server.read_locks(session).await?;
+    if signs.wanted.contains(&server.database) {
         return Ok(Some(yield_database()));
     }
-    let awaited = session.query_one(AWAITED, &[&slot]).await?;
-    let is_guard_awaited: bool = awaited.get("is_guard_awaited");
-    let is_sender_awaited: bool = awaited.get("is_sender_awaited");
-    if is_sender_awaited {
+    if signs.long_awaited.contains(&sender) {
         let message = "a statement waited for the WAL sender's snapshot, and Holdfast yields";
         return Ok(Some(Fault::unavailable(message)));
     }
-    if is_guard_awaited {
+    if signs.awaited.contains(&session.info().pid) {
         session.execute("ROLLBACK").await?;
         if !session.try_lock_database().await? {
             return Ok(Some(yield_database()));

@@ -7,7 +7,7 @@ use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
 
 /// The two halves of the lock's key: "hold" and "fast" in ASCII.
-const KEY: (i32, i32) = (0x686f_6c64, 0x6661_7374);
+pub(super) const KEY: (i32, i32) = (0x686f_6c64, 0x6661_7374);
 
 const IS_LOCKED: &str = "SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.database
 WHERE l.locktype = 'advisory' AND l.classid = $1::int4::oid AND l.objid = $2::int4::oid AND l.objsubid = 2

@@ -7,7 +7,7 @@ use holdfast_postgres_layer::catalog::{
 use holdfast_postgres_layer::lineage::broken;
 use holdfast_postgres_layer::omissions::Omissions;
 use holdfast_postgres_schema::coverage::covered_relations;
-use holdfast_postgres_schema::definition_marks::{self, DefinitionState};
+use holdfast_postgres_schema::definition_marks::DefinitionState;
 use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_schema::sequences::{self, SequenceFacts};
 use holdfast_postgres_schema::system_catalog::{self, RelationFacts};
@@ -16,18 +16,19 @@ use holdfast_postgres_server::layout::{Handling, Layout, Oid};
 use holdfast_postgres_server::session::{LockBackoff, Purpose, Session};
 use holdfast_postgres_server::value_shape::read_recorded_shapes;
 use holdfast_source::LoggedFollow;
-use holdfast_types::{Fault, TargetIndex, Timestamp};
+use holdfast_types::{Fault, Target, TargetIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::base::PointBase;
 use super::meter::Meter;
 use super::table_reads::{TableToScan, read_traits};
 use super::{FollowedServer, large_objects, sample};
+use crate::catalog_memory::{CatalogMemory, SchemaInputs};
 use crate::late_ddl::ColumnTypes;
 use crate::omissions::OmittedObjects;
 use crate::preflight::relation::{advise_identity, explain_whole};
 use crate::settle::standby_source;
-use crate::stamps;
 use crate::unreadable_objects::UnreadRelation;
 use crate::yielding_dump::dump_yielding;
 
@@ -44,9 +45,10 @@ pub(super) struct CatalogDigest {
     shared: String,
 }
 
-pub(super) async fn digest(session: &Session) -> Result<CatalogDigest, Fault> {
+/// Completes the digest of the database's `own` catalogs.
+pub(super) async fn digest(session: &Session, own: String) -> Result<CatalogDigest, Fault> {
     Ok(CatalogDigest {
-        own: definition_marks::digest(session).await?,
+        own,
         shared: session.query_one(SHARED_DIGEST, &[]).await?.get(0),
     })
 }
@@ -74,6 +76,7 @@ pub(super) struct PointDefinitions {
 impl PointDefinitions {
     /// Reads the definitions under the session's snapshot.
     pub(super) async fn read(
+        catalogs: &CatalogMemory,
         session: &Session,
         request: &LoggedFollow,
         base: &mut PointBase,
@@ -94,16 +97,18 @@ impl PointDefinitions {
             .hold
             .as_ref()
             .ok_or_else(|| broken("a layer has no hold"))?;
-        let mut stamps = stamps::read(
-            session,
-            hold.names.publication_for(then.plugin()),
-            &hold.names.slot,
-        )
-        .await?;
+        let mut stamps = catalogs
+            .read_stamps(
+                session,
+                &digest.own,
+                hold.names.publication_for(then.plugin()),
+                &hold.names.slot,
+            )
+            .await?;
         let marks = DefinitionState {
             taken_at: Timestamp::default(),
             snapshot: String::new(),
-            objects: definition_marks::read(session).await?,
+            objects: catalogs.read_marks(session, &digest.own).await?,
             excluded: omitted.excluded_keys(),
         };
         let logged = base.find_logged(session, &layouts, &stamps, &marks).await?;
@@ -299,27 +304,38 @@ async fn read_catalog(
 /// A stored schema, and all that it depends on.
 pub(super) struct DumpedSchema {
     pub(super) object: String,
-    marks: DefinitionState,
-    shared: String,
-    left_out: Omissions,
+    inputs: Arc<SchemaInputs>,
 }
 
-impl DumpedSchema {
-    pub(super) fn fits(&self, now: &PointDefinitions) -> bool {
+impl SchemaInputs {
+    fn fit(&self, now: &PointDefinitions) -> bool {
         self.shared == now.digest.shared
             && self.left_out == now.catalog.left_out
             && now.marks.changed_since(&self.marks).is_empty()
     }
+}
 
-    /// Dumps and stores the schema as the snapshot of `control` has it.
+impl DumpedSchema {
+    pub(super) fn fits(&self, now: &PointDefinitions) -> bool {
+        self.inputs.fit(now)
+    }
+
+    /// Stores the schema as the snapshot of `control` has it. It is dumped, unless an earlier follower has done that.
     pub(super) async fn dump(
         server: &FollowedServer,
+        target: &Target,
         control: &Session,
         exported: Option<&str>,
         now: &PointDefinitions,
         meter: &mut Meter<'_>,
     ) -> Result<Self, Fault> {
         let member = &server.member;
+        let known = member.catalogs.find_schema(control, &now.digest.own);
+        let is_same = |inputs: &SchemaInputs| inputs.fit(now) && inputs.target == *target;
+        if let Some((inputs, archive)) = known.filter(|(inputs, _)| is_same(inputs)) {
+            let object = meter.put(archive).await?;
+            return Ok(Self { object, inputs });
+        }
         let info = control.info();
         let asked = meter.now();
         let tool = member.dump_tool_for(info.major(), &now.exclusions).await?;
@@ -337,11 +353,20 @@ impl DumpedSchema {
         }
         server.check_names(control).await?;
         meter.note(began, "the schema", "it is large, or changes often");
-        Ok(Self {
-            object: meter.put(archive.into()).await?,
+        let inputs = Arc::new(SchemaInputs {
+            target: target.clone(),
             marks: now.marks.clone(),
             shared: now.digest.shared.clone(),
             left_out: now.catalog.left_out.clone(),
-        })
+        });
+        let archive = Bytes::from(archive);
+        member.catalogs.keep_schema(
+            control,
+            &now.digest.own,
+            Arc::clone(&inputs),
+            archive.clone(),
+        );
+        let object = meter.put(archive).await?;
+        Ok(Self { object, inputs })
     }
 }

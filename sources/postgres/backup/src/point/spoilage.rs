@@ -1,5 +1,6 @@
 //! Tells whether a deploy has made a point fail.
 
+use holdfast_postgres_schema::definition_marks;
 use holdfast_postgres_server::session::{Session, is_lock_timeout};
 use holdfast_types::{ErrorCode, Fault};
 
@@ -19,5 +20,9 @@ pub(super) fn is_of_ddl(fault: &Fault) -> bool {
 /// explains errors of many kinds, such as those of pg_dump. The session must be outside a transaction.
 pub(super) async fn has_met_ddl(session: &Session, seen: &CatalogDigest) -> Result<bool, Fault> {
     let has_lock: bool = session.query_one(HAS_DDL_LOCK, &[]).await?.get(0);
-    Ok(has_lock || definitions::digest(session).await? != *seen)
+    if has_lock {
+        return Ok(true);
+    }
+    let own = definition_marks::digest(session).await?;
+    Ok(definitions::digest(session, own).await? != *seen)
 }

@@ -55,6 +55,13 @@ impl SpanCursor {
         })
     }
 
+    /// Returns the table's size, if a ring scan would read all of it, in several parts.
+    pub(super) fn measure_ring_scan(&self) -> Option<u64> {
+        let is_whole = self.ring.is_some() && self.rest == (0..self.table_pages);
+        (is_whole && self.list_next_pages(1) != self.rest)
+            .then(|| u64::from(self.table_pages) * self.page_weight)
+    }
+
     /// Moves past a part that ended at the page `end`.
     pub(super) fn advance(&mut self, end: u32, took: Duration) {
         self.rest.start = end;
@@ -121,6 +128,15 @@ impl PartReader<'_, '_> {
             end - start
         };
         Ok(PartOutcome { end, unsent_pages })
+    }
+
+    /// Reads the whole table.
+    pub(super) async fn read_whole(mut self, cursor: &SpanCursor) -> Result<PartOutcome, Fault> {
+        self.fetch(PageRange::ALL).await?;
+        Ok(PartOutcome {
+            end: cursor.rest.end,
+            unsent_pages: 0,
+        })
     }
 
     async fn choose_step(&mut self, cursor: &mut SpanCursor) -> Result<RingStep, Fault> {
@@ -214,7 +230,7 @@ impl PartReader<'_, '_> {
         if self.sends_whole_rows() {
             self.throttle.pass(rows.len() as u64).await;
         }
-        self.sink.push(rows).await
+        self.sink.push(&self.plan.layout, rows).await
     }
 
     fn sends_whole_rows(&self) -> bool {

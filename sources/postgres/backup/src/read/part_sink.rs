@@ -3,6 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use holdfast_env::Env;
 use holdfast_postgres_log::changes::frame;
+use holdfast_postgres_log::pages::PART_BYTES;
+use holdfast_postgres_server::layout::Layout;
 use holdfast_source::ExtentWriter;
 use holdfast_types::Fault;
 use std::sync::Arc;
@@ -10,9 +12,13 @@ use std::sync::Arc;
 use super::RowWriter;
 use crate::early_reads::row_digests::RowDigester;
 
+/// The rows of a usual part may be a little larger than its pages.
+const MAX_OBJECT_BYTES: u64 = PART_BYTES + PART_BYTES / 8;
+
 /// The destination of one part.
 pub(super) enum PartSink<'a> {
-    Layer(RowWriter<'a>),
+    /// With the bytes of the objects that have ended.
+    Layer(RowWriter<'a>, u64),
     WorkFiles(Box<ExtentSink>),
 }
 
@@ -39,10 +45,15 @@ impl ExtentSink {
 }
 
 impl PartSink<'_> {
-    /// Adds whole rows.
-    pub(super) async fn push(&mut self, rows: Bytes) -> Result<(), Fault> {
+    /// Adds whole rows. A restore loads objects side by side, so none may be much larger than a usual part.
+    pub(super) async fn push(&mut self, layout: &Layout, rows: Bytes) -> Result<(), Fault> {
         match self {
-            Self::Layer(writer) => writer.push(rows).await,
+            Self::Layer(writer, ended) => {
+                if writer.bytes() >= MAX_OBJECT_BYTES {
+                    *ended += writer.begin_next(layout).await?;
+                }
+                writer.push(rows).await
+            }
             Self::WorkFiles(sink) => sink.push(rows).await,
         }
     }
@@ -50,7 +61,7 @@ impl PartSink<'_> {
     /// Ends a part that cannot be read completely. See [`RowWriter::cut_short`].
     pub(super) async fn cut_short(self, fault: Fault) -> Fault {
         match self {
-            Self::Layer(writer) => writer.cut_short(fault).await,
+            Self::Layer(writer, _) => writer.cut_short(fault).await,
             Self::WorkFiles(_) => fault,
         }
     }
@@ -58,7 +69,7 @@ impl PartSink<'_> {
     /// Ends the part before the page `end`. Returns the bytes of its rows.
     pub(super) async fn finish(self, end: u64) -> Result<u64, Fault> {
         match self {
-            Self::Layer(writer) => writer.end().await,
+            Self::Layer(writer, ended) => Ok(ended + writer.end().await?),
             Self::WorkFiles(sink) => {
                 sink.extent.finish(end).await?;
                 Ok(sink.bytes)

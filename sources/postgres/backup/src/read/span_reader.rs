@@ -13,9 +13,9 @@ use holdfast_source::{LayerWriter, LoggedBackup};
 use holdfast_types::{ByteCount, ErrorCode, Fault, KeyRange, Relation};
 use std::sync::Arc;
 
-use super::RowWriter;
 use super::part_reader::{PartOutcome, PartReader, SpanCursor};
 use super::part_sink::{ExtentSink, PartSink};
+use super::{RowWriter, whole_reads};
 use crate::early_reads::row_digests::RowDigester;
 use crate::early_reads::{TABLE_END, rows_folder};
 use crate::plan::{ReadPurpose, RelationPlan, read_start, relation_plan};
@@ -257,7 +257,7 @@ impl<'a> SpanReader<'a> {
     ) -> Result<PartSink<'w>, Fault> {
         if let (ReadPurpose::Base, Some(layer_writer)) = (self.plan.purpose, layer_writer) {
             let writer = RowWriter::begin(layer_writer, &self.plan.layout).await?;
-            return Ok(PartSink::Layer(writer));
+            return Ok(PartSink::Layer(writer, 0));
         }
         let env = &self.member.env;
         let folder = rows_folder(self.backup, self.relation);
@@ -294,7 +294,27 @@ impl<'a> SpanReader<'a> {
             throttle: &self.member.throttle,
             sink,
         };
-        let part = sessions.watch(reader.read(&mut cursor)).await?;
+        let member = self.member;
+        let table = (self.backup.hold, self.relation.id);
+        let size = cursor
+            .measure_ring_scan()
+            .filter(|_| self.plan.purpose == ReadPurpose::Base);
+        let part =
+            if size.is_some_and(|bytes| member.whole_reads.begin(table, bytes, &member.limits)) {
+                let reading = Box::pin(sessions.watch(reader.read_whole(&cursor)));
+                let part = tokio::time::timeout(whole_reads::DEADLINE, reading)
+                    .await
+                    .map_err(|_| {
+                        let name = &self.relation.name;
+                        Fault::unavailable(format!(
+                            "{name} takes too long under one snapshot, and is read in parts"
+                        ))
+                    })??;
+                member.whole_reads.end(table);
+                part
+            } else {
+                sessions.watch(reader.read(&mut cursor)).await?
+            };
         // The rows are only valid once the WAL for everything they reflect is flushed.
         let reached = transaction.log_end();
         sessions.finish(transaction).await?;

@@ -24,9 +24,9 @@ use super::unreadable::leave_out_unread;
 use super::whole_tables::TableCopier;
 use super::window::WindowStart;
 use super::{objects, standby_source};
+use crate::late_ddl;
 use crate::omissions::{OmittedObjects, report_unknown_sequences};
 use crate::rollback::read_start_time;
-use crate::{late_ddl, stamps};
 
 /// The state of an attempt while it holds its final snapshot.
 pub(super) struct Attempt<'a> {
@@ -70,8 +70,7 @@ impl<'a> Attempt<'a> {
     ) -> Result<Self, Fault> {
         let mut before = NameVersions::default();
         if source.plan.log.is_some() {
-            let (publication, slot) = source.hold_names();
-            before = NameVersions::of(&stamps::read(&source.session, publication, slot).await?);
+            before = NameVersions::read(source, window).await?;
         }
         let mut asked_at = clock(&source.session).await?;
         let mut replica = ReplicaSnapshot::default();

@@ -6,12 +6,14 @@ use holdfast_postgres_log::snapshot::log_end;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_source::LayerWriter;
 use holdfast_types::Fault;
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 use super::changes::ChangeCollector;
 use super::collected_log::{Reach, collect_from_log};
 use super::drained_log::{collect_drained, collect_from_drained_slot};
 use super::hold_guard::HoldGuard;
+use super::slot_copy::SlotCopy;
 use super::slot_log::SlotReader;
 use super::source_database::SourceDatabase;
 use super::unreadable_relations::UnreadableRelations;
@@ -25,6 +27,7 @@ pub(super) struct ChangeReader<'a> {
     pub(super) log: &'a LogPlan,
     pub(super) guard: &'a HoldGuard<'a>,
     pub(super) unreadable: &'a UnreadableRelations,
+    pub(super) slot_copy: &'a Mutex<Option<SlotCopy>>,
 }
 
 impl ChangeReader<'_> {
@@ -49,7 +52,8 @@ impl ChangeReader<'_> {
         Ok(collector)
     }
 
-    /// Collects the changes that are there by now.
+    /// Collects the changes that are there by now, unless the slot has so few that one read under the snapshot is
+    /// cheaper.
     pub(super) async fn catch_up(
         &self,
         layouts: &[Arc<Layout>],
@@ -64,6 +68,10 @@ impl ChangeReader<'_> {
             self.source.drain().run_beside(Box::pin(folding)).await?;
         }
         let now = log_end(&self.source.session).await?;
+        let is_short = now.since(collector.upto()) <= self.source.member.limits.snapshot_bytes;
+        if is_short && self.source.backup.log.is_none() {
+            return self.guard.check_wal_budget().await;
+        }
         self.collect_changes(layouts, collector, now, Reach::Available, layer_writer)
             .await
     }
@@ -98,7 +106,7 @@ impl ChangeReader<'_> {
                 )
                 .await
             } else {
-                slot.collect(collector, upto, layer_writer).await
+                slot.collect(collector, upto, reach, layer_writer).await
             }
         };
         let Err(fault) = Box::pin(collecting).await else {
@@ -124,6 +132,7 @@ impl ChangeReader<'_> {
             log: self.log,
             layouts,
             unreadable: self.unreadable,
+            copy: self.slot_copy,
         }
     }
 }

@@ -165,6 +165,11 @@ impl ChangeCollector {
         self.upto
     }
 
+    /// Returns the position of the last commit that was collected.
+    pub(super) fn last_commit(&self) -> Option<WalPosition> {
+        self.last_commit.map(|transaction| transaction.commit)
+    }
+
     /// Collects the changes of a window that starts at [`Self::upto`].
     pub(super) async fn take_window(
         &mut self,

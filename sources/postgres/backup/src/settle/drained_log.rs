@@ -62,6 +62,7 @@ pub(super) async fn collect_drained(
         log,
         layouts,
         unreadable,
+        ..
     } = *reader;
     let env = source.env();
     let slot = hold::state(&source.session, &log.names.slot).await?;

@@ -159,7 +159,15 @@ pub(super) async fn read_stamps(
 ) -> Result<DatabaseStamps, Fault> {
     let session = source.enter(&held.access()?, Purpose::Control).await?;
     let (publication, slot) = source.hold_names();
-    let stamps = stamps::read(&session, publication, slot).await?;
+    let catalogs = &source.member.catalogs;
+    let stamps = if catalogs.has_stamps(&session) {
+        let digest = definition_marks::digest(&session).await?;
+        catalogs
+            .read_stamps(&session, &digest, publication, slot)
+            .await?
+    } else {
+        stamps::read(&session, publication, slot).await?
+    };
     source.leave(session).await?;
     Ok(stamps)
 }

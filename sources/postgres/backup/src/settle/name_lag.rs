@@ -1,11 +1,14 @@
 //! Finds the tables that the log may still print with an old name of a schema, a type or an enum label.
 
 use holdfast_postgres_layer::catalog::{NameLag, RelationStamp, SchemaContent};
+use holdfast_postgres_log::visibility::low_bits;
 use holdfast_postgres_server::layout::Oid;
+use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::source_database::SourceDatabase;
 use super::window::WindowStart;
-use crate::stamps::DatabaseStamps;
+use crate::stamps::{self, DatabaseStamps};
 
 /// For each major version, the first minor release whose decoding sees a rename after a transaction
 /// that was open during it.
@@ -38,7 +41,7 @@ fn has_stale_caches(version: u32) -> bool {
 }
 
 /// The versions of the schemas, labels and types that a database's tables had at one moment.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(super) struct NameVersions {
     schemas: BTreeSet<u32>,
     /// The contents of those schemas, by the hashes of their names.
@@ -48,6 +51,25 @@ pub(super) struct NameVersions {
 }
 
 impl NameVersions {
+    /// Reads the present versions, or takes the parent layer's if no name was written since. A version that is missing
+    /// only puts its tables in doubt.
+    pub(super) async fn read(
+        source: &SourceDatabase<'_>,
+        window: &WindowStart,
+    ) -> Result<Self, Fault> {
+        let session = &source.session;
+        let parent = window.parent.as_ref();
+        if let Some(snapshot) = parent.and_then(|parent| parent.snapshot.as_ref())
+            && stamps::changed_since(session, low_bits(snapshot.xmin))
+                .await?
+                .is_empty()
+        {
+            return Ok(window.name_versions.clone());
+        }
+        let (publication, slot) = source.hold_names();
+        Ok(Self::of(&stamps::read(session, publication, slot).await?))
+    }
+
     pub(super) fn of(stamps: &DatabaseStamps) -> Self {
         let mut all = Self::default();
         for relation in stamps.relations.values() {

@@ -94,6 +94,7 @@ pub(super) struct ScanMerge<'a> {
     pub(super) forms: RowForms,
     pub(super) logged: &'a NetChanges,
     pub(super) logged_range: RelationRange,
+    pub(super) tally: RowTally,
     pub(super) end: WalPosition,
 }
 
@@ -144,22 +145,52 @@ impl ScanMerge<'_> {
         if server.has_duplicates || chain.sorted.has_duplicates {
             return Ok(None);
         }
+        let merging = self.merge(server, Some(chain.sorted), chain.unsorted);
+        merging.await.map(Some)
+    }
+
+    /// Whether the log names every row that has left the table. It would miss those of a rewrite.
+    pub(super) fn has_logged_keys(&self) -> bool {
+        let table = &self.scan.table;
+        table.trust == Trust::OnlyKeys
+            && !table.may_hide_keys
+            && table.then.file_node == table.now.file_node
+    }
+
+    /// Takes the rows that are gone from the log. Returns `None` if the scan contradicts the log.
+    pub(super) async fn find_changes_by_log(
+        &self,
+        server: SortedKeys,
+        unsorted: HashSum,
+    ) -> Result<Option<ScannedChanges>, Fault> {
+        if server.has_duplicates {
+            return Ok(None);
+        }
+        let mut found = self.merge(server, None, unsorted).await?;
+        found.counts.in_chain = found.counts.on_server - self.tally.net_rows;
+        Ok((found.counts.undeleted + found.counts.unlogged == 0).then_some(found))
+    }
+
+    async fn merge(
+        &self,
+        server: SortedKeys,
+        chain: Option<SortedKeys>,
+        unsorted: HashSum,
+    ) -> Result<ScannedChanges, Fault> {
         let scan = Arc::clone(self.scan);
         let logged = self.logged.clone();
         let range = self.logged_range;
         let forms = self.forms.clone();
         let end = self.end;
         let merging = move |_| {
-            merge(
-                &scan,
-                &server.entries,
-                &chain,
-                SortedEntries::open(&logged, range)?,
-                &forms,
-                end,
-            )
+            let log = SortedEntries::open(&logged, range)?;
+            let chain = chain.as_ref().map(|keys| &keys.entries);
+            let mut found = merge(&scan, &server.entries, chain, log, &forms, end)?;
+            found.counts.on_server += unsorted.rows.cast_signed();
+            found.counts.in_chain += unsorted.rows.cast_signed();
+            Ok(found)
         };
-        self.scan.scratch.blocking(merging).await.map(Some)
+        self.scan.scratch.blocking(merging).await
     }
 }
 
@@ -254,33 +285,41 @@ impl SortedEntries {
 }
 
 /// Merges a scan with the chain's keys and the log's changes. Each key in the log gets a change too,
-/// even if it came and went. Blocking.
+/// even if it came and went. Without the chain's keys, so does each recent row. Blocking.
 fn merge(
     scan: &TableScan,
     server: &NetChanges,
-    chain: &ChainKeys,
+    chain: Option<&NetChanges>,
     mut log: SortedEntries,
     forms: &RowForms,
     end: WalPosition,
 ) -> Result<ScannedChanges, Fault> {
-    let unsorted = chain.unsorted.rows.cast_signed();
     let mut server = SortedEntries::open(server, server.range())?;
-    let mut chain = SortedEntries::open(&chain.sorted.entries, chain.sorted.entries.range())?;
-    let mut changes = new_fold(&scan.scratch, KeepVersions::Last, "changes")?;
-    let mut counts = MergeCounts {
-        on_server: unsorted,
-        in_chain: unsorted,
-        ..MergeCounts::default()
+    let directory = if chain.is_some() {
+        "changes"
+    } else {
+        "changes_by_log"
     };
+    let chain = chain.map(|keys| SortedEntries::open(keys, keys.range()));
+    let mut chain = chain.transpose()?;
+    let mut changes = new_fold(&scan.scratch, KeepVersions::Last, directory)?;
+    let mut counts = MergeCounts::default();
     let mut buffer = Vec::new();
-    while let Some(key) = [server.key(), chain.key(), log.key()]
-        .into_iter()
-        .flatten()
-        .min()
-        .cloned()
+    while let Some(key) = [
+        server.key(),
+        chain.as_ref().and_then(SortedEntries::key),
+        log.key(),
+    ]
+    .into_iter()
+    .flatten()
+    .min()
+    .cloned()
     {
         let on_server = server.take(&key)?;
-        let in_chain = chain.take(&key)?;
+        let in_chain = match &mut chain {
+            Some(chain) => chain.take(&key)?,
+            None => None,
+        };
         let logged = log.take(&key)?;
         counts.on_server += i64::from(on_server.is_some());
         counts.in_chain += i64::from(in_chain.is_some());
@@ -290,7 +329,7 @@ fn merge(
                 Op::Delete
             }
             Some(Op::Delete) => {
-                counts.lacking += u64::from(in_chain.is_none());
+                counts.lacking += u64::from(chain.is_some() && in_chain.is_none());
                 counts.unlogged += u64::from(logged.is_some());
                 continue;
             }
@@ -300,6 +339,7 @@ fn merge(
                         counts.misread += u64::from(!has_values_of(scan, forms, &logged, &row));
                     }
                     Some(Op::Delete) => counts.unlogged += 1,
+                    None if chain.is_none() => {}
                     None => {
                         let own = digest(forms.make_comparable(row.bytes(), &mut buffer)?)?;
                         if matches!(&in_chain, Some(Op::Put { row, .. }) if *row == own) {

@@ -65,10 +65,7 @@ impl ScanResults<'_> {
             let layout = &scan.table.now;
             let range = ranges.get(&layout.oid).copied().unwrap_or_default();
             let merged = match &draft {
-                Ok(draft) => {
-                    self.merge_scan(draft, view, &scan, &changes.logged, range)
-                        .await
-                }
+                Ok(draft) => self.merge_scan(draft, view, &scan, changes, range).await,
                 Err(fault) => Err(fault.clone()),
             };
             let merged = match merged {
@@ -131,7 +128,7 @@ impl ScanResults<'_> {
         draft: &Draft<'_>,
         view: &DatabaseSnapshot,
         scan: &Arc<TableScan>,
-        logged: &NetChanges,
+        changes: &WindowChanges,
         range: RelationRange,
     ) -> Result<Option<ScannedChanges>, Fault> {
         let layout = &scan.table.now;
@@ -140,8 +137,9 @@ impl ScanResults<'_> {
             chain: self.chain.open_table(draft, layout.oid).await?,
             layer_reader: draft.layer_reader,
             forms: view.forms_of(layout),
-            logged,
+            logged: &changes.logged,
             logged_range: range,
+            tally: changes.rest.tally(layout.oid),
             end: draft.state.newest()?.catalog.end,
         };
         match &scan.rows {

@@ -12,6 +12,7 @@ use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::is_permanent_read_error;
 use holdfast_source::{LayerWriter, SettledDatabase};
 use holdfast_types::{ByteCount, Fault, Relation};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,6 +41,7 @@ use super::retries::{AfterFailure, RetryPolicy};
 use super::row_estimates::estimate_rows;
 use super::scan::TableScanner;
 use super::scan_results::ScanResults;
+use super::slot_copy::SlotCopy;
 use super::small_tables::ChangingRelations;
 use super::source_database::SourceDatabase;
 use super::unreadable_relations::UnreadableRelations;
@@ -67,6 +69,7 @@ struct Settler<'a> {
     guard: &'a HoldGuard<'a>,
     chain: &'a ParentChain<'a>,
     unreadable: &'a UnreadableRelations,
+    slot_copy: &'a Mutex<Option<SlotCopy>>,
     early_reads: EarlyReads,
     changing: ChangingRelations,
     lacks: LackingKinds,
@@ -117,6 +120,7 @@ pub(super) async fn settle_window(
     guard.check_not_given_up()?;
     // The failed reads are forgotten, because the final snapshot tries those relations again.
     unreadable.forget_current();
+    let slot_copy = &Mutex::default();
     let mut settler = Settler {
         source,
         window,
@@ -124,6 +128,7 @@ pub(super) async fn settle_window(
         guard,
         chain,
         unreadable,
+        slot_copy,
         early_reads,
         changing: ChangingRelations::default(),
         lacks: LackingKinds::default(),
@@ -308,7 +313,10 @@ impl<'a> Settler<'a> {
             log,
             guard: self.guard,
             unreadable: self.unreadable,
+            slot_copy: self.slot_copy,
         };
+        // An earlier attempt may have left a copy, which has moved on.
+        self.slot_copy.lock().take();
         let layouts = self.window.list_layouts();
         let collector =
             Box::pin(reader.collect_changes_so_far(&layouts, self.scratch, writer)).await?;

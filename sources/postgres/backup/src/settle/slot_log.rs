@@ -6,15 +6,18 @@ use holdfast_postgres_log::changes::{
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_source::LayerWriter;
 use holdfast_types::Fault;
+use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 
 use super::changes::ChangeCollector;
+use super::collected_log::Reach;
+use super::slot_copy::SlotCopy;
 use super::source_database::SourceDatabase;
 use super::unreadable_relations::UnreadableRelations;
 use crate::plan::LogPlan;
 
-/// The maximum number of reads per window. Each decodes from the slot's restart position, and the
+/// The maximum number of reads per window. Without a [`SlotCopy`], each decodes from the window's start. The
 /// server keeps its result in temporary files.
 const MAX_WINDOW_READS: u64 = 8;
 
@@ -29,28 +32,55 @@ pub(super) struct SlotReader<'a> {
     pub(super) log: &'a LogPlan,
     pub(super) layouts: &'a [Arc<Layout>],
     pub(super) unreadable: &'a UnreadableRelations,
+    /// The copy of the slot that an earlier read has left.
+    pub(super) copy: &'a Mutex<Option<SlotCopy>>,
 }
 
 impl SlotReader<'_> {
-    /// Collects the changes up to `upto`, from a slot that nobody else reads.
+    /// Collects the changes up to `upto`, from a slot that nobody else reads. With [`Reach::Available`], another read
+    /// will follow.
     pub(super) async fn collect(
         &self,
         collector: &mut ChangeCollector,
         upto: WalPosition,
+        reach: Reach,
         layer_writer: &mut dyn LayerWriter,
     ) -> Result<(), Fault> {
-        let session = self.source.open_data_session().await?;
+        let is_last = matches!(reach, Reach::Complete);
+        let mut copy = self
+            .copy
+            .lock()
+            .take_if(|copy| copy.has_commits_from(collector.upto()));
+        if copy.is_none() && !is_last && self.copy.lock().is_none() {
+            copy = SlotCopy::make(self.source, &self.log.names.slot).await?;
+        }
+        let session = match &copy {
+            Some(copy) => copy.session.share(),
+            None => self.source.open_data_session().await?,
+        };
         wait_until_flushed(&session, upto).await?;
         let bytes = upto.since(collector.upto());
         self.source.backup.steps.begin("reading the WAL", 0, bytes);
         while collector.upto() < upto {
             let window = next_read(collector.upto(), upto, bytes);
             let request = WindowRequest::of(&self.log.names, self.log.plugin(), window);
-            let messages = SlotMessages::open(&session, &request).await?;
+            let messages = match &copy {
+                Some(copy) => SlotMessages::open_own(&session, &copy.name, &request).await?,
+                None => SlotMessages::open(&session, &request).await?,
+            };
             self.take_messages(messages, request, collector, layer_writer)
                 .await?;
+            if let Some((copy, last)) = copy.as_mut().zip(collector.last_commit())
+                && (!is_last || collector.upto() < upto)
+            {
+                copy.pass(last).await?;
+            }
         }
-        self.source.member.idle.give_back(session);
+        match copy {
+            Some(copy) if !is_last => *self.copy.lock() = Some(copy),
+            Some(_) => {}
+            None => self.source.member.idle.give_back(session),
+        }
         Ok(())
     }
 

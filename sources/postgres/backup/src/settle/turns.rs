@@ -6,8 +6,12 @@
 use holdfast_postgres_server::layout::Oid;
 use holdfast_types::{LayerEnd, Millis};
 
-/// The bytes that every layer may read. A database up to this size is compared whole each time.
+/// The bytes that every layer may read. A database up to this size is compared whole each time, unless it has very many
+/// tables.
 pub(crate) const BYTES_PER_LAYER: u64 = 32 << 20;
+
+/// Opening a table costs the server about as much as reading this many bytes, so no table counts for less.
+const MIN_TABLE_BYTES: u64 = 64 << 10;
 
 /// The time in which the allowance grows by the size of all tables. With a layer a day, each table has
 /// its turn within a week.
@@ -39,6 +43,9 @@ pub(crate) fn choose_turn(
     saved: u64,
     elapsed: Millis,
 ) -> Turn {
+    for table in &mut candidates {
+        table.bytes = table.bytes.max(MIN_TABLE_BYTES);
+    }
     let total: u64 = candidates.iter().map(|table| table.bytes).sum();
     let rate = total.div_ceil(CYCLE.0).min(MAX_RATE);
     let earned = BYTES_PER_LAYER.saturating_add(rate.saturating_mul(elapsed.0));
@@ -74,8 +81,10 @@ mod tests {
 
     #[test]
     fn a_small_database_is_compared_whole_and_a_touched_table_at_once() {
-        let small = choose_turn(list_tables(&[0, 20 << 20, 12 << 20]), 0, Millis(1));
+        let small = choose_turn(list_tables(&[0, 20 << 20, 11 << 20]), 0, Millis(1));
         assert_eq!(small.tables.len(), 3);
+        let many = choose_turn(list_tables(&[0; 5000]), 0, Millis(1));
+        assert_eq!(many.tables.len(), 512);
         let mut tables = list_tables(&[1 << 40, 1 << 30]);
         tables[0].is_urgent = true;
         assert_eq!(choose_turn(tables, 0, Millis(1)).tables, [Oid(0)]);

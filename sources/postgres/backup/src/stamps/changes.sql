@@ -15,7 +15,7 @@ SELECT
         OR EXISTS (
             SELECT
             FROM pg_catalog.pg_attribute a, since
-            WHERE pg_catalog.age(a.xmin) <= since.age AND a.attnum > 0
+            WHERE pg_catalog.age(a.xmin) <= since.age AND a.attnum > 0 AND a.attrelid >= 16384
         )
         OR EXISTS (
             SELECT

@@ -1,4 +1,9 @@
-WITH RECURSIVE part(whole, oid) AS (
+WITH RECURSIVE attribute AS MATERIALIZED (
+    SELECT attrelid, attnum, atttypid, attisdropped, attgenerated, xmin
+    FROM pg_catalog.pg_attribute
+    WHERE attrelid >= 16384 AND attnum > 0
+),
+part(whole, oid) AS (
     SELECT d.oid, d.typbasetype
     FROM pg_catalog.pg_type d
     WHERE d.typtype = 'd'
@@ -15,17 +20,15 @@ WITH RECURSIVE part(whole, oid) AS (
     UNION ALL
     SELECT t.oid, a.atttypid
     FROM pg_catalog.pg_type t
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid
-    WHERE t.typtype = 'c' AND a.attnum > 0 AND NOT a.attisdropped AND t.oid >= 16384
+    JOIN attribute a ON a.attrelid = t.typrelid
+    WHERE t.typtype = 'c' AND NOT a.attisdropped AND t.oid >= 16384
 ),
 used(relation, oid) AS (
     SELECT a.attrelid, a.atttypid
-    FROM pg_catalog.pg_attribute a
+    FROM attribute a
     JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
     WHERE c.relkind = 'r'
       AND c.relpersistence <> 't'
-      AND c.oid >= 16384
-      AND a.attnum > 0
       AND a.atttypid >= 16384
     UNION
     SELECT u.relation, p.oid
@@ -44,9 +47,9 @@ made(relation, name, xid, type) AS (
     JOIN pg_catalog.pg_type t ON t.oid = u.oid AND t.typtype = 'b' AND t.typcategory <> 'A'
     UNION ALL
     SELECT a.attrelid, 'c' || a.attnum, a.xmin, NULL
-    FROM pg_catalog.pg_attribute a
+    FROM attribute a
     JOIN pg_catalog.pg_class c ON c.oid = a.attrelid
-    WHERE c.relkind = 'r' AND a.attrelid >= 16384 AND a.attnum > 0
+    WHERE c.relkind = 'r'
 ),
 form(relation, digest, age) AS (
     SELECT
@@ -153,7 +156,7 @@ LEFT JOIN pg_catalog.pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
 LEFT JOIN (
     SELECT attrelid, max(attnum)
-    FROM pg_catalog.pg_attribute
+    FROM attribute
     WHERE attgenerated <> '' AND NOT attisdropped
     GROUP BY attrelid
 ) AS g(relation, attnum)

@@ -246,6 +246,26 @@ impl<'a> SlotMessages<'a> {
         })
     }
 
+    /// Like [`Self::open`], from a temporary copy of the request's slot that belongs to `session`.
+    ///
+    /// # Errors
+    /// The server returns an error.
+    pub async fn open_own(
+        session: &Session,
+        copy: &str,
+        request: &WindowRequest,
+    ) -> Result<Self, Fault> {
+        let request = WindowRequest {
+            slot: copy.to_owned(),
+            ..request.clone()
+        };
+        let output = SlotOutput::peek(session, &request).await;
+        Ok(Self {
+            output: output.map_err(|fault| fault.context("reading the change stream"))?,
+            decoding: None,
+        })
+    }
+
     /// Like [`Self::open`], for a slot that another process may advance. Returns `None` if the slot
     /// has passed the window's start, because the server would silently skip those changes.
     /// `control` is another session.

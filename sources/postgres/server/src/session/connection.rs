@@ -10,6 +10,7 @@ use tokio_postgres::{Client, Config, config};
 
 use super::block_queue::BlockQueue;
 use super::liveness::{HEARTBEAT, HEARTBEAT_INTERVAL};
+use super::prepared_queries::PreparedQueries;
 use super::{Canceller, describe, fault, transport};
 use crate::dsn::{Binding, Dsn};
 
@@ -21,6 +22,7 @@ pub(super) struct Connection {
     pub(super) block_queue: BlockQueue,
     /// The number of statements not known to have ended.
     pub(super) running: Arc<AtomicUsize>,
+    pub(super) prepared: PreparedQueries,
     driver: JoinHandle<()>,
     heartbeat: JoinHandle<()>,
 }
@@ -61,6 +63,7 @@ impl Connection {
             client,
             block_queue,
             running: Arc::default(),
+            prepared: PreparedQueries::default(),
             driver,
             heartbeat: tokio::spawn(send_heartbeats(Weak::clone(connection))),
         }))

@@ -81,14 +81,16 @@ pub(super) async fn pin(session: &mut Session, purpose: Purpose) -> Result<(), F
         wanted.push(("transaction_timeout", "0"));
     }
     wanted.push(("client_encoding", &encoding));
-    session.execute(&write_settings(&wanted)).await?;
+    let settings = write_settings(&wanted);
     let tcp_settings = write_settings(&TCP_SETTINGS);
-    // Not every platform can monitor a connection.
-    let _ = futures::join!(
+    // The statements go out in this order, and take one round trip. Not every platform can monitor a connection.
+    let (pinned, _, _, verified) = futures::join!(
+        session.execute(&settings),
         session.execute(&tcp_settings),
         session.execute("SET client_connection_check_interval = '5s'"),
+        verify(session, &wanted),
     );
-    verify(session, &wanted).await?;
+    pinned.and(verified)?;
     session.info.client_encoding = encoding;
     Ok(())
 }

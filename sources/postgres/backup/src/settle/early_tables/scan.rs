@@ -2,6 +2,8 @@
 //!
 //! Sorting every key would take longer than a full backup. So at first only the keys that may have
 //! changed are sorted, and both sides sum the others. All keys are sorted only if those sums differ.
+//!
+//! After `ADD COLUMN`, the log still names each row that is gone. The chain is then not read at all.
 
 use futures::TryStreamExt;
 use holdfast_postgres_log::changes::ChangePosition;
@@ -35,6 +37,12 @@ pub(in crate::settle) async fn merge_early_scan(
         let logged = Arc::new(env.blocking(move || logged.touched()).await?);
         let (server, unsorted) =
             sort_scan(merge, table, &identity, Some(Arc::clone(&logged))).await?;
+        if merge.has_logged_keys() {
+            let found = merge.find_changes_by_log(server.clone(), unsorted).await?;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
         let sorted = server.entries.clone();
         let sorted = Arc::new(env.blocking(move || sorted.touched()).await?);
         let choice = KeyChoice::Within(vec![sorted, logged, Arc::clone(&table.late.keys)]);
