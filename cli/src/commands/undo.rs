@@ -157,8 +157,8 @@ async fn write_script(context: &Context, path: &str, script: String) -> Result<(
     written.map_err(|error| {
         Fault::precondition(format!("cannot write the script to {path}: {error}"))
     })?;
-    context
-        .output
-        .note("nothing was changed: review the script, and run it with psql");
+    context.output.note(
+        "nothing was changed: review the script, and run it with `psql -v ON_ERROR_STOP=1 -f`",
+    );
     Ok(())
 }

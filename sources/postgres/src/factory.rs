@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
 use crate::export::PostgresExporter;
 use crate::server::dsn::Dsn;
-use crate::undo::PostgresHistory;
+use crate::undo::{PlannedUndos, PostgresHistory};
 
 /// The maximum number of cached clients. The least recently used is evicted first, but tasks that
 /// hold it can still use it.
@@ -25,6 +25,7 @@ pub struct PostgresFactory {
     limits: Limits,
     /// The cached clients, least recently used first.
     clients: Mutex<Vec<Client>>,
+    planned_undos: PlannedUndos,
 }
 
 /// The decrypted passwords of a member's addresses.
@@ -69,6 +70,7 @@ impl PostgresFactory {
             scratch_dirs,
             limits,
             clients: Mutex::default(),
+            planned_undos: PlannedUndos::default(),
         }
     }
 
@@ -115,9 +117,12 @@ impl PostgresFactory {
             });
         }
         // Replace the old client if a password, the replica or a limit has changed.
-        clients.retain(|client| {
-            client.name != record.name.as_str() || client.address != record.address
-        });
+        let is_replaced = |client: &Client| {
+            client.name == record.name.as_str() && client.address == record.address
+        };
+        if let Some(place) = clients.iter().position(is_replaced) {
+            member = member.with_knowledge_of(&clients.remove(place).member);
+        }
         if clients.len() >= MAX_CLIENTS {
             clients.remove(0);
         }
@@ -149,6 +154,7 @@ impl PostgresFactory {
             self.env.clone(),
             server,
             Arc::clone(&self.scratch_dirs),
+            self.planned_undos.clone(),
         ))
     }
 

@@ -55,6 +55,14 @@ CREATE TABLE twice (LIKE payments INCLUDING ALL);
 INSERT INTO twice TABLE payments;
 CREATE TABLE invoices (id int PRIMARY KEY, total numeric, state text, email text, views int);
 INSERT INTO invoices SELECT n, n, (ARRAY['new', 'open', 'paid'])[n % 3 + 1], 'U' || n, n FROM generate_series(1, 300) n;
+CREATE TABLE teams (id int PRIMARY KEY);
+CREATE TABLE tasks (id int PRIMARY KEY, team int REFERENCES teams, priority int);
+CREATE TABLE plans (LIKE payments INCLUDING ALL);
+CREATE TABLE spoilt (LIKE payments INCLUDING ALL);
+INSERT INTO teams VALUES (1);
+INSERT INTO tasks SELECT n, 1, n % 2 FROM generate_series(1, 60) n;
+INSERT INTO plans SELECT * FROM payments LIMIT 4;
+INSERT INTO spoilt TABLE payments;
 CREATE TABLE zeroed (LIKE payments INCLUDING ALL);
 INSERT INTO zeroed TABLE payments;
 CREATE TABLE schema_migrations (version text PRIMARY KEY);
@@ -79,6 +87,7 @@ async fn an_undo_repairs_or_names_what_has_changed_around_its_rows() {
     sequences_move_past_the_rows_or_are_named(&shop).await;
     a_later_migration_is_a_problem_unless_it_kept_the_values(&shop).await;
     a_conversion_is_a_problem_however_it_was_run(&shop).await;
+    what_a_deploy_has_written_is_in_doubt(&shop).await;
 }
 
 async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDatabase) {
@@ -155,7 +164,11 @@ async fn a_repeated_undo_and_an_old_script_keep_the_newest_writes(shop: &Followe
 
     assert_refused(
         "UPDATE twice SET amount = amount * 100",
-        "perhaps by a conversion",
+        "may have converted",
+    );
+    assert_refused(
+        "INSERT INTO schema_migrations VALUES (0)",
+        "may have converted",
     );
 
     shop.merge(&accident).assert_ok();
@@ -243,7 +256,6 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
         shop.psql(&format!("UPDATE {table} SET twice = 2 * amount"));
     }
     shop.psql("UPDATE by_hand SET amount = amount * 100");
-    shop.psql("BEGIN; UPDATE converted SET amount = amount * 100; INSERT INTO schema_migrations VALUES (1); COMMIT");
     shop.run_to_point(
         "BEGIN;
          ALTER TABLE payments ALTER amount TYPE int8 USING amount * 100;
@@ -269,6 +281,7 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
     );
     assert_eq!(shop.psql("SELECT count(*) FROM payments"), "30");
     shop.merge(widened).assert_ok();
+    shop.run("BEGIN; UPDATE converted SET amount = amount * 100; INSERT INTO schema_migrations VALUES (1); COMMIT").await;
     assert_ends(
         &shop.merge(converted),
         8,
@@ -277,14 +290,18 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
     assert_ends(
         &shop.merge(&zeroing),
         8,
-        "updated 30 rows of public.repriced",
+        "repriced, the values of amount changed by the same factor",
     );
     assert_ends(
         &shop.merge(&purge),
         8,
-        "filled the new table public.details",
+        "290 rows of the new table public.details",
     );
-    assert_ends(&shop.merge(by_hand), 8, "updated 20 rows of public.by_hand");
+    assert_ends(
+        &shop.merge(by_hand),
+        8,
+        "by_hand, the values of amount changed by the same factor",
+    );
     assert_ends(
         &shop.merge(&spoiling),
         8,
@@ -314,6 +331,7 @@ async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
     shop.psql("UPDATE invoices SET state = 'paid' WHERE id BETWEEN 200 AND 260");
     let plan = shop.undo(&deletion, &[]);
     assert!(!plan.stdout.contains("PROBLEM"), "{}", plan.stdout);
+    assert_ends(&plan, 0, "have new values of state, views");
 
     run_in_batches("UPDATE invoices SET total = total * 100 WHERE true", 60, 1);
     run_in_batches(
@@ -323,12 +341,12 @@ async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
     );
     run_in_batches(
         "UPDATE invoices SET state = 'draft' WHERE state = 'new'",
-        300,
-        1,
+        3,
+        100,
     );
     let undone = shop.merge(&deletion);
     for expected in [
-        "total were multiplied",
+        "total changed by the same factor",
         "email were computed anew",
         "state were replaced",
     ] {
@@ -337,5 +355,66 @@ async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
 
     run_in_batches("UPDATE zeroed SET amount = amount * 100 WHERE true", 3, 10);
     shop.run("").await;
-    assert_ends(&shop.merge(&zeroing), 8, "and later ones updated 20 rows");
+    assert_ends(
+        &shop.merge(&zeroing),
+        8,
+        "2 later transactions updated 20 rows",
+    );
+}
+
+async fn what_a_deploy_has_written_is_in_doubt(shop: &FollowedDatabase) {
+    let [tasks, plan, spoiling] = [
+        "DELETE FROM tasks WHERE id <= 6",
+        "DELETE FROM plans WHERE id = 1",
+        "UPDATE spoilt SET amount = 0",
+    ]
+    .map(|accident| shop.psql(&super::numbered(accident)));
+    shop.run_to_point("").await;
+    let run_row_by_row = |statement: &str| {
+        shop.psql(&format!(
+            "DO $$ BEGIN FOR n IN 1..60 LOOP {statement} WHERE id = n; COMMIT; END LOOP; END $$"
+        ))
+    };
+    run_row_by_row("UPDATE tasks SET priority = 1 - priority");
+    run_row_by_row("UPDATE spoilt SET amount = amount * 100");
+    shop.psql("UPDATE plans SET amount = amount * 100");
+    // The collection may not have this record yet.
+    shop.psql("INSERT INTO schema_migrations VALUES (2)");
+    assert_ends(
+        &shop.undo(&tasks, &[]),
+        0,
+        "PROBLEM: a deploy has run migrations since",
+    );
+    assert_ends(&shop.merge(&plan), 8, "plans have new values of amount");
+    assert_ends(
+        &shop.merge(&spoiling),
+        8,
+        "30 later transactions updated 30 rows",
+    );
+
+    shop.run_to_point("BEGIN; CREATE TABLE labels (task int PRIMARY KEY REFERENCES tasks); ALTER TABLE teams ADD tasks int; COMMIT").await;
+    run_row_by_row(
+        "INSERT INTO labels SELECT id FROM (SELECT id FROM tasks WHERE id > 50) AS some_tasks",
+    );
+    shop.psql("UPDATE teams SET tasks = (SELECT count(*) FROM tasks)");
+    shop.run("INSERT INTO schema_migrations VALUES (3)").await;
+    let undone = shop.merge(&tasks);
+    assert_ends(&undone, 8, "10 rows of the new table public.labels");
+    assert_ends(&undone, 8, "1 row of public.teams");
+
+    // The accident has left nothing for the migration to convert.
+    let emptying = shop.commit("DELETE FROM plans").await;
+    shop.run_to_point(
+        "BEGIN; CREATE INDEX ON teams (tasks); INSERT INTO schema_migrations VALUES (4); COMMIT",
+    )
+    .await;
+    let plan = shop.undo(&emptying, &[]);
+    assert!(!plan.stdout.contains("PROBLEM"), "{}", plan.stdout);
+    assert_ends(&plan, 0, "a deploy has changed definitions since");
+    shop.psql("BEGIN; UPDATE plans SET amount = amount / 100; INSERT INTO schema_migrations VALUES (5); COMMIT");
+    assert_ends(
+        &shop.merge(&emptying),
+        8,
+        "a deploy has run data migrations",
+    );
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::PreparedUndo;
+use crate::planned_undos::{PlannedUndos, UndoInputs};
 use crate::preparation::UndoRequest;
 
 /// How long an undo waits for the log to reach the end of its period, or for a complete point.
@@ -28,16 +29,23 @@ pub struct PostgresHistory {
     /// `None` if there is only the collection.
     server: Option<Dsn>,
     scratch_dirs: Arc<ScratchDirs>,
+    planned: PlannedUndos,
 }
 
 impl PostgresHistory {
     /// Creates a reader. Rows that do not fit in memory go into `scratch_dirs`.
     #[must_use]
-    pub fn new(env: Env, server: Option<Dsn>, scratch_dirs: Arc<ScratchDirs>) -> Self {
+    pub fn new(
+        env: Env,
+        server: Option<Dsn>,
+        scratch_dirs: Arc<ScratchDirs>,
+        planned: PlannedUndos,
+    ) -> Self {
         Self {
             env,
             server,
             scratch_dirs,
+            planned,
         }
     }
 
@@ -54,16 +62,18 @@ impl PostgresHistory {
         })
     }
 
+    fn require_server(&self) -> Result<&Dsn, Fault> {
+        let server = self.server.as_ref();
+        server.ok_or_else(|| Fault::invalid("an undo needs the live server"))
+    }
+
     async fn prepare(
         &self,
         undo: &Undo,
         chains: &[Arc<dyn LayerReader>],
         steps: &Steps,
     ) -> Result<PreparedUndo, Fault> {
-        let server = self
-            .server
-            .as_ref()
-            .ok_or_else(|| Fault::invalid("an undo needs the live server"))?;
+        let server = self.require_server()?;
         let logs: Vec<_> = chains.iter().map(|reader| reader.whole_log()).collect();
         let began = self.env.clock.now();
         let deadline = self.env.clock.monotonic() + MAX_LOG_WAIT;
@@ -140,8 +150,11 @@ impl ChangeHistory for PostgresHistory {
         extras: PlanExtras,
         chains: &[Arc<dyn LayerReader>],
     ) -> Result<UndoPlan, Fault> {
-        let prepared = self.prepare(undo, chains, &Steps::default()).await?;
-        Box::pin(prepared.plan(extras)).await
+        let mut prepared = self.prepare(undo, chains, &Steps::default()).await?;
+        let plan = Box::pin(prepared.plan(extras)).await?;
+        let inputs = UndoInputs::read(undo, self.require_server()?, chains).await?;
+        self.planned.keep(inputs, prepared);
+        Ok(plan)
     }
 
     async fn undo(
@@ -151,7 +164,17 @@ impl ChangeHistory for PostgresHistory {
         notes: &Notes,
         steps: &Steps,
     ) -> Result<RowCount, Fault> {
-        let prepared = self.prepare(undo, chains, steps).await?;
+        let inputs = UndoInputs::read(undo, self.require_server()?, chains).await?;
+        let mut planned = self.planned.take(&inputs);
+        if let Some(prepared) = &mut planned
+            && prepared.session.join_current_lease().await.is_err()
+        {
+            planned = None;
+        }
+        let prepared = match planned {
+            Some(prepared) => prepared,
+            None => self.prepare(undo, chains, steps).await?,
+        };
         let newest = chains
             .last()
             .ok_or_else(|| Fault::internal("the undo has no chain"))?;

@@ -32,6 +32,10 @@ use crate::planner::row_marks::{ColumnSet, OtherChange};
 pub(crate) const LOCK_OUT_UNDOS: &str =
     "DO $$ BEGIN PERFORM pg_catalog.pg_advisory_xact_lock(7525352680829580148); END $$;\n";
 
+/// Settings under which the server finds rows by index, unless they are a sixth of their table or more. It takes the
+/// text of a row for much cheaper than it is, and would scan a table for one row in a hundred.
+pub(crate) const INDEX_COSTS: [&str; 2] = ["random_page_cost = 1", "cpu_tuple_cost = 0.1"];
+
 /// A larger table is not scanned for missing rows while the application waits.
 const MAX_LOCKED_SCAN_BYTES: u64 = 64 << 20;
 

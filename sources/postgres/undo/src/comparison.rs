@@ -32,6 +32,7 @@ use super::live_tables::LiveTable;
 use super::moves::{Commits, RowMoves};
 use super::own_keys::OwnKeys;
 use super::repairs::Repairs;
+use super::report::Remarks;
 use super::returned_columns::ReturnedColumn;
 use super::reversal::ReverseStep;
 use super::state_pairs::TablePair;
@@ -385,7 +386,7 @@ impl UndoComparison<'_> {
         let mut table = UndoTable {
             number: earlier.len(),
             conversions: Vec::new(),
-            missed_migrations: Vec::new(),
+            missed_migrations: Remarks::default(),
             awaits_point: false,
             has_logged_undo: self.repairs.has_undo(layout.oid),
             returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
@@ -408,10 +409,12 @@ impl UndoComparison<'_> {
         }
         let moved = self.describe_moved_columns(&table);
         table.conversions.extend(moved);
-        table.missed_migrations = Box::pin(self.describe_missed_migrations(&table)).await?;
+        table.missed_migrations.problems =
+            Box::pin(self.describe_missed_migrations(&table)).await?;
         if changes.find_last_layout()?.is_some() {
             table = Box::pin(self.check_later_conversions(stored.history, layout, table)).await?;
         }
+        self.name_deploys(&mut table);
         Ok(table)
     }
 

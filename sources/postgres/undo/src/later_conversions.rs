@@ -23,19 +23,18 @@ use tokio_postgres::types::Type;
 
 use super::UndoTable;
 use super::comparison::UndoComparison;
+use super::report::Remarks;
+use super::undone_changes::list;
 use crate::difference::{LEADING_COLUMNS, Projection, Side};
 use crate::planner::conversions::{
-    ChangedValue, ColumnKind, ColumnSample, Conversion, MIN_ROWS, Value,
+    ChangedValue, ColumnSample, Conversion, MIN_ROWS, Value, count_many,
 };
 
 /// How much of a table is sampled.
-const SAMPLE_BYTES: u64 = 1 << 20;
+pub(crate) const SAMPLE_BYTES: u64 = 1 << 20;
 
 /// Wider rows are left out, so that the sample does not read much more than its pages.
 const MAX_ROW_BYTES: usize = 2000;
-
-/// The backup is only read if one in this many sampled rows was written since.
-const MIN_SHARE: usize = 50;
 
 const NUMBERS: [Type; 6] = [
     Type::INT2,
@@ -44,13 +43,6 @@ const NUMBERS: [Type; 6] = [
     Type::NUMERIC,
     Type::FLOAT4,
     Type::FLOAT8,
-];
-const TEXTS: [Type; 5] = [
-    Type::TEXT,
-    Type::VARCHAR,
-    Type::BYTEA,
-    Type::JSON,
-    Type::JSONB,
 ];
 
 /// A live row that the undo does not write. Its tuples are canonical, and have the undo's columns.
@@ -84,6 +76,13 @@ fn has_type(column: &Column, types: &[Type]) -> bool {
     types.iter().any(|own| own.oid() == column.type_oid.0)
 }
 
+/// Whether an ORM sets a column in each write of its row.
+fn is_row_stamp(column: &Column) -> bool {
+    let is_time = has_type(column, &[Type::TIMESTAMP, Type::TIMESTAMPTZ]);
+    let name = column.name.to_lowercase();
+    name == "lock_version" || is_time && ["updat", "modif"].iter().any(|part| name.contains(part))
+}
+
 fn read_value(row: &Tuple, place: usize) -> Value<'_> {
     match row.fields().nth(place)? {
         Field::Value(value) => Some(value),
@@ -106,21 +105,11 @@ impl RowSample {
     }
 
     fn has_enough_written(&self) -> bool {
-        self.list_written().count() >= MIN_ROWS.max(self.rows.len() / MIN_SHARE)
+        self.list_written().count() >= count_many(self.rows.len())
     }
 
     fn pick_column(&self, place: usize, column: &Column) -> ColumnSample<'_> {
-        let kind = if has_type(column, &TEXTS) {
-            ColumnKind::Text
-        } else if has_type(column, &[Type::TIMESTAMP, Type::TIMESTAMPTZ]) {
-            ColumnKind::Time
-        } else {
-            ColumnKind::Other
-        };
-        let mut sample = ColumnSample {
-            kind,
-            ..ColumnSample::default()
-        };
+        let mut sample = ColumnSample::default();
         for row in self.rows.values() {
             let new = read_value(&row.live, place);
             sample.live.push(new);
@@ -200,29 +189,56 @@ impl UndoTable {
     }
 
     /// Describes the converted columns among those that the undo writes. Blocking.
-    fn describe_converted(&self, sample: &RowSample) -> Result<Vec<String>, Fault> {
-        let mut problems = Vec::new();
+    fn describe_converted(
+        &self,
+        sample: &RowSample,
+        follows_deploy: bool,
+    ) -> Result<Remarks, Fault> {
+        let mut remarks = Remarks::default();
+        let name = &self.live.name;
+        let mut doubtful = Vec::new();
         for (place, column) in self.columns.columns.iter().enumerate() {
             let difference = &self.difference;
             if difference.counts.deleted == 0 && !difference.updated_columns.contains(&place) {
                 continue;
             }
+            let is_stamp = is_row_stamp(column);
             let how = match sample.pick_column(place, column).find_conversion() {
-                Some(Conversion::Scaled) => "were multiplied by the same factor",
+                Some(Conversion::Scaled) => "changed by the same factor",
                 Some(Conversion::Computed) => "were computed anew",
                 Some(Conversion::Replaced(gone))
-                    if self.has_any_value(place, &gone, &sample.values)? =>
+                    if !is_stamp && self.has_any_value(place, &gone, &sample.values)? =>
                 {
-                    "were replaced, and the undo writes some that no other row has any more"
+                    "were replaced, and the undo writes some that hardly any other row still has"
                 }
-                Some(Conversion::Replaced(_)) | None => continue,
+                Some(Conversion::Replaced(_) | Conversion::Doubtful) if !is_stamp => {
+                    doubtful.push(&column.name);
+                    continue;
+                }
+                _ => continue,
             };
-            problems.push(format!(
-                "in other rows of {}, the values of {} {how}: if that was a conversion, repeat it for the undone rows",
-                self.live.name, column.name
+            remarks.problems.push(format!(
+                "in other rows of {name}, the values of {} {how}: if that was a conversion, repeat it for the undone rows",
+                column.name
             ));
         }
-        Ok(problems)
+        if doubtful.is_empty() {
+            return Ok(remarks);
+        }
+        let change = format!(
+            "many other rows of {name} have new values of {}",
+            list(doubtful.into_iter())
+        );
+        if follows_deploy {
+            remarks.problems.push(format!(
+                "a deploy has run migrations since, and {change}: if a migration wrote those values, and not the application, repeat it for the undone rows"
+            ));
+        } else {
+            remarks.notes.push(format!(
+                "{change}; the undone rows get the values that they had"
+            ));
+        }
+        Ok(remarks)
     }
 }
 
@@ -235,27 +251,40 @@ impl UndoComparison<'_> {
         stored: &Layout,
         table: UndoTable,
     ) -> Result<UndoTable, Fault> {
-        let env = history.chain.scratch_dirs.env();
-        let counts = table.difference.counts;
-        let is_comparable = self.is_same && table.live.is_original && table.columns.has_key();
-        let writes_old_rows = table.has_whole_rows && counts.deleted + counts.updated > 0;
         // Another problem has the migration already.
-        let is_named = !table.conversions.is_empty() || !table.missed_migrations.is_empty();
-        if !is_comparable || !writes_old_rows || is_named || !table.repair.is_empty() {
+        let is_named =
+            !table.conversions.is_empty() || !table.missed_migrations.problems.is_empty();
+        if !self.is_same || !table.writes_old_rows() || is_named {
             return Ok(table);
         }
-        let mut sample = self.read_live_sample(history, &table).await?;
-        if !sample.has_enough_written() {
-            return Ok(table);
+        let env = history.chain.scratch_dirs.env();
+        let mut table = table;
+        let mut compared = None;
+        if table.live.is_original && table.columns.has_key() && table.repair.is_empty() {
+            let mut sample = self.read_live_sample(history, &table).await?;
+            if sample.has_enough_written() {
+                let removing = move || table.remove_own_rows(&mut sample).map(|()| (table, sample));
+                (table, sample) = env.blocking(removing).await?;
+            }
+            compared = Box::pin(self.add_stored_rows(history, stored, &table, sample)).await?;
         }
-        let removing = move || table.remove_own_rows(&mut sample).map(|()| (table, sample));
-        let (mut table, sample) = env.blocking(removing).await?;
-        let adding = self.add_stored_rows(history, stored, &table, sample);
-        let Some(sample) = Box::pin(adding).await? else {
+        if compared
+            .as_ref()
+            .is_none_or(|sample| sample.rows.len() < MIN_ROWS)
+        {
+            let problem = self.describe_mass_update(&table).await?;
+            table.missed_migrations.problems.extend(problem);
+        }
+        let Some(sample) = compared.filter(RowSample::has_enough_written) else {
             return Ok(table);
         };
+        let follows_deploy = self.find_last_record(&table).is_some();
         let judging = move || {
-            table.missed_migrations = table.describe_converted(&sample)?;
+            let mut remarks = table.describe_converted(&sample, follows_deploy)?;
+            remarks
+                .problems
+                .append(&mut table.missed_migrations.problems);
+            table.missed_migrations = remarks;
             Ok(table)
         };
         env.blocking(judging).await
@@ -321,7 +350,7 @@ impl UndoComparison<'_> {
         Ok(sample)
     }
 
-    /// Returns `None` if too few rows were written, or if the chain lacks the table just before the changes.
+    /// Adds none if too few rows were written. Returns `None` if the chain lacks the table just before the changes.
     async fn add_stored_rows(
         &self,
         history: &DatabaseHistory<'_>,
@@ -330,7 +359,7 @@ impl UndoComparison<'_> {
         sample: RowSample,
     ) -> Result<Option<RowSample>, Fault> {
         if !sample.has_enough_written() {
-            return Ok(None);
+            return Ok(Some(sample));
         }
         let cut = Cut::Position(self.commits.range.start);
         let Some(states) = history.select_at(cut, &|own| own.oid == stored.oid).await? else {

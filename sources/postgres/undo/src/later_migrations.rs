@@ -7,17 +7,17 @@ use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_types::changes::{Alteration, RowCounts, SchemaChange, TransactionSummary};
+use holdfast_types::changes::{Alteration, RowCounts, TransactionSummary};
 use holdfast_types::{Fault, Timestamp, count_of};
 
 use super::UndoTable;
 use super::comparison::UndoComparison;
 use super::live_tables::LiveColumn;
-use super::mass_updates::count_most;
 use super::migrations::list_steps;
 use super::moves::Commits;
 use super::report::{Remarks, ask};
 use super::undone_changes::list;
+use crate::planner::deploys::{DeployStep, MigrationKind, RecordChange, classify_migrations};
 use crate::planner::newer_columns::follows_dropped_column;
 
 /// How much of a table is searched for values in a new column.
@@ -51,15 +51,75 @@ fn count_records(transaction: &TransactionSummary) -> RowCounts {
     })
 }
 
+fn describe_step(transaction: &TransactionSummary) -> DeployStep {
+    let records = count_records(transaction);
+    let mut tables = transaction.tables.keys();
+    DeployStep {
+        has_ddl: !transaction.schema.is_empty(),
+        has_rows: tables.any(|table| !is_orm_record(table)),
+        record: match (records.inserted, records.updated, records.deleted) {
+            (1.., _, _) => RecordChange::Added,
+            (_, 1.., _) => RecordChange::Updated,
+            (_, _, 1..) => RecordChange::Removed,
+            _ => RecordChange::None,
+        },
+    }
+}
+
 impl UndoComparison<'_> {
     /// Lists the later migrations that nobody has taken back in a table.
-    fn list_lasting(&self, table: &UndoTable) -> impl Iterator<Item = &TransactionSummary> {
+    pub(crate) fn list_lasting(
+        &self,
+        table: &UndoTable,
+    ) -> impl Iterator<Item = &TransactionSummary> {
         let mut all = self.later_migrations.iter();
         let last_reversal = all.rposition(|other| table.is_reverted_by(other));
         self.later_migrations[last_reversal.map_or(0, |place| place + 1)..].iter()
     }
 
-    /// Describes the migrations that may have copied the table's wrong values to another table.
+    /// Lists the transactions in which an ORM has recorded later migrations.
+    fn list_recorded(&self, table: &UndoTable) -> Vec<(&TransactionSummary, MigrationKind)> {
+        let lasting: Vec<_> = self.list_lasting(table).collect();
+        let steps: Vec<_> = lasting.iter().map(|step| describe_step(step)).collect();
+        let kinds = classify_migrations(&steps).into_iter();
+        kinds.map(|(place, kind)| (lasting[place], kind)).collect()
+    }
+
+    /// Returns the record of the last migration that may have written rows in transactions of their own.
+    pub(crate) fn find_last_record(&self, table: &UndoTable) -> Option<&TransactionSummary> {
+        let mut recorded = self.list_recorded(table).into_iter();
+        let last = recorded.rfind(|(_, kind)| *kind != MigrationKind::Schema);
+        last.map(|(record, _)| record)
+    }
+
+    /// Names the recorded migrations. The same words serve every table, so that a plan has them once.
+    pub(crate) fn name_deploys(&self, table: &mut UndoTable) {
+        let recorded = self.list_recorded(table);
+        if recorded.is_empty()
+            || !table.writes_old_rows()
+            || is_orm_record(&table.live.name.to_string())
+        {
+            return;
+        }
+        let data = recorded
+            .iter()
+            .filter(|(_, kind)| *kind == MigrationKind::Data);
+        let data = list(data.filter_map(|(record, _)| record.id()));
+        let all = list(recorded.iter().filter_map(|(record, _)| record.id()));
+        let remarks = &mut table.missed_migrations;
+        if data.is_empty() {
+            remarks.notes.push(format!(
+                "a deploy has changed definitions since, in transaction {all}: if it also had a statement for only the undone rows, repeat that"
+            ));
+        } else {
+            remarks.problems.push(format!(
+                "a deploy has run data migrations while the undone rows were missing or wrong, and recorded them in transaction {data}: read them, and repeat those that concern these rows"
+            ));
+        }
+    }
+
+    /// Describes the migrations that may have copied    /// Describes the migrations that may have copied the table's
+    /// wrong values to another table.
     pub(crate) fn describe_moved_columns(&self, table: &UndoTable) -> Vec<String> {
         let migrations = self.list_lasting(table);
         migrations
@@ -74,7 +134,7 @@ impl UndoComparison<'_> {
     ) -> Result<Vec<String>, Fault> {
         let mut problems = Vec::new();
         let counts = table.difference.counts;
-        if !table.has_whole_rows || counts.deleted + counts.updated == 0 {
+        if !table.writes_old_rows() {
             return Ok(problems);
         }
         for column in table.newer_columns() {
@@ -85,15 +145,7 @@ impl UndoComparison<'_> {
         }
         let migrations = self.list_lasting(table);
         problems.extend(migrations.filter_map(|migration| table.describe_updated(migration)));
-        if self.is_same {
-            let rows = self.estimate_rows(table).await?;
-            if problems.is_empty() {
-                problems.extend(self.describe_mass_update(table, rows).await?);
-            }
-            let migrations = self.list_lasting(table);
-            problems
-                .extend(migrations.filter_map(|migration| table.describe_copy(migration, rows)));
-        }
+        problems.extend(self.describe_derived_tables(table).await?);
         Ok(problems)
     }
 }
@@ -113,6 +165,12 @@ fn write_filled_condition(column: &LiveColumn) -> Option<String> {
 }
 
 impl UndoTable {
+    /// Whether the undo puts or sets rows back, which a later migration may have missed.
+    pub(crate) fn writes_old_rows(&self) -> bool {
+        let counts = self.difference.counts;
+        self.has_whole_rows && counts.deleted + counts.updated > 0
+    }
+
     /// Describes a new column, unless enough live rows show that no migration has filled it.
     async fn check_new_column(
         &self,
@@ -212,20 +270,6 @@ impl UndoTable {
                 self.live.name
             )
         })
-    }
-
-    /// Describes a migration that has filled a new table with about as many rows as this one has.
-    fn describe_copy(&self, migration: &TransactionSummary, rows: u64) -> Option<String> {
-        let id = migration.id()?;
-        let (name, counts) = migration.tables.iter().find(|(name, counts)| {
-            migration.schema.get(*name) == Some(&SchemaChange::Created)
-                && (count_most(rows)..=2 * rows).contains(&counts.inserted)
-        })?;
-        Some(format!(
-            "the migration in transaction {id} filled the new table {name} with {}: if it took them from {}, repeat it for the undone rows",
-            count_of(counts.inserted, "row"),
-            self.live.name
-        ))
     }
 
     /// Describes a migration that has dropped a column, and has written rows that may have taken its values.

@@ -7,7 +7,8 @@
 //! `later_rows`), or only look undone (`old_values`). The `planner` has the rules for those, without any I/O.
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
-//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`).
+//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
+//! `derived_tables`).
 //!
 //! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
 //!
@@ -26,6 +27,7 @@ mod constraint_checks;
 mod deleted_parents;
 mod departures;
 mod dependents;
+mod derived_tables;
 mod difference;
 mod dropped_columns;
 mod earlier_undos;
@@ -35,6 +37,7 @@ mod later_conversions;
 mod later_migrations;
 mod later_rewrites;
 mod later_rows;
+mod later_writes;
 mod left_out;
 mod live_constraints;
 mod live_tables;
@@ -46,7 +49,9 @@ mod migrations;
 mod moves;
 mod net_steps;
 mod old_values;
+mod orm_records;
 mod own_keys;
+mod planned_undos;
 mod planner;
 mod preparation;
 mod repairs;
@@ -79,6 +84,7 @@ use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
 use holdfast_types::{Fault, Millis, RowCount};
 
 pub use self::change_history::PostgresHistory;
+pub use self::planned_undos::PlannedUndos;
 
 use self::column_repair::ColumnRepair;
 use self::columns::ColumnMatch;
@@ -110,8 +116,8 @@ struct UndoTable {
     doubt: Option<String>,
     /// The problems to report because a later migration may have converted or moved a column.
     conversions: Vec<String>,
-    /// The problems to report if rows are written, because a later migration may have changed the other rows.
-    missed_migrations: Vec<String>,
+    /// What to report if rows are written, because a later migration may have changed the other rows.
+    missed_migrations: report::Remarks,
     /// Whether the next complete point would show what a later migration has done.
     awaits_point: bool,
     /// Whether the log shows that an earlier undo has written some of its rows.
@@ -190,11 +196,12 @@ impl PreparedUndo {
     }
 
     /// Compares the rows under one snapshot, without locking any.
-    pub(crate) async fn plan(mut self, extras: PlanExtras) -> Result<UndoPlan, Fault> {
+    pub(crate) async fn plan(&mut self, extras: PlanExtras) -> Result<UndoPlan, Fault> {
         if extras.with_script {
             self.refuse_blockers()?;
         }
-        self.plan.blockers.append(&mut self.missing_rights);
+        let mut plan = self.plan.clone();
+        plan.blockers.extend_from_slice(&self.missing_rights);
         let views = self.work.look_through_views();
         let mut backoff = LockBackoff::default();
         loop {
@@ -209,7 +216,7 @@ impl PreparedUndo {
                 Ok(()) => {
                     let estimate =
                         self.env.clock.monotonic().saturating_sub(began) * LOCK_TIME_FACTOR;
-                    self.plan.lock_time = Millis(
+                    plan.lock_time = Millis(
                         u64::try_from(estimate.as_millis())
                             .unwrap_or(u64::MAX)
                             .max(1),
@@ -218,20 +225,14 @@ impl PreparedUndo {
                 }
             }
         }
-        report::add_rows(
-            &self.session,
-            &self.work,
-            extras.conflicts_after,
-            &mut self.plan,
-        )
-        .await?;
+        report::add_rows(&self.session, &self.work, extras.conflicts_after, &mut plan).await?;
         run(&self.session, CONTEXT, "ROLLBACK").await?;
         self.work.look_at_tables();
-        self.plan.statements = self.work.list_statements().cloned().collect();
+        plan.statements = self.work.list_statements().cloned().collect();
         if extras.with_script {
-            self.plan.script = script::write(&self.session, &self.work, &self.plan).await?;
+            plan.script = script::write(&self.session, &self.work, &plan).await?;
         }
-        Ok(self.plan)
+        Ok(plan)
     }
 
     /// Compares the rows under locks, and writes them in the same transaction. `chain` gets the undo's record.

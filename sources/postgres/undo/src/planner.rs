@@ -5,13 +5,15 @@
 //! the live row, because that must happen under the row's lock (`checks`).
 //!
 //! For each table, the planner decides whether the log can be trusted (`count_rules`), and which statements and
-//! values the undo needs (`actions`, `newer_columns`). It judges whether a column was converted since (`conversions`).
+//! values the undo needs (`actions`, `newer_columns`). It judges whether a column was converted since (`conversions`,
+//! `deploys`).
 
 pub(crate) mod actions;
 pub(crate) mod cells;
 pub(crate) mod conversions;
 pub(crate) mod count_rules;
 pub(crate) mod departure;
+pub(crate) mod deploys;
 mod json_merge;
 pub(crate) mod merge_rules;
 #[cfg(test)]

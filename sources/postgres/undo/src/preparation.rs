@@ -15,6 +15,7 @@ use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
 use holdfast_types::{Fault, Timestamp};
 use std::sync::Arc;
 
+use super::checks::INDEX_COSTS;
 use super::compared_tables::ComparedTables;
 use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
 use super::departures::{Departures, describe_unseen};
@@ -23,6 +24,7 @@ use super::later_migrations::list_later_migrations;
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
+use super::orm_records::has_unseen_deploy;
 use super::repairs::Repairs;
 use super::staging::RowSender;
 use super::table_names::TableNames;
@@ -70,6 +72,9 @@ impl PreparedUndo {
             return Err(Fault::precondition("the server is a standby").hint("name its primary"));
         }
         event_triggers::turn_off(&session).await?;
+        session
+            .execute(&INDEX_COSTS.map(|cost| format!("SET {cost};")).concat())
+            .await?;
         let names = TableNames::read(&history, &session).await?;
         let live = LiveDatabase { server, name };
         let mut changes = Box::pin(UndoneChanges::find(history, names, undo, live)).await?;
@@ -88,6 +93,13 @@ impl PreparedUndo {
             describe_other_database(newest, undo, &mut plan);
         }
         let whole = JoinedHistory::join(newest, chains);
+        if may_await_point
+            && is_same == Some(true)
+            && whole.last().kept_until() < began
+            && has_unseen_deploy(&session, whole.last()).await?
+        {
+            return Ok(None);
+        }
         let beginning = begin_comparison(
             request,
             &session,

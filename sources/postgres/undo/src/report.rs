@@ -9,6 +9,7 @@ use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
 use holdfast_types::undo::{OnConflict, TableUndo, UndoPlan};
 use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
+use std::collections::BTreeSet;
 
 use super::conflict_list::add_conflicts;
 use super::live_constraints::RuleIndex;
@@ -306,12 +307,21 @@ async fn check_target_rows(
             let missing = table.describe_missing_values(rows.inserted);
             remarks.problems.extend(missing);
         }
-        remarks.problems.extend_from_slice(&table.missed_migrations);
+        remarks
+            .problems
+            .extend_from_slice(&table.missed_migrations.problems);
+        remarks
+            .notes
+            .extend_from_slice(&table.missed_migrations.notes);
         table
             .check_sequences(session, work, rows.inserted, &mut remarks)
             .await?;
         table.check_derived_values(session, &mut remarks).await?;
         table.check_large_objects(session, &mut remarks).await?;
+    }
+    for list in [&mut remarks.notes, &mut remarks.problems] {
+        let mut seen = BTreeSet::new();
+        list.retain(|remark| seen.insert(remark.clone()));
     }
     Ok(remarks)
 }

@@ -10,7 +10,7 @@ use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{ByteCount, Fault, printable};
 
-use super::checks::{LOCK_OUT_UNDOS, compare_rows};
+use super::checks::{INDEX_COSTS, LOCK_OUT_UNDOS, compare_rows};
 use super::writes::{fail_if, write_rows};
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::difference::{LEADING_COLUMNS, Side};
@@ -165,7 +165,8 @@ pub(crate) async fn write(
         return Err(too_long());
     }
     let mut script = vec![format!(
-        "-- Run this with psql in database {}. It is one transaction, and running it again changes nothing.\n",
+        "-- Run this with psql in database {}, and give it -v ON_ERROR_STOP=1, or it exits with 0 after an error.\n\
+         -- It is one transaction, and running it again changes nothing.\n",
         printable(&plan.database)
     )];
     script.extend(
@@ -181,6 +182,7 @@ pub(crate) async fn write(
         session.wait_briefly(),
         set_path(&work.search_path)
     ));
+    script.extend(INDEX_COSTS.map(|cost| format!("SET LOCAL {cost};\n")));
     script.push(format!("-- Wait for any other undo.\n{LOCK_OUT_UNDOS}"));
     if let Some(sql) = work.stop_triggers() {
         script.push(format!("-- No trigger fires.\n{}\n", sql.trim_end()));

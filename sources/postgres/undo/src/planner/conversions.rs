@@ -1,13 +1,19 @@
 //! Tells a conversion of a column from the application's writes, by what became of the values in a sample of rows.
 //!
-//! The application gives a few rows new values that do not follow from the old ones, or many rows the same value. A
-//! conversion follows a rule, whether it runs as one statement, in batches or row by row.
+//! A conversion by statements follows a rule that the application's writes do not. One that goes row by row may look
+//! just like those writes. So after a deploy, any column that has changed in many rows is in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Fewer changed values show no rule.
 pub(crate) const MIN_ROWS: usize = 10;
+
+/// Statements count as a conversion if they have changed one in this many rows.
+pub(crate) const BULK_SHARE: usize = 10;
+
+/// A column has changed in many rows if it has in one of this many.
+const MANY_SHARE: usize = 50;
 
 /// The number of different values that count as varied.
 const MIN_VARIETY: usize = 3;
@@ -29,34 +35,30 @@ pub(crate) struct ChangedValue<'a> {
     pub(crate) writer: u32,
 }
 
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ColumnKind {
-    /// Texts and documents, which an application seldom changes in most rows.
-    Text,
-    /// Timestamps, which an application replaces all the time.
-    Time,
-    #[default]
-    Other,
-}
-
 /// One column in the sampled rows.
 #[derive(Debug, Default)]
 pub(crate) struct ColumnSample<'a> {
     pub(crate) changed: Vec<ChangedValue<'a>>,
     /// The live values of all sampled rows.
     pub(crate) live: Vec<Value<'a>>,
-    pub(crate) kind: ColumnKind,
 }
 
-/// The rule that the changed values follow.
+/// What has become of a column's values.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Conversion<'a> {
-    /// Numbers were multiplied by the same factor.
+    /// Numbers have changed by the same factor.
     Scaled,
-    /// One transaction has computed a value for each of many rows, or most texts have changed.
+    /// Statements have computed a value for each of many rows.
     Computed,
-    /// Each of these values mostly became one other, and no row has it any more. That only concerns the rows of an undo that have one of them.
+    /// Statements have replaced these values in nearly all rows. That only concerns the rows that have one of them.
     Replaced(BTreeSet<Value<'a>>),
+    /// Many values have changed, in a way that the application may have caused too.
+    Doubtful,
+}
+
+/// Returns how many of some rows are many.
+pub(crate) fn count_many(rows: usize) -> usize {
+    MIN_ROWS.min(rows.div_ceil(2)).max(rows / MANY_SHARE).max(1)
 }
 
 impl<'a> ColumnSample<'a> {
@@ -70,30 +72,23 @@ impl<'a> ColumnSample<'a> {
             return Some(Conversion::Scaled);
         }
         let by_writer = self.list_groups(|change| Some(change.writer));
-        let most = MIN_ROWS.max(self.live.len().div_ceil(2));
-        let has_new_texts =
-            self.kind == ColumnKind::Text && self.changed.len() >= most && is_varied(&self.changed);
-        if has_new_texts || by_writer.iter().any(|group| is_varied(group)) {
+        let computed = by_writer.iter().filter(|group| is_varied(group));
+        if computed.map(Vec::len).sum::<usize>() * BULK_SHARE > self.live.len() {
             return Some(Conversion::Computed);
         }
-        if self.kind == ColumnKind::Time {
-            return None;
+        let mut replaced: BTreeMap<Value<'a>, usize> = BTreeMap::new();
+        for change in by_writer.iter().flatten() {
+            *replaced.entry(change.old).or_default() += 1;
         }
-        let by_values = self.list_groups(|change| Some((change.old, change.new)));
-        let mut gone = BTreeSet::new();
-        for group in by_values {
-            let old = group[0].old;
-            let others = self
-                .changed
-                .iter()
-                .filter(|change| change.old == old)
-                .count()
-                - group.len();
-            if others < group.len() && !self.live.contains(&old) {
-                gone.insert(old);
-            }
+        // Code from before a deploy may write the old value for a while.
+        replaced.retain(|old, count| {
+            let left = self.live.iter().filter(|value| *value == old).count();
+            *count >= MIN_ROWS && left * BULK_SHARE <= *count
+        });
+        if !replaced.is_empty() {
+            return Some(Conversion::Replaced(replaced.into_keys().collect()));
         }
-        (!gone.is_empty()).then_some(Conversion::Replaced(gone))
+        (self.changed.len() >= count_many(self.live.len())).then_some(Conversion::Doubtful)
     }
 
     /// Groups the changed values by a key, and lists the groups that are large enough.
@@ -124,27 +119,20 @@ mod tests {
     use super::*;
 
     /// Judges 100 rows, given each row's old value, new value and writer.
-    fn judge(is_text: bool, describe: impl Fn(u32) -> (u32, u32, u32)) -> String {
+    fn judge(describe: impl Fn(u32) -> (u32, u32, u32)) -> String {
         let rows: Vec<_> = (1..=100).map(describe).collect();
         let bytes: Vec<_> = rows
             .iter()
             .map(|(old, new, _)| [old.to_be_bytes(), new.to_be_bytes()])
             .collect();
-        let mut sample = ColumnSample {
-            kind: if is_text {
-                ColumnKind::Text
-            } else {
-                ColumnKind::Other
-            },
-            ..ColumnSample::default()
-        };
+        let mut sample = ColumnSample::default();
         for (&(old, new, writer), [old_bytes, new_bytes]) in rows.iter().zip(&bytes) {
             sample.live.push(Some(new_bytes));
             if old != new {
                 sample.changed.push(ChangedValue {
                     old: Some(old_bytes),
                     new: Some(new_bytes),
-                    factor: (!is_text).then(|| f64::from(new) / f64::from(old)),
+                    factor: Some(f64::from(new) / f64::from(old)),
                     writer,
                 });
             }
@@ -153,34 +141,33 @@ mod tests {
     }
 
     #[test]
-    fn a_conversion_shows_however_it_was_run() {
-        let some_row_by_row = judge(false, |n| (n, if n <= 20 { n * 100 } else { n }, n));
+    fn a_conversion_shows_by_its_rule() {
+        let some_row_by_row = judge(|n| (n, if n <= 20 { n * 100 } else { n }, n));
         assert_eq!(some_row_by_row, "Some(Scaled)");
-        let in_batches = judge(false, |n| (n, n + 7, n / 20));
+        let in_batches = judge(|n| (1000 + n, 1007 + n, n / 20));
         assert_eq!(in_batches, "Some(Computed)");
-        let texts_row_by_row = judge(true, |n| (n, n + 1000, n));
-        assert_eq!(texts_row_by_row, "Some(Computed)");
-        let renamed_state = judge(true, |n| (n % 4, if n % 4 == 1 { 9 } else { n % 4 }, n));
-        assert_eq!(renamed_state, "Some(Replaced({Some([0, 0, 0, 1])}))");
+        let with_straggler = judge(|n| (n % 4, if n % 4 == 1 && n > 1 { 9 } else { n % 4 }, 1));
+        assert_eq!(with_straggler, "Some(Replaced({Some([0, 0, 0, 1])}))");
     }
 
     #[test]
-    fn the_writes_of_an_application_are_no_conversion() {
-        let counters = judge(false, |n| (n, n + 1, n));
-        let counters_from_zero = judge(false, |n| (0, 1 + n % 5, n));
-        let balances = judge(false, |n| (10_000 + n, 10_000 + 3 * n, n));
-        let some_marked_as_read = judge(false, |n| (0, u32::from(n <= 80), 1));
-        let touched_at_once = judge(false, |n| (n, 5000, 1));
-        let some_titles = judge(true, |n| (n, if n <= 30 { n + 1000 } else { n }, n));
+    fn the_writes_of_an_application_are_at_most_in_doubt() {
+        let counters = judge(|n| (n, n + 1, n));
+        let finished_jobs = judge(|n| (0, 1, n));
+        let balances = judge(|n| (10_000 + n, 10_000 + 3 * n, n));
+        let some_marked_as_read = judge(|n| (0, u32::from(n <= 80), 1));
+        let touched_at_once = judge(|n| (n, 5000, 1));
+        let restocked = judge(|n| (1000 + n, 1000 + n + u32::from(n <= 10) * 5, 1));
         for verdict in [
             counters,
-            counters_from_zero,
+            finished_jobs,
             balances,
             some_marked_as_read,
             touched_at_once,
-            some_titles,
+            restocked,
         ] {
-            assert_eq!(verdict, "None");
+            assert_eq!(verdict, "Some(Doubtful)");
         }
+        assert_eq!(judge(|n| (n, if n <= 9 { 0 } else { n }, n)), "None");
     }
 }

@@ -1,5 +1,9 @@
 {table}::oid = {oid}
   AND EXISTS (SELECT FROM {target} WHERE holdfast_applies AND holdfast_action <> 'delete')
-  AND (SELECT max(written) >= {MIN_ROWS} OR sum(written) >= greatest({MIN_ROWS}, 0.9 * {count}) FROM (
-    SELECT count(*) AS written FROM ({first_rows} LIMIT {count}) AS older
-    WHERE {is_recent} GROUP BY xmin::text) AS writers)
+  AND ({has_deploy} OR (
+    SELECT sum(written) FILTER (WHERE writer IS NOT NULL AND written >= {MIN_ROWS}) * {BULK_SHARE} > sum(written)
+        OR sum(written) FILTER (WHERE writer IS NOT NULL) >= greatest({MIN_ROWS}, 0.9 * sum(written))
+    FROM (
+      SELECT CASE WHEN {is_recent} THEN xmin::text END AS writer, count(*) AS written
+      FROM {sample}
+      GROUP BY 1) AS writers))

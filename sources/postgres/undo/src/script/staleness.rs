@@ -8,13 +8,12 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
 use holdfast_types::Fault;
 
-use crate::planner::conversions::MIN_ROWS;
-use crate::staging::{list_columns, text_of};
+use crate::later_conversions::SAMPLE_BYTES;
+use crate::orm_records::write_deploy_test;
+use crate::planner::conversions::{BULK_SHARE, MIN_ROWS};
+use crate::staging::text_of;
 use crate::writes::fail_if;
 use crate::{CONTEXT, UndoTable};
-
-/// The number of rows in which a script looks for a conversion.
-const FIRST_ROWS: usize = 1000;
 
 async fn read_value(session: &Session, sql: &str) -> Result<String, Fault> {
     let rows = query_rows(session, CONTEXT, sql).await?;
@@ -44,7 +43,7 @@ impl UndoTable {
         guards += &fail_if(
             &self.write_conversion_test(session).await?,
             &format!(
-                "many rows of {name} were written since this script was written, perhaps by a conversion: write a new one, or undo without a script"
+                "a deploy or many writes may have converted {name} since this script was written: write a new one, or undo without a script"
             ),
         );
         if self.columns.has_key() {
@@ -69,27 +68,22 @@ impl UndoTable {
         Ok(guards)
     }
 
-    /// Returns the condition that rows are to be written, although later transactions have written the table's first
-    /// rows in bulk, or nearly all of them. New rows are seldom among the first.
+    /// Returns the condition that rows are to be written, although a deploy has run since now, or later transactions
+    /// have written many rows in bulk, or nearly all rows.
     async fn write_conversion_test(&self, session: &Session) -> Result<String, Fault> {
         let next = "SELECT pg_catalog.pg_snapshot_xmax(pg_catalog.pg_current_snapshot())";
         let next = read_value(session, next).await?.parse();
         let next = next.map_err(|_| Fault::internal("the server has no snapshot"))?;
-        let mut first_rows = format!("SELECT xmin FROM ONLY {} l", self.live.quoted);
-        if self.columns.has_key() {
-            first_rows += &format!(" ORDER BY {}", list_columns("l.", self.key_names()));
-        }
-        let count = format!("SELECT count(*) FROM ({first_rows} LIMIT {FIRST_ROWS}) AS first");
-        let count = read_value(session, &count).await?;
         Ok(format!(
             include_str!("is_converted.sql"),
             table = self.live.regclass(),
             oid = self.live.oid,
             target = self.target(),
-            first_rows = first_rows,
-            count = count,
+            has_deploy = write_deploy_test(session, next).await?,
+            sample = self.write_sample(SAMPLE_BYTES),
             is_recent = is_recent_condition(next),
-            MIN_ROWS = MIN_ROWS
+            MIN_ROWS = MIN_ROWS,
+            BULK_SHARE = BULK_SHARE
         ))
     }
 }
