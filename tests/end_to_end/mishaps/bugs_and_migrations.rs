@@ -264,8 +264,11 @@ async fn a_plain_full_does_not_hide_the_log_and_no_transaction_goes_untested_in_
         Some(undo(&filter).stderr).filter(|stderr| !stderr.contains("\"is_gift\" does not exist"))
     })
     .await;
+    // Unless complete points divide the period, the first update is tested with the value that the column was added
+    // with.
+    let are_both_undone = shop.sql("SELECT count(*) FROM t WHERE price = id") == "2";
     assert!(
-        untested.contains("it lacked a column that the condition names"),
+        are_both_undone || untested.contains("it lacked a column that the condition names"),
         "{untested}"
     );
     undo("--table t --dropped-column note").assert_ok();
