@@ -13,6 +13,7 @@ mod coming_back;
 mod command_line;
 mod console;
 mod copies;
+mod costs;
 mod dry_run;
 mod emergency;
 mod encryption;

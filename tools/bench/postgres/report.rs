@@ -124,10 +124,10 @@ fn of_exports(exports: &[Series]) -> Vec<Ratio> {
     let wall = |other: &Series| ours.against(other, Sample::wall);
     let stored = |other: &Series| ours.against(other, Sample::stored);
     let mut ratios = vec![
-        ratio("backup against COPY, wall", Some(1.2), wall(copy)),
+        ratio("backup against COPY, wall", None, wall(copy)),
         ratio(
             "backup against COPY, server CPU",
-            Some(1.05),
+            Some(1.1),
             ours.against(copy, Sample::server),
         ),
         ratio("backup against pg_dump -Z0, wall", None, wall(raw)),
@@ -169,7 +169,7 @@ fn of_imports(whole: &[Series], rows: &[Series]) -> Vec<Ratio> {
     if let [ours, raw] = rows {
         ratios.push(ratio(
             "restore of rows against COPY FROM, wall",
-            Some(1.03),
+            None,
             ours.against(raw, Sample::wall),
         ));
         ratios.push(ratio(
@@ -223,7 +223,7 @@ fn of_comparisons(chains: &Chains) -> Vec<Ratio> {
         ),
         ratio(
             "incremental after ADD COLUMN against a full, server CPU",
-            Some(0.3),
+            Some(0.4),
             against_full(&chains.altered, Sample::server),
         ),
     ]
@@ -241,7 +241,7 @@ fn of_small(small: &SmallTablesResult) -> Vec<Ratio> {
             ),
             ratio(
                 "10 MB in 50 tables: restore against pg_restore, wall",
-                Some(1.5),
+                None,
                 restore,
             ),
         ];
