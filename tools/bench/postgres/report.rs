@@ -417,7 +417,7 @@ mod tests {
                 .find(|line| line.starts_with(what))
                 .expect(what)
         };
-        assert!(line("backup against COPY, wall").contains("1.10  met: at most 1.2"));
+        assert!(line("backup against pg_dump -Z1").contains("0.37  met: at most 0.4"));
         assert!(line("stored against pg_dump -Z1").contains("1.00  NOT met: at most 0.6"));
         assert!(line("backup against COPY, server CPU").ends_with("n/a"));
         assert!(line("pgBackRest").contains("not installed"));

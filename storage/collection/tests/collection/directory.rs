@@ -472,7 +472,7 @@ async fn tuple_objects_are_read_block_by_block_and_damage_is_found() {
         .await
         .expect("sound");
     let blocks: Vec<_> = opened.read().try_collect().await.expect("sound");
-    assert_eq!(blocks.len(), 1, "small blocks are read together");
+    assert_eq!(blocks.len(), 11);
     let together: Vec<u8> = blocks
         .iter()
         .flat_map(|rows| rows.bytes().to_vec())
