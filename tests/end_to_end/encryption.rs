@@ -291,7 +291,12 @@ fn list_data_files(collection: &str) -> Vec<PathBuf> {
 /// Without a cluster, resuming a killed PostgreSQL backup does not require the passphrase.
 #[test]
 fn a_backup_of_one_server_goes_on_without_its_passphrase() {
-    let (server, bank) = server_with_bank(10);
+    let (server, bank) = server_with_bank(3);
+    // A table of this size is read whole, and fills a task of its own.
+    for copy in 1..=5 {
+        let create = format!("CREATE TABLE accounts_{copy} AS TABLE pgbench_accounts");
+        server.psql(&bank, &create);
+    }
     let place = tempfile::tempdir().expect("a directory");
     let path = |name: &str| place.path().join(name).display().to_string();
     let pass = path("pass");
