@@ -143,12 +143,24 @@ impl DatabaseHistory<'_> {
             snapshot.is_some_and(|snapshot| ddl.revision.is_seen_by(&snapshot))
         };
         let finding = self.find_in_points(window.place, later, table, &is_late);
-        let [_, mut first] = finding.await?;
-        // A complete point stores no stamps, so the stamp comes from the DDL's revision.
-        if let Some((point, definition)) = first.as_mut().zip(ddl.revision.definition()) {
-            point.entry.standing = definition.stamp.clone();
+        let [_, mut found] = finding.await?;
+        while let Some(mut point) = found {
+            // A complete point stores no stamps, so the stamp comes from the revisions.
+            let known = window
+                .courses
+                .as_ref()
+                .zip(self.find_snapshot(&point.state));
+            let stamp = known.and_then(|(courses, snapshot)| courses.find_stamp(table, &snapshot));
+            match stamp {
+                Some(stamp) if *stamp != point.entry.standing => {
+                    point.entry.standing = stamp.clone()
+                }
+                _ => return Ok(Some(point)),
+            }
+            let passing = self.pass_label_changes(window.place, later, Some(point));
+            found = passing.await?;
         }
-        Ok(first)
+        Ok(None)
     }
 
     /// Lists the tables of a window, each with all the columns that it had there.

@@ -289,6 +289,37 @@ impl DatabaseHistory<'_> {
         Ok(found)
     }
 
+    /// Returns the first point from `first` on whose later lines have the enum labels of its stamp.
+    ///
+    /// A label is renamed without a lock on its tables, and a line has the text from the time of its write. The server
+    /// rejects a former text, unless another label has taken it. If that may be so, the transactions that were open at
+    /// `first` must have ended.
+    pub(crate) async fn pass_label_changes(
+        &self,
+        place: usize,
+        segments: &[SegmentId],
+        first: Option<WholeTable>,
+    ) -> Result<Option<WholeTable>, Fault> {
+        let Some(first) = first else { return Ok(None) };
+        let table = first.entry.layout.oid;
+        let stamp = &first.entry.standing;
+        let then = self.layers[place].relation(table);
+        let may_be_taken = stamp.may_have_swapped_labels(then.map(|entry| &entry.standing));
+        let Some((_, open)) = first.state.point.as_ref().filter(|_| may_be_taken) else {
+            return Ok(Some(first));
+        };
+        let is_late = |state: &WholeState, _: Option<&RelationEntry>| {
+            let has_passed = |(_, snapshot): &(_, SnapshotIds)| snapshot.has_outlasted(open);
+            state.time >= first.state.time && state.point.as_ref().is_some_and(has_passed)
+        };
+        let [_, mut point] =
+            Box::pin(self.find_in_points(place, segments, table, &is_late)).await?;
+        if let Some(point) = &mut point {
+            point.entry.standing = stamp.clone();
+        }
+        Ok(point)
+    }
+
     /// Returns a table's stamp in the last segment that ended before a time.
     pub async fn find_stamp_before(
         &self,

@@ -261,7 +261,9 @@ impl<'a> OwnWindow<'a> {
         if let Some(point) = &mut point {
             point.entry.standing = stamp.clone();
         }
-        Ok(point)
+        history
+            .pass_label_changes(self.window.place, &segments[low..], point)
+            .await
     }
 }
 

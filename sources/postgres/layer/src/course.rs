@@ -130,6 +130,13 @@ impl Courses {
             .map(|(table, _)| *table)
     }
 
+    /// Returns the stamp of a table's last revision that a snapshot sees.
+    pub fn find_stamp(&self, table: Oid, snapshot: &SnapshotIds) -> Option<&RelationStamp> {
+        let all = self.revisions.tables.get(&table)?;
+        let seen = all.iter().take_while(|own| own.is_seen_by(snapshot));
+        Some(&seen.last()?.definition()?.stamp)
+    }
+
     /// Follows a table through the DDL that may have committed before `end`. Returns `None` if it has no
     /// revision after the start, or if its first is not its creation.
     pub fn follow(&self, start: CourseStart<'_>, end: WalPosition) -> Option<TableCourse> {

@@ -41,6 +41,11 @@ impl SnapshotIds {
         self.xmax >= earlier.xmax && !self.running.iter().any(|xid| earlier.has_ended(*xid))
     }
 
+    /// Whether the transactions that an earlier snapshot knows as open had ended.
+    pub fn has_outlasted(&self, earlier: &Self) -> bool {
+        self.xmin >= earlier.xmax
+    }
+
     /// Whether the ids from `xid` up to the snapshot can be told apart by their low 32 bits.
     pub fn is_near(&self, xid: u64) -> bool {
         self.xmax.saturating_sub(xid) < Self::MAX_DISTANCE

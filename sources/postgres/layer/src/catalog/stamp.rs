@@ -123,6 +123,20 @@ impl RelationStamp {
             && (self.labels == then.labels || fail_point::is_active("ignores-labels"))
     }
 
+    /// Whether an enum label may have taken the text of another since `then`. That takes a rename, and the write of a
+    /// second label. Without `then`, any label may have been renamed.
+    pub fn may_have_swapped_labels(&self, then: Option<&Self>) -> bool {
+        let Some(then) = then else {
+            return self.labels.len() > 1;
+        };
+        let is_written = |(label, xid): &(&String, &String)| then.labels.get(*label) != Some(xid);
+        let written: Vec<_> = self.labels.iter().filter(is_written).collect();
+        let has_rename = written
+            .iter()
+            .any(|(label, _)| then.labels.contains_key(*label));
+        has_rename && written.len() > 1
+    }
+
     /// Whether the table may have had no replica identity for a while since `then`, without a trace in
     /// the log. An update of a key would then leave the old row behind.
     pub fn may_hide_key_updates(&self, then: &Self) -> bool {
@@ -160,5 +174,33 @@ impl RelationStamp {
         };
         (agree(&self.labels, &then.labels) || fail_point::is_active("ignores-labels"))
             && agree(&self.types, &then.types)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rename_beside_a_second_written_label_can_swap_texts() {
+        let to_stamp = |writers: &[u32]| RelationStamp {
+            labels: (1..)
+                .zip(writers)
+                .map(|(label, xid): (u32, _)| (label.to_string(), xid.to_string()))
+                .collect(),
+            ..RelationStamp::default()
+        };
+        let then = to_stamp(&[7, 7]);
+        for (writers, expected) in [
+            (&[7, 7][..], false),
+            (&[8, 7], false),
+            (&[7, 7, 8, 9], false),
+            (&[8, 9], true),
+            (&[8, 7, 9], true),
+        ] {
+            let found = to_stamp(writers).may_have_swapped_labels(Some(&then));
+            assert_eq!(found, expected, "{writers:?}");
+        }
+        assert!(then.may_have_swapped_labels(None));
     }
 }
