@@ -281,8 +281,9 @@ async fn new_renamed_and_altered_tables_have_every_commit(deploy: &Deploy) {
         "{versions:?}"
     );
     eventually("a backup has the new tables", || async {
-        let shown = shop.types("holdfast backups show ./c");
-        shown.stdout.contains("drafts").then_some(())
+        // The gaps of the log name the tables earlier.
+        let shown = shop.types("holdfast backups show ./c --json").json();
+        shown["layers"].to_string().contains("drafts").then_some(())
     })
     .await;
     for (copy, moment) in [

@@ -80,7 +80,9 @@ impl Chain {
         if let Target::Tables(names) = &mut earlier {
             names.retain(|name| later.iter().all(|(_, relation)| relation.name != *name));
         }
-        let mut plan = self.plan_restore(&point.base, &earlier)?;
+        let mut plan = self
+            .plan_restore(&point.base, &earlier)
+            .map_err(|fault| self.explain_newer_table(fault, point, target))?;
         plan.at = point.at;
         for (name, relation) in later {
             if let Some(member) = plan.members.iter_mut().find(|own| own.name == *name) {
@@ -95,6 +97,21 @@ impl Chain {
             plan.members.retain(|held| held.name == *member);
         }
         Ok(plan)
+    }
+
+    /// Adds to the error for an unknown table that the table may be newer than every layer.
+    fn explain_newer_table(&self, fault: Fault, point: &ChosenPoint<'_>, target: &Target) -> Fault {
+        let end_of = |layer: &Layer| layer.manifest.end;
+        let is_after_layers = !point.segments.is_empty()
+            && point.base.layers.last().map(|layer| end_of(layer)) == self.last().map(end_of);
+        let is_of_tables = matches!(target, Target::Tables(_));
+        if fault.code != ErrorCode::NotFound || !is_of_tables || !is_after_layers {
+            return fault;
+        }
+        let hint = fault.hint.clone().unwrap_or_default();
+        fault.hint(format!(
+            "{hint}; if it was created or renamed just now, wait for the next incremental, or restore its whole database"
+        ))
     }
 
     /// Lists the named tables that only the layer after a point in the log has, each with its member. The source
