@@ -12,6 +12,7 @@ mod collection;
 mod config;
 mod connection;
 mod copy;
+mod customer;
 mod export;
 mod help;
 mod jobs;
@@ -44,6 +45,7 @@ pub use collection::CollectionArg;
 pub use config::ConfigCommand;
 pub use connection::{ConnectionArgs, ConnectionCommand};
 pub use copy::{CopyArgs, ScheduleCopyArgs};
+pub use customer::{CustomerArgs, LinkFileArgs};
 pub use export::{
     ExportArgs, ExportFormat, OpenArgs, QueryArgs, QueryFormat, StateArgs, TableChoice,
 };

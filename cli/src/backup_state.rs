@@ -68,7 +68,10 @@ pub(crate) async fn with_state(
         };
         let done = Box::pin(work(&state)).await;
         state.print_notes();
-        if state.is_earlier_than_requested() && tables.table.is_empty() {
+        if state.is_earlier_than_requested()
+            && tables.table.is_empty()
+            && tables.customer.rows.is_empty()
+        {
             let advice = "note: with --table for each table that you need, other tables cannot make the time earlier";
             context.output.warning(advice);
         }
@@ -127,8 +130,15 @@ async fn build_request(
     } else {
         Vec::new()
     };
+    let customer = tables
+        .customer
+        .wire(&context.env)
+        .await?
+        .unwrap_or_default();
     let options = [
         ("strict", strict),
+        ("for", customer.rows),
+        ("links", customer.links),
         ("exclude_tables", tables.exclude_table.clone()),
         ("exclude_schemas", tables.exclude_schema.clone()),
     ];

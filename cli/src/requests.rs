@@ -2,6 +2,7 @@
 
 pub(crate) mod change_scope;
 pub(crate) mod collection_choice;
+pub(crate) mod customer;
 pub(crate) mod fields;
 pub(crate) mod known_backups;
 pub(crate) mod members;

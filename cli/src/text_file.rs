@@ -46,8 +46,13 @@ pub(crate) async fn read_passphrase(env: &Env, file: &str, is_new: bool) -> Resu
 /// Reads the URIs of a file, one per line. Skips empty lines and lines that begin with `#`, and
 /// strips quotation marks around a URI.
 pub(crate) async fn read_uris(env: &Env, file: &str) -> Result<Vec<String>, Fault> {
+    Ok(uris(&read_text(env, file).await?))
+}
+
+/// Reads a whole file.
+pub(crate) async fn read_text(env: &Env, file: &str) -> Result<String, Fault> {
     let bytes = read_small_file(env, file).await?;
-    Ok(uris(&with_line_feeds(decode_text(&place(file), bytes)?)))
+    decode_text(&place(file), bytes).map(with_line_feeds)
 }
 
 /// Reads a file that must contain exactly one URI.

@@ -18,7 +18,7 @@ use self::request::{ChangeRequest, read_kinds};
 use crate::access::call;
 use crate::core::Core;
 
-pub(crate) use request::{Continuation, check_level};
+pub(crate) use request::{Continuation, check_level, find_level};
 
 const DEFAULT_LIMIT: u32 = 20;
 const MAX_LIMIT: u32 = 1000;
@@ -57,6 +57,7 @@ pub(crate) async fn list_changes(
             condition: request.condition,
         },
         min_rows: request.min_rows,
+        customer: v1::Customer::read(request.customer.as_ref())?,
         is_by_size: request.largest,
         // One extra transaction shows whether the list is truncated.
         limit: limit + 1,
@@ -110,6 +111,7 @@ pub(crate) async fn list_changes(
             .collect(),
         buckets: views::buckets(&parsed.scope, &buckets),
         notes,
+        of_customer: !filter.customer.is_empty(),
         kept_until: kept_until.map(|time| time.to_string()).unwrap_or_default(),
         continuation: String::new(),
     })

@@ -99,7 +99,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ListGrantsResponse", &[]),
     ("LogGap", &[]),
     ("LogWindow", &[(NULL, "complete_until")]),
-    ("ListChangesResponse", &[(NULL, "kept_until"), (SKIP, "buckets continuation")]),
+    ("ListChangesResponse", &[(NULL, "kept_until"), (SKIP, "buckets continuation of_customer")]),
     ("Member", &[
         (NULL, "locality"),
         // It is redacted for requests, where it may hold a password by mistake.
@@ -154,11 +154,12 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ShowRowResponse", &[(SKIP, "continuation")]),
     ("SubmitJobResponse", &[(ID, "job"), (NULL, "path")]),
     ("TableChanges", &[]),
+    ("TablePath", &[(NULL, "path")]),
     ("TableUndo", &[]),
     ("Transaction", &[(NULL, "id commit since")]),
     ("TypedNote", &[]),
     ("UndoConflict", &[]),
-    ("UndoPlan", &[(SKIP, "script continuation next_conflicts"), (IF_SET, "extent")]),
+    ("UndoPlan", &[(SKIP, "script continuation next_conflicts"), (IF_SET, "extent paths")]),
     ("Standby", &[(NULL_IF_NEGATIVE, "lag_seconds")]),
     ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),
     ("Target", &[]),

@@ -14,6 +14,7 @@ mod command_line;
 mod console;
 mod copies;
 mod costs;
+mod customers;
 mod dry_run;
 mod emergency;
 mod encryption;

@@ -52,7 +52,7 @@ fn assert_refused(output: &Output, reason: &str) {
 }
 
 impl FollowedDatabase {
-    fn psql(&self, sql: &str) -> String {
+    pub(crate) fn psql(&self, sql: &str) -> String {
         self.server.psql(&self.database, sql)
     }
 
@@ -61,7 +61,7 @@ impl FollowedDatabase {
     }
 
     /// Runs one transaction, waits until it is collected, and returns its number.
-    async fn commit(&self, sql: &str) -> String {
+    pub(crate) async fn commit(&self, sql: &str) -> String {
         let number = self.psql(&numbered(sql));
         self.run("").await;
         number

@@ -43,6 +43,12 @@ fn the_guide_to_undo_runs() {
 
 #[test]
 #[ignore = "long"]
+fn the_guide_to_customers_runs() {
+    Stage::start().check_page("docs/guides/CUSTOMER.md");
+}
+
+#[test]
+#[ignore = "long"]
 fn the_guide_to_standbys_runs() {
     Stage::start().check_page("docs/guides/STANDBY.md");
 }

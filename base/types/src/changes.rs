@@ -6,6 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::added::is_default;
+use crate::customer::Customer;
 use crate::error::Fault;
 use crate::lsn::Lsn;
 use crate::source::DatabaseName;
@@ -349,6 +350,9 @@ pub struct ChangeFilter {
     /// Only those with such a change of a row.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rows: RowFilter,
+    /// Only those that changed a row of this customer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub customer: Customer,
 }
 
 impl ChangeFilter {
@@ -365,6 +369,7 @@ impl ChangeFilter {
             buckets: 0,
             transactions: Vec::new(),
             rows: RowFilter::default(),
+            customer: Customer::default(),
         }
     }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use crate::alert_rule::AlertRule;
 use crate::comparison::NextFull;
 use crate::complete_point::Fallback;
+use crate::customer::Customer;
 use crate::error::Fault;
 use crate::log::LogPoint;
 use crate::name_pattern::NamePattern;
@@ -99,6 +100,8 @@ pub struct JobOptions {
     pub prove_limit_mib: Option<u32>,
     /// For a restore test, what it loads if the backup is too large. Only the leader sets it.
     pub sample: Option<TestSample>,
+    /// For a restore or an undo, the only customer whose rows it covers.
+    pub customer: Customer,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -197,6 +200,7 @@ pub(crate) enum StoredOption {
     SplitTables,
     ProveLimitMib(u32),
     Sample(TestSample),
+    Customer(Customer),
 }
 
 impl StoredOption {
@@ -240,6 +244,7 @@ impl StoredOption {
             | Self::SplitTables
             | Self::ProveLimitMib(_)
             | Self::Sample(_) => 4,
+            Self::Customer(_) => 5,
         }
     }
 }
@@ -295,6 +300,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.split_tables.then_some(StoredOption::SplitTables),
             options.prove_limit_mib.map(StoredOption::ProveLimitMib),
             options.sample.map(StoredOption::Sample),
+            (!options.customer.is_empty()).then_some(StoredOption::Customer(options.customer)),
         ];
         all.into_iter().flatten().collect()
     }
@@ -340,6 +346,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::SplitTables => options.split_tables = true,
                 StoredOption::ProveLimitMib(limit) => options.prove_limit_mib = Some(limit),
                 StoredOption::Sample(sample) => options.sample = Some(sample),
+                StoredOption::Customer(customer) => options.customer = customer,
             }
         }
         options
@@ -546,6 +553,10 @@ mod tests {
                 table_data: vec!["log".into()],
             },
             replace: true,
+            customer: Customer {
+                rows: vec!["shops=7".into()],
+                links: vec!["jobs=".into()],
+            },
             later_tables: Vec::new(),
             split_tables: true,
             prove_limit_mib: Some(512),
@@ -607,7 +618,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, split_tables, prove_limit_mib = '512', alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, split_tables, prove_limit_mib = '512', alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, for = ('shops=7'), links = ('jobs='), new_name_if_exists"
         );
     }
 

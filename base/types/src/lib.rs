@@ -19,6 +19,7 @@ pub mod check;
 mod comparison;
 mod complete_point;
 mod copy;
+pub mod customer;
 mod database_summary;
 mod digest;
 mod end_point;

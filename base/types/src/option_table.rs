@@ -252,6 +252,26 @@ impl JobOption {
             help: "PostgreSQL: build beside an existing database, then take its name and drop it",
             field: Field::Switch(|options| &mut options.replace),
         },
+        Self {
+            name: "for",
+            flag: "for",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: restore only a row and all that belongs to it, such as organizations=42",
+            field: Field::Texts("TABLE=KEY", |options| &mut options.customer.rows),
+        },
+        Self {
+            name: "links",
+            flag: "link",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: add a link to such a row, as in audits.subject=users, or stop one",
+            field: Field::Texts("LINK", |options| &mut options.customer.links),
+        },
     ];
 }
 
@@ -263,7 +283,7 @@ pub enum ValueKind {
         /// The value if the option is absent. The flag selects the opposite.
         default: bool,
     },
-    /// Any number of name patterns.
+    /// Any number of name patterns, or of other short texts.
     Patterns,
     /// A length of time, such as `2h`.
     Duration,
@@ -278,6 +298,8 @@ enum Field {
     /// A switch that selects this value of [`JobOptions::globals`].
     Globals(Globals),
     Patterns(fn(&mut JobOptions) -> &mut Vec<String>),
+    /// A list of the customer, with the name of its values.
+    Texts(&'static str, fn(&mut JobOptions) -> &mut Vec<String>),
     Duration(fn(&mut JobOptions) -> &mut Option<Millis>),
     Text(fn(&mut JobOptions) -> &mut String),
     Percent(fn(&mut JobOptions) -> &mut Option<u8>),
@@ -312,7 +334,7 @@ impl JobOption {
             Field::Switch(_) | Field::Globals(_) => ValueKind::Bool {
                 default: matches!(self.field, Field::Globals(Globals::Without)),
             },
-            Field::Patterns(_) => ValueKind::Patterns,
+            Field::Patterns(_) | Field::Texts(..) => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
             Field::Text(_)
             | Field::Percent(_)
@@ -322,12 +344,23 @@ impl JobOption {
         }
     }
 
+    /// What a command's help calls its value.
+    #[must_use]
+    pub fn value_name(&self) -> &'static str {
+        match self.field {
+            Field::Patterns(_) => "PATTERN",
+            Field::Texts(name, _) => name,
+            Field::Duration(_) => "TIME",
+            _ => "TEXT",
+        }
+    }
+
     /// Whether it narrows what a job covers.
     #[must_use]
     pub fn is_filter(&self) -> bool {
         matches!(
             self.field,
-            Field::Globals(_) | Field::Patterns(_) | Field::Condition
+            Field::Globals(_) | Field::Patterns(_) | Field::Texts(..) | Field::Condition
         ) && self.name != "first_tables"
     }
 
@@ -341,7 +374,9 @@ impl JobOption {
         let value = match self.field {
             Field::Switch(field) => field(options).then(|| self.switched()),
             Field::Globals(scope) => (options.globals == scope).then(|| self.switched()),
-            Field::Patterns(field) => return std::mem::take(field(options)),
+            Field::Patterns(field) | Field::Texts(_, field) => {
+                return std::mem::take(field(options));
+            }
             Field::Duration(field) => field(options).map(Millis::in_words),
             Field::Text(field) => {
                 Some(std::mem::take(field(options))).filter(|text| !text.is_empty())
@@ -384,6 +419,10 @@ impl JobOption {
                     .collect();
                 options.exclude.read()?;
                 options.read_first_tables()?;
+            }
+            Field::Texts(_, field) => {
+                *field(options) = values.to_vec();
+                options.customer.read()?;
             }
             Field::Duration(field) => {
                 *field(options) = duration(single()?)?;

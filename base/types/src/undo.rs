@@ -10,6 +10,7 @@ use crate::changes::{
     ChangeFilter, ChangeKind, ChangeScope, RowCounts, RowDifference, RowFilter, TransactionId,
     TransactionSummary,
 };
+use crate::customer::{Customer, TablePath};
 use crate::digest::Digest;
 use crate::error::Fault;
 use crate::layer_path::LayerPath;
@@ -125,6 +126,9 @@ pub struct Undo {
     /// What it takes back.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub part: UndoPart,
+    /// The only customer whose rows it changes.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub customer: Customer,
 }
 
 impl Undo {
@@ -149,6 +153,9 @@ impl fmt::Display for Undo {
             (None, UndoPart::DroppedColumns(names)) => {
                 write!(f, "UNDO DROP COLUMN {}", names.join(", "))?
             }
+        }
+        if !self.customer.is_empty() {
+            write!(f, " FOR {}", self.customer.rows.join(", "))?;
         }
         if !scope.tables.is_empty() {
             write!(f, " OF TABLE {}", scope.tables.join(", "))?;
@@ -225,6 +232,9 @@ pub struct UndoPlan {
     /// The [`PlanExtras::conflicts_after`] of the next page, or 0 if no conflicts follow.
     #[serde(default)]
     pub next_conflicts: u64,
+    /// For the undo of a customer, how each table belongs to it.
+    #[serde(default)]
+    pub paths: Vec<TablePath>,
 }
 
 /// What a plan has only on request.

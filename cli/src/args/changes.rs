@@ -8,6 +8,7 @@ use holdfast_types::transaction_list::TransactionList;
 use holdfast_types::undo::OnConflict;
 
 use super::choice::CollectionChoice;
+use super::customer::CustomerArgs;
 use super::help::{CLUSTER, HERE};
 use super::member::RawAddress;
 use super::times;
@@ -67,11 +68,13 @@ impl FilterArgs {
 pub struct ChangesArgs {
     #[command(flatten)]
     pub filter: FilterArgs,
+    #[command(flatten)]
+    pub customer: CustomerArgs,
     /// List the largest first, instead of the newest
     #[arg(long)]
     pub largest: bool,
     /// Show the versions of one row of --table; repeat for each column of its key
-    #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "column", "largest", "transaction"])]
+    #[arg(long, value_name = "COLUMN=VALUE", requires = "table", conflicts_with_all = ["kind", "min_rows", "column", "largest", "transaction", "for"])]
     pub key: Vec<String>,
     /// The most transactions or versions to show
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -97,10 +100,12 @@ pub struct UndoArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "yes", value_hint = ValueHint::FilePath)]
     pub sql: Option<String>,
     /// Bring back the values of this dropped column of --table; may be repeated
-    #[arg(long, value_name = "NAME", requires = "table")]
+    #[arg(long, value_name = "NAME", requires = "table", conflicts_with = "for")]
     pub dropped_column: Vec<String>,
     #[command(flatten)]
     pub filter: FilterArgs,
+    #[command(flatten)]
+    pub customer: CustomerArgs,
     /// What to do if rows were changed again since: stop, merge, skip or overwrite
     #[arg(long, value_name = "WHAT", default_value = "stop")]
     pub on_conflict: OnConflict,

@@ -3,6 +3,7 @@
 use clap::{Args, ValueEnum, ValueHint};
 
 use super::choice::CollectionChoice;
+use super::customer::CustomerArgs;
 use super::member::RawAddress;
 use super::times::{self, RestoreTime};
 
@@ -43,6 +44,8 @@ pub struct TableChoice {
     /// Leave out the schemas that match a pattern; may be repeated
     #[arg(long, short = 'N', value_name = "PATTERN")]
     pub exclude_schema: Vec<String>,
+    #[command(flatten)]
+    pub customer: CustomerArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -150,6 +150,8 @@ Examples:
     holdfast restore FROM /backups/all --to postgres://postgres@localhost
   One table as it was this morning, beside the live one:
     holdfast restore /backups/shop --table orders --as-of 06:00 --to postgres://postgres@localhost/shop
+  One customer's rows:
+    holdfast restore /backups/shop --for organizations=42 --to postgres://postgres@localhost/acme
   Only see what would happen:
     holdfast restore /backups/shop --to postgres://postgres@localhost --dry-run";
 
@@ -159,6 +161,7 @@ Without --since, this looks at the last day.
 Examples:
   holdfast changes shop --since '2 hours ago' --largest
   holdfast changes /backups/shop --table orders --kind delete --min-rows 100
+  holdfast changes shop --for organizations=42
   holdfast changes shop --table orders --key id=42";
 
 pub(super) const UNDO: &str = "\
@@ -167,6 +170,7 @@ Nothing is written without --yes or a confirmation.
 Examples:
   holdfast undo shop --transaction 88123
   holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --yes
+  holdfast undo shop --for organizations=42 --since 'yesterday 18:00'
   holdfast undo shop --table orders --since 14:00 --until 14:05 --sql undo.sql";
 
 pub(super) const QUERY: &str = "\
@@ -190,6 +194,7 @@ An archive needs no server. Its rows are binary: `pg_restore -d` loads it, but
 Examples:
   holdfast export /backups/shop -o shop.dump
   holdfast export shop --as-of latest --format directory -o shop
+  holdfast export shop --for organizations=42,57 -o sample.dump
   holdfast export /backups/shop --table orders --where 'customer_id = 7' -o orders.csv";
 
 pub(super) const COPY: &str = "\

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::str::FromStr;
 
 use super::collection::CollectionArg;
+use super::customer::LinkFileArgs;
 use super::help::{CLUSTER, ENCRYPTION, HERE, LEFT_OUT, NAMES};
 use super::keys::KeyArgs;
 use super::member::RawAddress;
@@ -235,6 +236,8 @@ pub struct RestoreArgs {
     pub fail_if_exists: bool,
     #[command(flatten)]
     pub options: RestoreOptionArgs,
+    #[command(flatten)]
+    pub link_files: LinkFileArgs,
     /// PostgreSQL: restore everything except the rows
     #[arg(long, help_heading = LEFT_OUT)]
     pub schema_only: bool,

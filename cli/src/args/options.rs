@@ -3,7 +3,7 @@
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use holdfast_client::v1;
-use holdfast_types::{JobKind, JobOption, JobOptions, ValueKind};
+use holdfast_types::{Fault, JobKind, JobOption, JobOptions, ValueKind};
 
 use super::help::LEFT_OUT;
 
@@ -31,6 +31,13 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
         })
     }
 
+    /// Replaces the values of one option.
+    pub(crate) fn set(&mut self, name: &str, values: &[String]) -> Result<(), Fault> {
+        self.parsed.set(name, values)?;
+        self.wire = v1::JobOptions::of(self.parsed.values());
+        Ok(())
+    }
+
     fn flag(option: &JobOption) -> Arg {
         let flag = Arg::new(option.name)
             .long(option.flag)
@@ -45,10 +52,10 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
             ValueKind::Bool { .. } => flag.action(ArgAction::SetTrue),
             ValueKind::Patterns => {
                 help += "; may be repeated";
-                flag.value_name("PATTERN").action(ArgAction::Append)
+                flag.value_name(option.value_name())
+                    .action(ArgAction::Append)
             }
-            ValueKind::Duration => flag.value_name("TIME"),
-            ValueKind::Text => flag.value_name("TEXT"),
+            ValueKind::Duration | ValueKind::Text => flag.value_name(option.value_name()),
         };
         if ALTER && !matches!(option.kind(), ValueKind::Bool { .. }) {
             help += "; replaces the old value, and an empty value restores the default";

@@ -63,6 +63,7 @@ async fn show(
         largest: arguments.largest,
         limit: arguments.limit,
         buckets: 0,
+        customer: arguments.customer.wire(&context.env).await?,
     };
     let list = list_changes(api, request).await?;
     output.result(&list, || transactions_text(&list));

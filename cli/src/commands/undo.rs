@@ -6,7 +6,7 @@ use holdfast_client::changes::{
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::undo::OnConflict;
-use holdfast_types::{Fault, UndoExtent};
+use holdfast_types::{AsOf, Fault, UndoExtent};
 use std::io::{Write, stdout};
 
 use crate::args::UndoArgs;
@@ -28,6 +28,13 @@ pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Ex
     // --into-db shows that the user means another database. A database in the address does not,
     // because an address easily names the wrong database by mistake.
     arguments.other_database |= arguments.into_db.is_some();
+    // A plan and its job must mean the same period.
+    if !arguments.customer.rows.is_empty() && arguments.scope.since.is_some() {
+        arguments
+            .scope
+            .until
+            .get_or_insert(AsOf::Time(context.env.clock.now()));
+    }
     let Some(server) = &arguments.to else {
         let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
         let api = context.client().map_err(without_cluster)?;
@@ -78,6 +85,7 @@ async fn plan_and_submit(
         columns: arguments.filter.column.clone(),
         condition: arguments.filter.condition.clone().unwrap_or_default(),
         dropped_columns: arguments.dropped_column.clone(),
+        customer: arguments.customer.wire(&context.env).await?,
         conflicts_after: arguments.all_conflicts.then_some(0),
     };
     let mut plan = plan_undo(api, request.clone()).await?;

@@ -7,7 +7,7 @@ mod resumption;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -51,6 +51,14 @@ pub(crate) async fn read_invocation(
     mut arguments: RestoreArgs,
 ) -> Result<(RestoreInvocation, Option<ServerAddress>), Fault> {
     let mut words = RestoreOperands::read(&arguments.words)?;
+    if !arguments.link_files.link_file.is_empty() {
+        let typed = &arguments.options.parsed.customer.links;
+        let links = arguments
+            .link_files
+            .read_before(&context.env, typed)
+            .await?;
+        arguments.options.set("links", &links)?;
+    }
     // Only a cluster can find the collection by a name, so a lone word may be a directory.
     let needs_collection = arguments.local || arguments.to.is_some() || words.to.is_some();
     if needs_collection && words.from.is_none() && arguments.from.is_empty() {
@@ -70,26 +78,30 @@ pub(crate) async fn read_invocation(
         words.from.clone()
     };
     let is_cluster = server.is_none() && !arguments.local;
-    let is_known = is_cluster && words.from.is_none() && arguments.from.is_empty();
-    let from = if is_known && is_named(&arguments.target) {
-        Vec::new()
+    let is_unnamed = words.from.is_none() && arguments.from.is_empty();
+    let known = match (is_unnamed && is_named(&arguments.target), is_cluster) {
+        (true, true) => Some(find_from(context, &arguments).await?),
+        (true, false) if !arguments.local => try_find_from(context, &arguments).await?,
+        _ => None,
+    };
+    let from = if let Some(known) = known {
+        known
     } else {
-        stores(
+        let typed = stores(
             std::mem::take(&mut arguments.from),
             words.from,
             &missing_collection,
-        )?
+        )?;
+        if is_cluster {
+            context.cluster_uris(&typed)?
+        } else {
+            typed
+                .iter()
+                .map(CollectionArg::uri)
+                .collect::<Result<_, _>>()?
+        }
     };
     print_resolved_time(context, "as of", arguments.time());
-    let from: Vec<String> = if !is_cluster {
-        from.iter()
-            .map(CollectionArg::uri)
-            .collect::<Result<_, _>>()?
-    } else if from.is_empty() {
-        find_from(context, &arguments).await?
-    } else {
-        context.cluster_uris(&from)?
-    };
     let mut encryption =
         keys::read_given_keys(context, &arguments.keys, arguments.schedule_keys).await?;
     if let Ok(api) = context.client()
@@ -129,6 +141,22 @@ async fn find_from(context: &Context, arguments: &RestoreArgs) -> Result<Vec<Str
     };
     let finding = find_collection(context, &api, &target, arguments.time(), Some("--from"));
     finding.await.map_err(without_cluster)
+}
+
+/// Asks for the collection of a restore that runs in this process, and so may have no cluster to ask.
+async fn try_find_from(
+    context: &Context,
+    arguments: &RestoreArgs,
+) -> Result<Option<Vec<String>>, Fault> {
+    if context.client().is_err() {
+        return Ok(None);
+    }
+    match find_from(context, arguments).await {
+        Err(fault) if [ErrorCode::Unavailable, ErrorCode::NotFound].contains(&fault.code) => {
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
 }
 
 /// Takes the target and the chain from the positional arguments.

@@ -186,6 +186,21 @@ fn describe_sample(sample: &v1::RowChange) -> String {
     columns.join(", ")
 }
 
+/// Shows how each table belongs to a customer.
+fn list_paths(paths: &[v1::TablePath]) -> String {
+    let (unlinked, linked): (Vec<_>, Vec<_>) =
+        paths.iter().partition(|table| table.path.is_empty());
+    let mut table = Table::new(&["table", "belongs to the customer by"]);
+    for own in linked {
+        table.row([own.table.clone(), own.path.clone()]);
+    }
+    if unlinked.is_empty() {
+        return table.to_string();
+    }
+    let names: Vec<_> = unlinked.iter().map(|own| printable(&own.table)).collect();
+    format!("{table}\n\nwithout a path: {}", names.join(", "))
+}
+
 pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
     let database = printable(&plan.database);
     let mut parts = vec![match &plan.transaction {
@@ -198,10 +213,16 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
             format!("undo of {}, in database {database}", describe_chosen(plan))
         }
         None if is_of_columns(plan) => format!("undo of a dropped column, in database {database}"),
+        None if !plan.paths.is_empty() => {
+            format!("undo of a period for one customer, in database {database}")
+        }
         None => format!("undo of a period, in database {database}"),
     }];
     if !plan.chosen.is_empty() {
         parts.push(list_transactions(&plan.chosen));
+    }
+    if !plan.paths.is_empty() {
+        parts.push(list_paths(&plan.paths));
     }
     if !plan.statements.is_empty() {
         let statements = plan.statements.iter();

@@ -105,8 +105,8 @@ impl ControlApi for Guard {
         &self,
         request: v1::ListChangesRequest,
     ) -> Result<v1::ListChangesResponse, Fault> {
-        // A search by condition reveals the values of rows, so it needs the right to restore them.
-        let roles = if request.condition.is_empty() {
+        // A search by condition or customer reveals the values of rows, so it needs the right to restore them.
+        let roles = if request.condition.is_empty() && request.customer.is_none() {
             EITHER
         } else {
             RESTORER

@@ -208,6 +208,13 @@ impl Rule {
             .with("columns", request.columns.join(","))
             .with("has_condition", !request.condition.is_empty())
             .with("dropped_columns", request.dropped_columns.join(","))
+            .with(
+                "for",
+                request
+                    .customer
+                    .as_ref()
+                    .map_or_else(String::new, |own| own.rows.join(" ")),
+            )
     }
 
     /// Adds the settings of a restore test to the audit entry. Their rights are checked behind the

@@ -45,13 +45,19 @@ impl ChainMember {
     fn extend(&self, query: &ChangeQuery) -> ChangeQuery {
         let options = &self.spec.job_options;
         let has_new_filter = matches!(query, ChangeQuery::List(filter) if filter.needs_level_3());
-        if !has_new_filter && options.level() < 3 {
+        let has_customer = !options.customer.is_empty()
+            || matches!(query, ChangeQuery::List(filter) if !filter.customer.is_empty());
+        if !has_new_filter && !has_customer && options.level() < 3 {
             return query.clone();
         }
-        ChangeQuery::Extended {
+        let extended = ChangeQuery::Extended {
             query: Box::new(query.clone()),
             later_chains: options.later_chains.clone(),
+        };
+        if has_customer {
+            return ChangeQuery::OfCustomer(Box::new(extended));
         }
+        extended
     }
 
     /// Gives the member the address of its counterpart in the named source, or else in the source

@@ -24,6 +24,9 @@ const MAX_TRANSACTIONS: usize = 10_000;
 /// The command level of the coordinators that know the filters of rows.
 pub(crate) const FILTER_LEVEL: u32 = 3;
 
+/// The command level of the coordinators that know customers.
+pub(crate) const CUSTOMER_LEVEL: u32 = 5;
+
 /// How long one call works before it returns a continuation. The timeouts of clients are longer.
 const CALL_TIME: Duration = Duration::from_secs(35);
 
@@ -31,7 +34,7 @@ const CALL_TIME: Duration = Duration::from_secs(35);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Continuation {
     /// The time of the first call.
-    now: Timestamp,
+    pub(crate) now: Timestamp,
     /// Nobody else can guess it, and fetch the answers.
     secret: u64,
 }
@@ -83,8 +86,9 @@ pub(crate) struct ChangeRequest {
     pub(crate) keys: ReadKeys,
     pub(crate) member: Option<MemberName>,
     pub(crate) scope: ChangeScope,
-    /// Whether the caller has given both ends of the period.
-    pub(crate) has_period: bool,
+    /// Whether the caller has given the start of the period, and its end.
+    pub(crate) has_since: bool,
+    pub(crate) has_until: bool,
     /// Empty if none is named.
     pub(crate) transactions: Vec<TransactionId>,
     pub(crate) continuation: Continuation,
@@ -116,10 +120,19 @@ pub(crate) fn read_kinds(kinds: &[String]) -> Result<Vec<ChangeKind>, Fault> {
     kinds.iter().map(|kind| kind.parse()).collect()
 }
 
-/// Refuses a request that a leader of release 0.3.0 would partly ignore, as long as the cluster may
+/// Returns the command level of the first release that ignores no part of a request.
+pub(crate) fn find_level(has_filters: bool, customer: Option<&v1::Customer>) -> u32 {
+    match customer {
+        Some(_) => CUSTOMER_LEVEL,
+        None if has_filters => FILTER_LEVEL,
+        None => 0,
+    }
+}
+
+/// Refuses a request that a leader below its level would partly ignore, as long as the cluster may
 /// have such a leader.
-pub(crate) fn check_level(core: &Core, is_new: bool) -> Result<(), Fault> {
-    if is_new && !core.replica.decodes(FILTER_LEVEL) {
+pub(crate) fn check_level(core: &Core, level: u32) -> Result<(), Fault> {
+    if level > 0 && !core.replica.decodes(level) {
         let message = "a coordinator of an earlier release does not know these options";
         return Err(Fault::precondition(message).hint("upgrade all coordinators first"));
     }
@@ -175,7 +188,8 @@ impl ChangeRequest {
             keys: ReadKeys::parse(wire.encryption)?,
             member: given(&wire.member).map(|name| name.parse()).transpose()?,
             scope,
-            has_period: since.and(until).is_some(),
+            has_since: since.is_some(),
+            has_until: until.is_some(),
             transactions,
             continuation,
         })

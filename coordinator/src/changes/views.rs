@@ -104,7 +104,13 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         overwritten: conflict.is_overwritten,
         merged: conflict.is_merged,
     });
+    let paths = plan.paths.into_iter().map(|path| v1::TablePath {
+        table: path.table,
+        path: path.path,
+        guessed: path.is_guessed,
+    });
     v1::UndoPlan {
+        paths: paths.collect(),
         database: plan.database,
         tables: tables.collect(),
         conflicts: conflicts.collect(),

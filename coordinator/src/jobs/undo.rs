@@ -12,7 +12,7 @@ use holdfast_types::{
 use crate::access::call;
 use crate::changes::chains::{ChainMember, ChainSearch};
 use crate::changes::request::{
-    ChangeRequest, Continuation, FILTER_LEVEL, check_patterns, read_kinds,
+    ChangeRequest, Continuation, FILTER_LEVEL, check_patterns, find_level, read_kinds,
 };
 use crate::changes::transactions::find_transactions;
 use crate::changes::views;
@@ -53,10 +53,14 @@ impl ResolvedUndo {
                 .other_database
                 .unwrap_or(!request.into_db.is_empty()),
             part: read_part(request)?,
+            customer: v1::Customer::read(request.customer.as_ref())?,
         };
         let mut transaction = None;
         let mut chains = if parsed.transactions.is_empty() {
-            check_period(parsed, &undo.part)?;
+            check_period(parsed, &undo)?;
+            if !undo.customer.is_empty() && !parsed.has_until {
+                undo.scope.until = parsed.continuation.now;
+            }
             search.needs_earlier = matches!(undo.part, UndoPart::DroppedColumns(_));
             find_period(search).await?
         } else if undo.part == UndoPart::Whole {
@@ -80,6 +84,7 @@ impl ResolvedUndo {
         }
         let mut member = join_chains(chains)?;
         member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
+        member.spec.job_options.customer = undo.customer.clone();
         if !undo.allows_other_database {
             core.replica
                 .read(|ledger| check_not_lost(ledger, &member, &undo))?;
@@ -129,9 +134,10 @@ fn check_not_lost(ledger: &Ledger, member: &ChainMember, undo: &Undo) -> Result<
     Ok(())
 }
 
-/// Whether a request has options that release 0.3.0 lacks, and would ignore.
-pub(crate) fn has_new_options(request: &v1::UndoRequest) -> bool {
-    read_part(request).is_ok_and(|part| part != UndoPart::Whole)
+/// Returns the command level of the first release that ignores none of a request's options.
+pub(crate) fn find_undo_level(request: &v1::UndoRequest) -> u32 {
+    let has_filters = read_part(request).is_ok_and(|part| part != UndoPart::Whole);
+    find_level(has_filters, request.customer.as_ref())
 }
 
 fn read_part(request: &v1::UndoRequest) -> Result<UndoPart, Fault> {
@@ -157,13 +163,20 @@ fn read_part(request: &v1::UndoRequest) -> Result<UndoPart, Fault> {
 }
 
 /// Refuses a request that might undo far more than was meant.
-fn check_period(request: &ChangeRequest, part: &UndoPart) -> Result<(), Fault> {
+fn check_period(request: &ChangeRequest, undo: &Undo) -> Result<(), Fault> {
     let has_tables = !request.scope.tables.is_empty();
-    let message = match part {
-        UndoPart::Whole if !request.has_period || !has_tables => {
+    let has_period = request.has_since && request.has_until;
+    let has_customer = !undo.customer.is_empty();
+    let message = match undo.part {
+        UndoPart::DroppedColumns(_) if has_customer => {
+            "a dropped column comes back for all customers"
+        }
+        _ if has_customer && !request.has_since => "name a transaction, or the start of a period",
+        _ if has_customer => return Ok(()),
+        UndoPart::Whole if !has_period || !has_tables => {
             "name a transaction, or else tables and both ends of a period"
         }
-        UndoPart::Transactions(_) if !request.has_period => "filters need both ends of a period",
+        UndoPart::Transactions(_) if !has_period => "filters need both ends of a period",
         UndoPart::DroppedColumns(_) if !has_tables => "name the table that has lost the column",
         _ => return Ok(()),
     };

@@ -10,6 +10,16 @@ fn must_repeat(scope: &mut Option<v1::ChangeScope>, continuation: &str) -> bool 
     !continuation.is_empty()
 }
 
+/// Refuses the answer of a cluster that has ignored the request's customer.
+fn check_customer(customer: Option<&v1::Customer>, is_known: bool) -> Result<(), Fault> {
+    if customer.is_none() || is_known {
+        return Ok(());
+    }
+    let message =
+        "the cluster's release cannot tell one customer from the others; nothing was changed";
+    Err(Fault::unsupported(message).hint("upgrade it, or work without it by --local or --to"))
+}
+
 /// Lists transactions.
 ///
 /// # Errors
@@ -21,6 +31,7 @@ pub async fn list_changes(
     loop {
         let answer = api.list_changes(request.clone()).await?;
         if !must_repeat(&mut request.scope, &answer.continuation) {
+            check_customer(request.customer.as_ref(), answer.of_customer)?;
             return Ok(answer);
         }
     }
@@ -68,6 +79,7 @@ async fn plan_page(
     loop {
         let answer = api.plan_undo(request.clone()).await?;
         if !must_repeat(&mut request.scope, &answer.continuation) {
+            check_customer(request.customer.as_ref(), !answer.paths.is_empty())?;
             return Ok(answer);
         }
     }

@@ -7,6 +7,7 @@ pub(crate) mod acknowledgements;
 pub(crate) mod change_links;
 pub(crate) mod check_findings;
 pub(crate) mod collections;
+pub(crate) mod customer_fields;
 pub(crate) mod empty_states;
 pub(crate) mod history;
 pub(crate) mod jobs;

@@ -182,6 +182,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("bursts", crate::follow::burst_commands(), 2),
         ("comparisons", crate::comparisons::commands(), 2),
         ("undos", crate::undos::commands(), 2),
+        ("customer", crate::undos::customer_commands(), 2),
         ("replacement", replacement_commands(), 2),
         ("cutover", cutover_commands(), 2),
         ("replica", replica_commands(), 2),

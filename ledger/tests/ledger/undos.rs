@@ -2,6 +2,7 @@
 
 use holdfast_ledger::{Action, Command};
 use holdfast_types::changes::{ChangeKind, ChangeScope, RowFilter};
+use holdfast_types::customer::Customer;
 use holdfast_types::undo::{LaterChain, OnConflict, TransactionChoice, Undo, UndoPart};
 use holdfast_types::{ChainKey, Digest, JobSpec, KeyId, LayerPath, SealedBytes, Timestamp};
 
@@ -27,6 +28,7 @@ fn make_undo(part: UndoPart) -> JobSpec {
         into_db: None,
         allows_other_database: true,
         part,
+        customer: Customer::default(),
     }));
     options.needs_new_worker = true;
     options.later_chains = vec![LaterChain {
@@ -77,4 +79,22 @@ fn the_keys_of_later_chains_are_forgotten_with_the_job() {
     let keys = world.ledger.jobs().flat_map(|job| job.spec().chain_keys());
     let lengths: Vec<_> = keys.map(|key| key.sealed.as_bytes().len()).collect();
     assert_eq!(lengths, [0, 0]);
+}
+
+/// Returns the undo of one customer.
+pub(crate) fn customer_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 5 });
+    let mut spec = make_undo(UndoPart::Whole);
+    if let JobSpec::Restore(restore) = &mut spec {
+        let options = &mut restore.job_options;
+        options.customer = Customer {
+            rows: vec!["shops=7".to_owned()],
+            links: vec!["jobs=".to_owned()],
+        };
+        options.undo.as_mut().expect("an undo").customer = options.customer.clone();
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 5);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
 }

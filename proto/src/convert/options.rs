@@ -1,5 +1,6 @@
 //! Options of jobs.
 
+use holdfast_types::customer::Customer;
 use holdfast_types::{Fault, JobOption, JobOptions};
 
 use crate::v1;
@@ -32,6 +33,24 @@ impl v1::JobOptions {
     /// As [`JobOptions::set`].
     pub fn read(&self) -> Result<JobOptions, Fault> {
         self.apply_to(JobOptions::default())
+    }
+}
+
+impl v1::Customer {
+    /// A message of these rows and links, or `None` if there are none.
+    pub fn of(rows: Vec<String>, links: Vec<String>) -> Option<Self> {
+        (!rows.is_empty() || !links.is_empty()).then_some(Self { rows, links })
+    }
+
+    /// Validates and converts a message, which may be absent.
+    ///
+    /// # Errors
+    /// As [`Customer::check`].
+    pub fn read(wire: Option<&Self>) -> Result<Customer, Fault> {
+        let Self { rows, links } = wire.cloned().unwrap_or_default();
+        let customer = Customer { rows, links };
+        customer.check()?;
+        Ok(customer)
     }
 }
 

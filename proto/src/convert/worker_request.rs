@@ -135,4 +135,6 @@ pub enum ChangeQuery {
         /// For a plan, the chains after that of the order.
         later_chains: Vec<LaterChain>,
     },
+    /// A question about one customer, which a worker of release 0.5.0 would answer for all. It cannot decode this one.
+    OfCustomer(Box<ChangeQuery>),
 }

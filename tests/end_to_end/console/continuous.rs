@@ -156,3 +156,34 @@ async fn a_mass_delete_is_found_and_undone_with_the_mouse() {
     play(&node, "bugAndDroppedColumn", &json!({}));
     assert_eq!(server.psql("shop", all), untouched);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn one_customer_is_undone_and_copied_in_the_console() {
+    let (node, server) = shop("--recovery-point 2s").await;
+    let tables = "CREATE TABLE organizations (id int PRIMARY KEY); INSERT INTO organizations VALUES (0), (1), (2);
+        CREATE TABLE projects (id int PRIMARY KEY, organization_id int NOT NULL);
+        INSERT INTO projects SELECT n, n % 3 FROM generate_series(1, 30) n";
+    commit(&node, &server, tables).await;
+    eventually("an incremental has the new tables", || async {
+        let backups = jobs(&node, "BACKUP").await;
+        (backups
+            .iter()
+            .filter(|job| job.state == "succeeded")
+            .count()
+            == 2)
+            .then_some(())
+    })
+    .await;
+    let time = holdfast_tests::clock(&server).to_string();
+    commit(
+        &node,
+        &server,
+        "DELETE FROM projects WHERE organization_id > 0",
+    )
+    .await;
+    play(&node, "oneCustomer", &json!({ "time": time }));
+    let owners = "SELECT organization_id, count(*) FROM projects GROUP BY 1 ORDER BY 1";
+    assert_eq!(server.psql("shop", owners), "0|10\n1|10");
+    assert_eq!(server.psql("second", owners), "2|10");
+}

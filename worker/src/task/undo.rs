@@ -26,7 +26,11 @@ pub(crate) async fn answer_change_order(
         Some(&restore_member(&order.spec, 0)?.member).filter(|member| !member.address.is_empty());
     let history = shared.sources.history(order.spec.kind, member)?;
     let layer_reader = open_without_job(shared, &order.spec, 0).await?;
-    let (query, later_chains) = match &order.query {
+    let query = match &order.query {
+        ChangeQuery::OfCustomer(query) => query,
+        plain => plain,
+    };
+    let (query, later_chains) = match query {
         ChangeQuery::Extended {
             query,
             later_chains,
@@ -34,7 +38,7 @@ pub(crate) async fn answer_change_order(
         plain => (plain, &[][..]),
     };
     Ok(match query {
-        ChangeQuery::Extended { .. } => {
+        ChangeQuery::Extended { .. } | ChangeQuery::OfCustomer(_) => {
             return Err(Fault::internal("a question is extended twice"));
         }
         ChangeQuery::List(filter) => to_json(&history.list(filter, &layer_reader).await?),

@@ -15,6 +15,7 @@ fn samples(option: &JobOption) -> (&'static str, &'static str) {
     match option.kind() {
         ValueKind::Bool { default: false } => ("true", "false"),
         ValueKind::Bool { default: true } => ("false", "true"),
+        ValueKind::Patterns if ["for", "links"].contains(&option.name) => ("shops.id=users", ""),
         ValueKind::Patterns => ("log_*", ""),
         ValueKind::Duration => ("2h", ""),
         ValueKind::Text if ["point_budget", "alert_rows"].contains(&option.name) => ("20%", ""),
@@ -37,7 +38,7 @@ fn every_option_is_set_stored_and_reset_by_itself() {
             JobOptions::from(Vec::<StoredOption>::from(options.clone())),
             options
         );
-        if option.name == "where" {
+        if ["where", "for", "links"].contains(&option.name) {
             // An unset variable of the shell must not select every row.
             assert!(options.set(option.name, &[reset.to_owned()]).is_err());
             continue;

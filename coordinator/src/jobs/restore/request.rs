@@ -117,7 +117,27 @@ pub(super) fn read(
 fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     let options = &parsed.options;
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
+    parsed.job_options.customer.check()?;
+    let has_customer = !parsed.job_options.customer.is_empty();
     let refused = [
+        (
+            has_customer && is_of_tables,
+            "cannot use \"for\" with named tables: a customer's rows are found through the whole database",
+            "name the database, and exclude the tables that you do not want",
+        ),
+        (
+            has_customer
+                && (options.schema_only
+                    || !parsed.job_options.first_tables.is_empty()
+                    || parsed.job_options.globals == Globals::Only),
+            "cannot use \"for\" with schema_only, globals_only or first tables",
+            "leave one of them out",
+        ),
+        (
+            has_customer && parsed.job_options.replace,
+            "cannot use \"for\" with \"replace\": that would drop the rows of all other customers",
+            "bring a customer back in place with `holdfast undo --for`, or restore into a new database",
+        ),
         (
             !parsed.job_options.condition.is_empty() && (!is_of_tables || options.schema_only),
             "cannot use \"where\" without the rows of named tables",

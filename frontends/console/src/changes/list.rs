@@ -12,6 +12,7 @@ use super::transaction::render_changes;
 use crate::backup_access::without_secrets;
 use crate::chart::Period;
 use crate::components::change_links::path_of;
+use crate::components::customer_fields::{read_customer, render_links_field, render_row_field};
 use crate::context::Context;
 use crate::ui;
 
@@ -24,7 +25,7 @@ const MAX_FITS: usize = 2;
 const RANGES: [(u64, &str); 4] = [(1, "Last hour"), (6, "6 hours"), (24, "Day"), (168, "Week")];
 
 /// The fields that narrow the list.
-const FILTERS: [&str; 6] = ["from", "table", "kind", "column", "where", "order"];
+const FILTERS: [&str; 7] = ["from", "table", "kind", "column", "where", "for", "order"];
 
 /// A period, and what a worker has answered about it.
 struct ListedPeriod {
@@ -71,6 +72,7 @@ async fn list_changes(
         columns: given("column"),
         condition: cx.raw_param("where").to_owned(),
         source: String::new(),
+        customer: read_customer(cx),
     };
     cx.api.list_changes(request).await
 }
@@ -190,6 +192,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             input type="search" name="column" value=(cx.param("column")) placeholder="Changed column" aria-label="Changed column";
             @if cx.may(Role::Restorer, source) {
                 input type="search" name="where" value=(cx.param("where")) placeholder="Condition, such as price = 0" aria-label="Condition";
+                input type="search" name="for" value=(cx.param("for")) placeholder="Customer, such as shops=42" aria-label="Customer";
             }
             label { span.visually-hidden { "Kind" } (ui::select("kind", cx.param("kind"), [("", "Any kind")].into_iter().chain(kinds))) }
             label { span.visually-hidden { "Order" } (ui::select("order", cx.param("order"), [("", "Largest first"), ("newest", "Newest first")])) }
@@ -210,7 +213,9 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
     let undo = path_of(source, "undo");
     let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));
-    let is_filtered = ["kind", "column", "where"].iter().any(|name| cx.flag(name));
+    let is_filtered = ["kind", "column", "where", "for"]
+        .iter()
+        .any(|name| cx.flag(name));
     // The collection may not have reached the end of the period.
     let mut ends = [until, &listing.answer.kept_until];
     ends.sort_by_key(|end| end.parse::<Timestamp>().ok());
@@ -241,6 +246,19 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
         @if newest.is_some() {
             div.actions { a.button href=(ui::href(&undo, &fields)) data-step { "Undo all that match" } }
         }
+        div.card { details.more {
+            summary { "Bring one customer back" }
+            form.stack.pad method="get" action=(undo) data-step {
+                input type="hidden" name="from" value=(cx.param("from"));
+                input type="hidden" name="until" value=(ends[0]);
+                div.fields {
+                    (render_row_field(cx, true))
+                    (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
+                }
+                (render_links_field(cx))
+                div { button.button { "Plan its undo" } }
+            }
+        } }
         div.card { details.more {
             summary { "Undo a list of transactions" }
             form.stack.pad method="get" action=(undo) data-step {

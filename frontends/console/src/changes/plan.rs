@@ -13,12 +13,13 @@ use super::notices::{render_notes, render_waiting};
 use super::scope::SourceChanges;
 use super::transaction::render_changes;
 use crate::components::change_links::path_of;
+use crate::components::customer_fields::{read_customer, render_links_field};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::ui::{self, Tone};
 
 /// The fields that name the changes.
-const SCOPE: [&str; 11] = [
+const SCOPE: [&str; 12] = [
     "from",
     "member",
     "database",
@@ -30,10 +31,12 @@ const SCOPE: [&str; 11] = [
     "column",
     "where",
     "dropped_column",
+    "for",
 ];
 
 /// The fields that say how they are undone.
-const CHOICES: [&str; 4] = [
+const CHOICES: [&str; 5] = [
+    "links",
     "on_conflict",
     "fire_triggers",
     "into_source",
@@ -70,6 +73,7 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
         columns: texts("column"),
         condition: text("where"),
         dropped_columns: texts("dropped_column"),
+        customer: read_customer(cx),
         request_key: text("request_key"),
         scope: Some(v1::ChangeScope {
             member: text("member"),
@@ -93,6 +97,14 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
     }
 }
 
+fn read_since(cx: &Context) -> Result<String, Fault> {
+    if !cx.flag("back_to") {
+        return Ok(cx.param("since").to_owned());
+    }
+    let typed = cx.zone.as_of(cx.param("back_to"), cx.now)?;
+    Ok(typed.instant(cx.now)?.wall.to_string())
+}
+
 pub(super) async fn apply(cx: Context, Path(name): Path<String>) -> Reply {
     let changes = SourceChanges::find(&cx, &name).await?;
     let submitted = cx
@@ -104,9 +116,16 @@ pub(super) async fn apply(cx: Context, Path(name): Path<String>) -> Reply {
 
 pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
     let changes = SourceChanges::find(cx, source).await?;
-    let request = read_request(cx, source, &changes);
+    let mut request = read_request(cx, source, &changes);
+    let mut scope: Vec<_> = fields(cx, &SCOPE).collect();
+    // A typed time may be relative, and the undo must have the period of its plan.
+    let since = read_since(cx)?;
+    if cx.flag("back_to") {
+        scope.push(("since", &since));
+        since.clone_into(&mut request.scope.get_or_insert_default().since);
+    }
     let plan = cx.api.plan_undo(request.clone()).await?;
-    let own: Vec<_> = fields(cx, &SCOPE).chain(fields(cx, &CHOICES)).collect();
+    let own: Vec<_> = scope.iter().copied().chain(fields(cx, &CHOICES)).collect();
     if !plan.continuation.is_empty() {
         return Ok(render_waiting(&ui::href(
             &path_of(source, "undo"),
@@ -143,6 +162,11 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         None if is_of_columns(&plan) => {
             format!("Bring back a dropped column in database {}", plan.database)
         }
+        None if cx.flag("for") => format!(
+            "Undo a period for {} in database {}",
+            cx.param("for"),
+            plan.database
+        ),
         None => format!("Undo a period in database {}", plan.database),
     };
     let notes: Vec<_> = plan
@@ -157,11 +181,12 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         .map(|target| (target.as_str(), target.as_str()));
     let choices = html! {
         form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
-            @for (name, value) in fields(cx, &SCOPE) { input type="hidden" name=(name) value=(value); }
+            @for (name, value) in &scope { input type="hidden" name=(name) value=(value); }
             div.fields {
                 (ui::field("If rows were changed again since", "", ui::select("on_conflict", &request.on_conflict, ON_CONFLICT)))
                 (ui::field("Write with the credentials of source", "", ui::select("into_source", &request.into_source, targets)))
             }
+            @if request.customer.is_some() { (render_links_field(cx)) }
             (ui::checkbox("fire_triggers", "Let triggers and rules fire", request.fire_triggers))
             (ui::checkbox("other_database", "The target may be another database, such as a restored copy", cx.flag("other_database")))
             div { button.button { "Plan again" } }
@@ -172,7 +197,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             @if let Some(transaction) = &plan.transaction { (ui::facts([("Committed", cx.time(&transaction.time)), ("It changed", render_changes(transaction))])) }
             @else if plan.chosen_count > 0 { (render_chosen(cx, &plan.chosen)) }
             @else if is_of_columns(&plan) { (ui::facts([("Table", ui::text(cx.param("table"))), ("Column", ui::text(cx.param("dropped_column")))])) }
-            @else { (ui::facts([("Since", cx.time(cx.param("since"))), ("Until", cx.time(cx.param("until")))])) }
+            @else { (ui::facts([("Since", cx.time(&since)), ("Until", cx.time(cx.param("until")))])) }
         }))
         @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
         @for problem in &plan.problems { (ui::callout(Tone::Warn, "Not everything comes back", html! { (ui::sentence(problem)) })) }
@@ -182,8 +207,9 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         @for table in &plan.tables { (render_table(table)) }
         @if conflicts > 0 { (render_conflicts(&plan, conflicts)) }
         @if has_more_conflicts { div.actions { a.button href=(more_conflicts) data-step { "List more conflicts" } } }
+        @if !plan.paths.is_empty() { (render_paths(&plan.paths)) }
         (render_notes(&notes))
-        div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty()] { summary { "Options" } (choices) } }
+        div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty() || request.customer.is_some() && !plan.problems.is_empty()] { summary { "Options" } (choices) } }
         form.actions method="post" action=(path_of(source, "undo/apply")) data-step {
             (cx.csrf())
             input type="hidden" name="request_key" value=(cx.request_key());
@@ -206,6 +232,18 @@ fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Markup {
         "Chosen transactions",
         &["Time", "Transaction", "Changes"],
         rows,
+    )
+}
+
+fn render_paths(paths: &[v1::TablePath]) -> Markup {
+    let rows = html! {
+        @for table in paths {
+            tr { td.wrap { (table.table) } td.wrap.grow { @if table.path.is_empty() { span.muted { "No path" } } @else { (table.path) } } }
+        }
+    };
+    ui::card(
+        "How the tables belong to the customer",
+        ui::table("Paths", &["Table", "Path"], rows),
     )
 }
 

@@ -8,6 +8,7 @@ use super::contents::LAST_BACKUP;
 use super::request::SWITCHES;
 use super::timeline::RANGES;
 use crate::components::change_links;
+use crate::components::customer_fields::{render_links_field, render_row_field};
 use crate::context::Context;
 use crate::ui::{self, hidden};
 
@@ -179,6 +180,10 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
                         }
                     }
                     @if is_rich {
+                        div.stack hidden data-for="database" {
+                            (render_row_field(cx, false))
+                            (render_links_field(cx))
+                        }
                         div {
                             @for switch in &SWITCHES {
                                 @let scope = if switch.is_for_tables { "table" } else { "table database source" };

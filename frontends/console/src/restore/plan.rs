@@ -203,6 +203,7 @@ fn summary(
     let at = parse_instant(&request.as_of).map(|at| at.wall);
     html! {
         p.outcome {
+            @if request.options.is_some() { "The customer " strong { (cx.param("for")) } " of " }
             strong { (object.name()) } " comes back as it was on " strong { (cx.time(at)) }
             " (" (cx.relative(at)) ")"
             @if new_name != object.name() { ", as " strong { (new_name) } }

@@ -1,11 +1,12 @@
 //! Builds a restore request from the form, and spells it as SQL and as a command.
 
 use holdfast_client::{quote_name, quote_text, v1};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, JobOption, JobOptions};
 
 use super::backups::typed_stores;
 use super::objects::RestorableObject;
 use crate::backup_access::{first_and_others, keys, without_secrets};
+use crate::components::customer_fields::read_customer;
 use crate::context::Context;
 use crate::ui;
 
@@ -108,6 +109,13 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
         request.new_table_name = text("new_name");
         request.new_name_if_exists = request.new_table_name.is_empty();
     }
+    if let (RestorableObject::Database(_), Some(customer)) = (&object, read_customer(cx)) {
+        let given = [("for", customer.rows), ("links", customer.links)].into_iter();
+        let given = given.filter(|(_, values)| !values.is_empty());
+        request.options = v1::JobOptions::of(
+            given.filter_map(|(name, values)| Some((JobOption::named(name)?, values))),
+        );
+    }
     for switch in SWITCHES
         .iter()
         .filter(|switch| cx.flag(switch.flag) && (is_table || !switch.is_for_tables))
@@ -115,6 +123,15 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
         (switch.set)(&mut request);
     }
     Ok((object, request))
+}
+
+/// Returns the request's options. They are none if one is malformed, which the dry run reports.
+fn read_options(request: &Request) -> JobOptions {
+    request
+        .options
+        .as_ref()
+        .and_then(|options| options.read().ok())
+        .unwrap_or_default()
 }
 
 fn stores(request: &Request) -> impl Iterator<Item = &str> {
@@ -170,6 +187,7 @@ pub(super) fn sql(object: &RestorableObject, request: &Request) -> String {
     if request.new_name_if_exists {
         options.push("new_name_if_exists".to_owned());
     }
+    options.extend(read_options(request).given());
     options.extend(switches(request).map(|switch| switch.sql.to_owned()));
     let options = if options.is_empty() {
         String::new()
@@ -206,6 +224,9 @@ pub(super) fn command(object: &RestorableObject, request: &Request) -> String {
             .iter()
             .map(|member| ("--only", member.as_str())),
     );
+    let customer = read_options(request).customer;
+    values.extend(customer.rows.iter().map(|rows| ("--for", rows.as_str())));
+    values.extend(customer.links.iter().map(|link| ("--link", link.as_str())));
     let mut words = vec!["restore".to_owned()];
     for (flag, value) in values.into_iter().filter(|(_, value)| !value.is_empty()) {
         // Apart from its flag, such a value would be taken for another flag.

@@ -104,6 +104,11 @@ impl Execution<'_> {
         })
     }
 
+    fn read_customer(&self, options: &Options) -> Result<Option<v1::Customer>, SqlError> {
+        let rows = self.option_texts(options, "for")?;
+        Ok(v1::Customer::of(rows, self.option_texts(options, "links")?))
+    }
+
     fn change_scope(&self, scope: &ChangeScope) -> Result<Option<v1::ChangeScope>, SqlError> {
         let (collection, more_collections) = self.stores(&scope.collection)?;
         let time = |what, time: &Option<Expr>| {
@@ -164,6 +169,7 @@ impl Execution<'_> {
             largest: options.has("largest"),
             limit: self.option_number(options, "most")?,
             buckets: 0,
+            customer: self.read_customer(options)?,
             columns: self.option_texts(options, "columns")?,
             condition: self.option_text(options, "where")?.unwrap_or_default(),
             source: String::new(),
@@ -266,6 +272,7 @@ impl Execution<'_> {
             columns: self.option_texts(options, "columns")?,
             condition: self.option_text(options, "where")?.unwrap_or_default(),
             dropped_columns: self.option_texts(options, "dropped_columns")?,
+            customer: self.read_customer(options)?,
             conflicts_after: (options.has("all_conflicts") && !options.has("script")).then_some(0),
         };
         if !undo.is_dry_run && !request.script {
@@ -305,6 +312,14 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
     }
     for transaction in &plan.chosen {
         push("", "transaction", None, &transaction.id, &transaction.time);
+    }
+    for table in &plan.paths {
+        let action = if table.path.is_empty() {
+            "no path"
+        } else {
+            "path"
+        };
+        push(&table.table, action, None, "", &table.path);
     }
     for statement in &plan.statements {
         push("", "statement", None, "", statement);

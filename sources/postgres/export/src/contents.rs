@@ -8,7 +8,7 @@ use holdfast_postgres_restore::{Finding, PlanLevel, lone_children, select_defini
 use holdfast_postgres_schema::expressions::Expression;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::large_objects::LargeObject;
-use holdfast_postgres_schema::{Archive, Entry, MaterializedView, PlanOptions, is_kept};
+use holdfast_postgres_schema::{Archive, Clause, Entry, MaterializedView, PlanOptions, is_kept};
 use holdfast_postgres_server::layout::{FIRST_USER_OID, Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_source::{Exporter, LayerReader, LoggedRestore};
@@ -191,7 +191,7 @@ impl Contents {
                 .point()
                 .map_or(catalog.ended_at, |point| point.time),
             matviews: catalog.matviews.clone(),
-            large_objects: if is_whole {
+            large_objects: if is_whole && database.has_large_objects() {
                 list_large_objects(catalog, newest.layer, layer_reader).await?
             } else {
                 Vec::new()
@@ -215,6 +215,9 @@ fn note_findings(
         match level {
             PlanLevel::Restored | PlanLevel::Remark => {}
             PlanLevel::Changed => restore.notes.add(format!("{object}: {what}")),
+            PlanLevel::Flawed => restore
+                .notes
+                .problem(format!("{object}: {what}"), help.as_deref())?,
             PlanLevel::Missing | PlanLevel::Refused => restore
                 .notes
                 .problem(format!("{object} is missing: {what}"), help.as_deref())?,
@@ -253,7 +256,7 @@ fn find_unsafe_root(
     let ancestors: Vec<_> = ancestors.map_while(|oid| relations.get(oid)).collect();
     let is_hashed = ancestors
         .iter()
-        .any(|entry| entry.definition.contains("\nPARTITION BY HASH "));
+        .any(|entry| entry.has_clause(Clause::HashPartitions));
     let has_own_type = layout
         .columns
         .iter()

@@ -3,6 +3,7 @@
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, future, stream};
 use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_restore::RowFilter;
 use holdfast_postgres_restore::select::SelectedDatabase;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::{KeySet, RowBlock, RowLookup, StateTable, TableItem};
@@ -33,6 +34,11 @@ pub(crate) fn read<'a, T: Send + 'static>(
         let reader = lookup
             .open_keys(StateTable { state, relation }, keys)
             .await?;
+        let filter = RowFilter::of(database, &relation.layout);
+        let pack = move |block| match &filter {
+            Some(filter) => pack(filter.apply(block)?),
+            None => pack(block),
+        };
         Ok::<_, Fault>(reader.read(RowForms::counting(), layer_reader, pack))
     };
     let notes = &exporter.restore.notes;

@@ -3,14 +3,15 @@
 
 use crate::contents::Contents;
 use holdfast_postgres_schema::Entry;
-use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_schema::definition::table_items::TableItems;
+use holdfast_postgres_schema::definition::{TypeDefinition, take_type_name};
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::value_shape::{ScalarKind, ValueShape};
 
 /// Returns the shape of a type, as far as loading its values depends on it. Its name may be followed
 /// by the rest of a definition.
 pub(crate) fn find_shape(text: &str, contents: &Contents) -> ValueShape {
-    let name = take_name(text);
+    let name = take_type_name(text);
     if let Some(element) = name.strip_suffix("[]") {
         return ValueShape::Array(Box::new(find_named(element, contents)));
     }
@@ -20,35 +21,19 @@ pub(crate) fn find_shape(text: &str, contents: &Contents) -> ValueShape {
 /// Whether a generated column may have a type without binary input. A binary `COPY` wants that of
 /// every column, even of one that it does not fill. `table` is the entry that creates the table.
 pub(crate) fn may_reject_binary(layout: &Layout, table: Option<&Entry>) -> bool {
+    if layout.generated.is_empty() {
+        return false;
+    }
+    let items = table.map(|entry| TableItems::parse(&entry.definition));
     layout.generated.iter().any(|column| {
-        let start = format!("\n    {} ", quote(column));
         // A table's definition leaves out the columns that it inherits.
-        let Some((_, rest)) = table.and_then(|entry| entry.definition.split_once(&start)) else {
+        let Some(dumped) = items.as_ref().and_then(|items| items.column(column)) else {
             return true;
         };
         // Only built-in types have no schema.
-        let name = take_name(rest);
+        let name = take_type_name(&dumped.type_name);
         name == "aclitem" || name.contains('.')
     })
-}
-
-/// Returns the first word of a text, without quotes and without what it has in parentheses.
-fn take_name(text: &str) -> String {
-    let mut name = String::new();
-    let mut is_quoted = false;
-    let mut depth = 0_usize;
-    for letter in text.trim_start().chars() {
-        match letter {
-            '"' => is_quoted = !is_quoted,
-            _ if is_quoted => name.push(letter),
-            '(' => depth += 1,
-            ')' if depth > 0 => depth -= 1,
-            _ if depth > 0 => {}
-            ' ' | '\n' | ',' | ';' => break,
-            _ => name.push(letter),
-        }
-    }
-    name
 }
 
 fn find_named(name: &str, contents: &Contents) -> ValueShape {
@@ -77,19 +62,12 @@ fn find_named(name: &str, contents: &Contents) -> ValueShape {
 
 /// Returns the shape of a domain or a composite type. The recursion ends, because no type can contain itself.
 fn find_defined(entry: &Entry, contents: &Contents) -> ValueShape {
-    let Some((_, body)) = entry.definition.split_once("\" AS ") else {
-        return ValueShape::Plain;
-    };
-    if entry.label == "DOMAIN" {
-        return find_shape(body, contents);
+    match entry.read_type() {
+        Some(TypeDefinition::Domain(base)) => find_shape(base, contents),
+        Some(TypeDefinition::Composite(fields)) => {
+            let shapes = fields.into_iter().map(|text| find_shape(text, contents));
+            ValueShape::Record(shapes.collect())
+        }
+        Some(TypeDefinition::Enum(_)) | None => ValueShape::Plain,
     }
-    let Some((fields, _)) = body
-        .strip_prefix('(')
-        .and_then(|rest| rest.split_once("\n);"))
-    else {
-        return ValueShape::Plain;
-    };
-    let fields = fields.split("\n\t").skip(1);
-    let types = fields.filter_map(|field| Some(field.split_once("\" ")?.1));
-    ValueShape::Record(types.map(|text| find_shape(text, contents)).collect())
 }

@@ -9,6 +9,7 @@
 use holdfast_postgres_schema::Archive;
 use holdfast_postgres_server::layout::{Column, FIRST_USER_OID, Oid};
 use holdfast_postgres_server::session::Session;
+use holdfast_postgres_server::sql_tokens::unquote;
 use holdfast_postgres_server::tuple::Field;
 use holdfast_types::Fault;
 use memchr::memmem;
@@ -100,9 +101,8 @@ impl LabelChanges {
                 .entries
                 .iter()
                 .find(|entry| entry.oid == oid && entry.label == "TYPE");
-            let former = entry
-                .and_then(|entry| parse_labels(&entry.definition))
-                .unwrap_or_default();
+            let literals = entry.and_then(|entry| entry.list_labels());
+            let former: Vec<String> = literals.into_iter().flatten().filter_map(unquote).collect();
             let former = session.query(ENCODED, &[&former]).await?;
             let present: Vec<_> = rows.iter().filter(|row| find_xid(row).is_some()).collect();
             if former.len() == present.len() {
@@ -148,34 +148,5 @@ impl LabelChanges {
                 .any(|label| memmem::find(value, label).is_some()),
             Field::Null | Field::Unchanged => false,
         }
-    }
-}
-
-/// Reads the labels in `CREATE TYPE … AS ENUM (…)`, as `pg_dump` writes it.
-fn parse_labels(definition: &str) -> Option<Vec<String>> {
-    let (_, mut rest) = definition.split_once(" AS ENUM (\n")?;
-    let mut labels = Vec::new();
-    while let Some(quoted) = rest.trim_start_matches([' ', '\n', ',']).strip_prefix('\'') {
-        let (label, tail) = quoted.split_once('\'')?;
-        match labels.last_mut() {
-            Some(last) if rest.starts_with('\'') => *last = format!("{last}'{label}"),
-            _ => labels.push(label.to_owned()),
-        }
-        rest = tail;
-    }
-    Some(labels)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn labels_are_read_with_their_quotes() {
-        let definition = "CREATE TYPE s.t AS ENUM (\n    'it''s',\n    '',\n    'a,\n)'\n);\n";
-        assert_eq!(
-            parse_labels(definition).expect("labels"),
-            ["it's", "", "a,\n)"]
-        );
     }
 }

@@ -7,6 +7,7 @@
 //! * `states` selects the rows at a moment as a restore does.
 //! * `stretches` finds the ranges of commits in which all rows of a table are known. `lines` reads the changes
 //!   there, `trails` adds the old row to each change, and `row_filter` tests the result.
+//!   `customers` says whose those rows are.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -21,6 +22,7 @@
 pub mod availability;
 pub mod chains;
 pub mod courses;
+pub mod customers;
 pub mod label_map;
 pub mod labels;
 pub mod lines;
@@ -33,7 +35,6 @@ pub mod row_versions;
 pub mod same_values;
 pub mod states;
 pub mod stretches;
-pub mod table_rows;
 pub mod trails;
 pub mod transaction_test;
 pub mod values;

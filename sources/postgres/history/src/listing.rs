@@ -5,6 +5,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_types::changes::{
     ChangeBucket, ChangeFilter, ChangeList, ChangeScope, ListedTransaction, TransactionSummary,
 };
+use holdfast_types::customer::CustomerChoice;
 use holdfast_types::{Fault, Timestamp};
 
 use crate::chains::JoinedHistory;
@@ -27,9 +28,20 @@ pub async fn list(
     };
     let mut list = ChangeList::default();
     let mut misfits = Vec::new();
+    let choice = filter.customer.read()?;
+    let has_customer = databases
+        .iter()
+        .any(|history| history.may_have_customer(&choice));
     for history in databases {
+        if has_customer && !history.may_have_customer(&choice) {
+            continue;
+        }
         let joined = JoinedHistory::of(history);
         let mut test = TransactionTest::new(&joined, filter)?;
+        if !filter.customer.is_empty() {
+            list.notes
+                .extend(Box::pin(narrow_to_customer(&joined, &mut test, &choice)).await?);
+        }
         if !filter.rows.is_empty() {
             let name = &history.name;
             let database = server.map(|server| LiveDatabase { server, name });
@@ -68,6 +80,38 @@ pub async fn list(
     }
     list.buckets = timeline.buckets;
     Ok(list)
+}
+
+/// Lets only the transactions pass that have changed a row of a customer. Returns notes.
+async fn narrow_to_customer(
+    history: &JoinedHistory<'_>,
+    test: &mut TransactionTest<'_>,
+    choice: &CustomerChoice,
+) -> Result<Vec<String>, Fault> {
+    let filter = test.filter;
+    let map = history.read_links(filter.scope.until, choice).await?;
+    // The transactions that other filters leave out may have made the parents.
+    let mut wider = ChangeFilter {
+        kinds: Vec::new(),
+        min_rows: 0,
+        ..filter.clone()
+    };
+    wider.scope.tables.clear();
+    let judged = history
+        .judge_commits(&map, &TransactionTest::new(history, &wider)?)
+        .await?;
+    let own = judged
+        .owners
+        .iter()
+        .filter(|(_, owner)| owner.has_customer());
+    test.narrow_to(&own.map(|(commit, _)| *commit).collect());
+    let missing = judged.missing_keys.iter().map(String::as_str).collect();
+    let missing = map.refuse_missing(&missing, "in that time").err();
+    Ok(judged
+        .unread
+        .into_iter()
+        .chain(missing.map(|fault| fault.message))
+        .collect())
 }
 
 /// Keeps the transactions with the highest ranks, up to the filter's limit.

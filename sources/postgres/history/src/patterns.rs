@@ -66,6 +66,11 @@ impl TablePatterns {
         self.others.extend(others.map(|(name, _)| name));
     }
 
+    /// Makes [`Self::has`] true for a table.
+    pub fn add(&mut self, table: QualifiedName) {
+        self.others.insert(table);
+    }
+
     /// Whether a pattern matches a table.
     pub fn has(&self, table: &QualifiedName) -> bool {
         let parts = [self.database.as_str(), &table.schema, &table.name];

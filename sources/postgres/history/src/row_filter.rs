@@ -24,6 +24,8 @@ const PARTLY_FITTING: &str = "it has only some columns of the condition; give ea
 #[derive(Debug, Default)]
 pub struct RowMatches {
     pub commits: BTreeSet<u64>,
+    /// The number of their changes that meet the condition, if there is one.
+    pub changes: u64,
     /// A note for each table in which some transactions could not be tested.
     pub unread: Vec<String>,
     /// A message, if the filter fits none of the changed tables.
@@ -108,6 +110,7 @@ pub async fn find_matches(
         test,
         condition: Condition::open(history.last(), server, &rows.condition).await?,
         commits: BTreeSet::new(),
+        changes: 0,
     };
     let mut tested = BTreeMap::new();
     for name in &names {
@@ -165,6 +168,7 @@ pub async fn find_matches(
     });
     Ok(RowMatches {
         commits: search.commits,
+        changes: search.changes,
         unread: unread.collect(),
         misfit,
     })
@@ -174,6 +178,8 @@ struct RowSearch<'a> {
     test: &'a TransactionTest<'a>,
     condition: Option<Condition>,
     commits: BTreeSet<u64>,
+    /// See [`RowMatches::changes`].
+    changes: u64,
 }
 
 impl RowSearch<'_> {
@@ -320,10 +326,12 @@ impl RowSearch<'_> {
         };
         let (mut commits, rows) = scratch.blocking(testing).await?;
         if let Some((condition, rows)) = self.condition.as_ref().zip(rows) {
-            commits = match Box::pin(condition.select(layout, rows)).await? {
-                Available(commits) => commits,
+            let counts = match Box::pin(condition.select(layout, rows)).await? {
+                Available(counts) => counts,
                 Unavailable(why) => return Ok(Unavailable(why)),
             };
+            self.changes += counts.values().sum::<u64>();
+            commits = counts.into_keys().collect();
         }
         self.commits.append(&mut commits);
         Ok(Available(()))

@@ -18,6 +18,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::StateTable;
+use holdfast_postgres_state::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_source::successor;
 use holdfast_types::changes::{
     ChangeKind, ColumnChange, ListedTransaction, RowCounts, RowDifference, RowHistory, RowQuery,
@@ -32,7 +33,6 @@ use crate::chains::JoinedHistory;
 use crate::patterns::TablePatterns;
 use crate::states::Cut;
 use crate::stretches::TableStretches;
-use crate::table_rows::{FilledSink, RowSink, read_all};
 use crate::values::{ValueConverter, has_spellings};
 use crate::windows::{CLOCK_SLACK, DatabaseHistory, HistoryWindow};
 

@@ -16,6 +16,7 @@ use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Column, Layout, Oid, WalPosition};
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_postgres_state::moment::ChainReader;
+use holdfast_postgres_state::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_postgres_state::{KeySet, new_fold};
 use holdfast_types::Fault;
 use std::collections::BTreeMap;
@@ -25,7 +26,6 @@ use crate::availability::Availability::{self, Available, Unavailable};
 use crate::courses::RowBase;
 use crate::lines::ChangeSink;
 use crate::same_values::SameValues;
-use crate::table_rows::{FilledSink, RowSink, read_all};
 use crate::windows::DatabaseHistory;
 
 /// The number of keys that rows may leave or take in one stretch. They are kept in memory.

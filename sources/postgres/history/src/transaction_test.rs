@@ -5,7 +5,7 @@ use holdfast_postgres_server::layout::WalPosition;
 use holdfast_types::changes::{
     ChangeFilter, ChangeKind, RowCounts, SchemaChange, TransactionId, TransactionSummary,
 };
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Millis, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -206,6 +206,12 @@ impl TransactionTally {
         let [first, last] = self.times.unwrap_or([since, until]);
         self.times = Some([first.min(since), last.max(until)]);
         self.count += 1;
+    }
+
+    /// Returns a time just before the first transaction, and that of the last.
+    pub fn period(&self) -> Option<[Timestamp; 2]> {
+        self.times
+            .map(|[first, last]| [first.minus(Millis(1)), last])
     }
 }
 

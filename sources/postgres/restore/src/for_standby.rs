@@ -5,7 +5,7 @@
 
 pub mod pg_cron;
 
-use holdfast_postgres_schema::{Entry, Kind};
+use holdfast_postgres_schema::{Clause, Entry, Kind};
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
@@ -34,7 +34,7 @@ pub fn is_early(entry: &Entry) -> bool {
         Kind::ForeignKey | Kind::EventTrigger | Kind::Publication | Kind::Subscription => false,
         Kind::Rights | Kind::Remark => false,
         // From version 18, rows may violate a `NOT NULL`.
-        Kind::Constraint => !entry.definition.trim_end().ends_with(" NOT VALID;"),
+        Kind::Constraint => !entry.has_clause(Clause::NotValid),
         _ => match entry.label.as_str() {
             // A check is only apart from its table if rows may violate it, or if it reads that table.
             "CHECK CONSTRAINT" | "POLICY" | "ROW SECURITY" | "TRIGGER" | "USER MAPPING" => false,

@@ -75,6 +75,7 @@ pub use load::large_objects::read_chunks;
 pub use load::loadable_values::{Detour, LoadableValues};
 pub(crate) use load::rejected_rows::RowDifferences;
 pub use load::rejected_rows::is_check_violation;
+pub use load::row_filter::RowFilter;
 pub use load::table_reads::{ReadRank, TableReads};
 pub use plan::condition::{describe_misfit, enclose, try_predicate};
 pub use plan::definitions::select_definitions;

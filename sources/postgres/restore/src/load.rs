@@ -10,13 +10,14 @@ pub mod large_objects;
 pub(crate) mod loadable_values;
 pub mod postponed_rows;
 pub mod rejected_rows;
+pub(crate) mod row_filter;
 pub(crate) mod small_tables;
 pub(crate) mod table_reads;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, future, stream};
 use holdfast_postgres_layer::catalog::{split_relation_id, to_json};
 use holdfast_postgres_layer::fingerprint::{RowForms, TableSum};
 use holdfast_postgres_server::layout::Oid;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 
 use self::copy::load_parts_noted;
 use self::postponed_rows::{postpone, postponed};
+use self::row_filter::{PartSums, RowFilter};
 use self::small_tables::load_groups;
 use crate::begin::bound;
 use crate::database_destination::{find_destination, placed_destination};
@@ -149,6 +151,7 @@ struct PartLoader<'a> {
     target: LoadTarget,
     forms: Arc<RowForms>,
     table: Arc<TableReader>,
+    filter: Option<Arc<RowFilter>>,
     oid: Oid,
     /// Whether rows are written. Otherwise they are only read and summed.
     writes: bool,
@@ -336,6 +339,7 @@ impl<'a> SpanLoader<'a> {
             target,
             forms: Arc::new(forms),
             table,
+            filter: RowFilter::of(self.database, layout),
             oid: layout.oid,
             is_sampled,
             part_size: self.restore.part_size.0,
@@ -422,13 +426,56 @@ impl PartLoader<'_> {
             .await
     }
 
-    /// Loads a part. Returns `None` if it was postponed. `rows` may also have those of a part that is `included`.
+    /// Streams the rows that the filter lets through, if there is one, and adds them to `sum`.
+    fn filter_rows<'s>(
+        &'s self,
+        rows: BoxStream<'s, Result<RowBlock, Fault>>,
+        sum: &'s Mutex<TableSum>,
+    ) -> BoxStream<'s, Result<RowBlock, Fault>> {
+        let Some(filter) = &self.filter else {
+            return rows;
+        };
+        let filtered = rows.and_then(move |block| async move {
+            let filter = Arc::clone(filter);
+            let forms = Arc::clone(&self.forms);
+            let filtering = move || {
+                let mut own = TableSum::default();
+                Ok::<_, Fault>((filter.apply_and_sum(block, &forms, &mut own)?, own))
+            };
+            let (block, own) = self.resources.server.env().blocking(filtering).await?;
+            lock(sum).merge(&own);
+            Ok(block)
+        });
+        filtered
+            .try_filter(|block| future::ready(block.rows > 0))
+            .boxed()
+    }
+
+    /// Loads a part, unless it is postponed. `rows` may also have those of a part that is `included`.
     async fn part(
         &self,
         part: &str,
         included: Option<&str>,
         rows: BoxStream<'_, Result<RowBlock, Fault>>,
         sum: &Mutex<TableSum>,
+    ) -> Result<PartTotals, Fault> {
+        let filtered = Mutex::default();
+        let read_sums = || PartSums {
+            read: *lock(sum),
+            filtered: self.filter.is_some().then(|| *lock(&filtered)),
+        };
+        let rows = self.filter_rows(rows, &filtered);
+        let outcome = self.send_part(part, included, rows, &read_sums).await?;
+        Ok(loaded(outcome, &read_sums()))
+    }
+
+    /// Returns `None` if the part was postponed.
+    async fn send_part(
+        &self,
+        part: &str,
+        included: Option<&str>,
+        rows: BoxStream<'_, Result<RowBlock, Fault>>,
+        read_sums: &(dyn Fn() -> PartSums + Sync),
     ) -> Result<Option<LoadOutcome>, Fault> {
         // Prepare the first rows before taking a stream.
         let mut rows = rows.peekable();
@@ -437,7 +484,7 @@ impl PartLoader<'_> {
         let note = || {
             // All rows are sent, so release the stream. Only the commit remains.
             drop(stream);
-            let json = to_json(&*lock(sum)).ok()?;
+            let json = to_json(&read_sums()).ok()?;
             String::from_utf8(json.into()).ok()
         };
         let marks = self.destination.marks();
@@ -492,10 +539,8 @@ impl PartLoader<'_> {
             rows = rows.chain(self.read_changed(parts, &sum)).boxed();
         }
         let included = changed.is_some().then_some(first_changes.as_str());
-        let outcome = self
-            .part(&base_part(self.oid, number), included, rows, &sum)
-            .await?;
-        Ok(loaded(outcome, &sum))
+        self.part(&base_part(self.oid, number), included, rows, &sum)
+            .await
     }
 
     /// Loads the rows that changed, part by part.
@@ -515,8 +560,7 @@ impl PartLoader<'_> {
             if number >= covered.0 {
                 let rows = self.read_changed(&parts, &sum);
                 let part = changed_part(self.oid, number);
-                let outcome = self.part(&part, None, rows, &sum).await?;
-                let done = loaded(outcome, &sum);
+                let done = self.part(&part, None, rows, &sum).await?;
                 self.report_progress(progress, bound(1, number + 1), done)
                     .await?;
             }
@@ -570,12 +614,12 @@ impl PartLoader<'_> {
     }
 }
 
-fn loaded(outcome: Option<LoadOutcome>, sum: &Mutex<TableSum>) -> PartTotals {
-    let sent = lock(sum).stored;
+fn loaded(outcome: Option<LoadOutcome>, sums: &PartSums) -> PartTotals {
+    let sent = sums.sent().stored;
     match outcome {
         // A condition keeps fewer rows than are sent.
         Some(LoadOutcome::Loaded { rows }) => PartTotals {
-            read: sent.bytes.0,
+            read: sums.read.stored.bytes.0,
             sum: RowSum {
                 rows: RowCount(rows),
                 ..sent

@@ -22,7 +22,7 @@ mod trial;
 mod watchers;
 
 use holdfast_postgres_layer::name_list::list;
-use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind, OWN_PUBLICATIONS};
+use holdfast_postgres_schema::{Archive, Clause, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore};
@@ -47,8 +47,6 @@ pub use finding::{Finding, PlanLevel};
 pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
 pub(crate) use globals::GlobalsPlan;
 pub use missing_roles::spare_missing_roles;
-pub(crate) use objects::roles_of_rights;
-pub(crate) use rights::statements;
 pub use rights::{keep_rights, limit_rights};
 pub use tables::TablePlan;
 pub use target_facts::{TargetFacts, may_create_databases};
@@ -341,7 +339,7 @@ pub fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Find
     };
     let heirs = archive.entries.iter();
     let heirs =
-        heirs.filter(|heir| heir.kind() == Kind::Table && heir.definition.contains("\nINHERITS ("));
+        heirs.filter(|heir| heir.kind() == Kind::Table && heir.has_clause(Clause::Inheritance));
     let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for child in heirs.filter(is_left) {
         let parents = child.needs.iter().filter_map(|id| by_id.get(id));
@@ -412,7 +410,9 @@ async fn of_large_objects(
 ) -> Result<Vec<Finding>, Fault> {
     let options = &restore.options;
     let count = selected.newest()?.catalog.large_objects.count;
-    if !matches!(selected.into, TargetDatabase::New(None)) || options.schema_only || count == 0 {
+    let is_whole =
+        matches!(selected.into, TargetDatabase::New(None)) && selected.customer.is_none();
+    if !is_whole || options.schema_only || count == 0 {
         return Ok(Vec::new());
     }
     let object = format!("{count} large objects");

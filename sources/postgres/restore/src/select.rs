@@ -2,6 +2,7 @@
 //! state of each database, and refuses those that the state does not have.
 
 mod choice;
+mod customer;
 mod earlier_state;
 mod end_times;
 mod log;
@@ -16,6 +17,7 @@ pub mod skipped_objects;
 mod stages;
 mod unknown_objects;
 
+use holdfast_postgres_customer::CustomerRows;
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_layer::lineage::read_all;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
@@ -31,6 +33,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
 use self::choice::choose;
+use self::customer::narrow_to_customer;
 use self::end_times::note_end_times;
 use self::log::LogRestore;
 use self::sample::{DatabaseSample, narrow_to_sample};
@@ -86,6 +89,8 @@ pub struct SelectedDatabase {
     pub(crate) stage: SelectionStage,
     /// The SQL condition that selects the rows to restore.
     pub condition: Option<String>,
+    /// The only rows to restore, if they are one customer's.
+    pub customer: Option<Arc<CustomerRows>>,
     pub without: SkippedObjects,
     pub(crate) sample: DatabaseSample,
     /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
@@ -111,6 +116,7 @@ impl SelectedDatabase {
             into,
             stage: SelectionStage::Only,
             condition: None,
+            customer: None,
             without: SkippedObjects::default(),
             sample: DatabaseSample::default(),
             job_tables: Vec::new(),
@@ -128,6 +134,11 @@ impl SelectedDatabase {
     pub(crate) fn placed(&self) -> Result<&Placement, Fault> {
         let placement = self.placement.get();
         placement.ok_or_else(|| Fault::internal("a database of the restore has no place"))
+    }
+
+    /// Whether the restore has the database's large objects, if it has all of its tables.
+    pub fn has_large_objects(&self) -> bool {
+        !self.sample.skips_large_objects && self.customer.is_none()
     }
 
     pub(crate) fn is_rest(&self) -> bool {
@@ -243,6 +254,13 @@ impl Selection {
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }
+        Box::pin(narrow_to_customer(
+            restore,
+            &mut databases,
+            layer_reader,
+            scratch_dirs,
+        ))
+        .await?;
         Box::pin(narrow_to_sample(restore, &mut databases, layer_reader)).await?;
         Box::pin(stages::split(restore, &mut databases, layer_reader)).await?;
         Ok(Self {

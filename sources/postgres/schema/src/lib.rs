@@ -3,6 +3,7 @@
 
 pub mod call_graph;
 pub mod coverage;
+pub mod definition;
 pub mod definition_marks;
 mod dependents;
 pub mod expressions;
@@ -16,11 +17,11 @@ mod partitions;
 pub mod pg_dump;
 mod plan;
 pub mod sequences;
-mod statement;
 mod subset;
 pub mod system_catalog;
-pub mod table_items;
 
+pub use definition::Clause;
+pub use definition::statement::{UniqueIndex, owner as owner_statement, unique_index, write_owner};
 pub use lookup::{Lookup, Lookups, Uses, application_path};
 pub use matviews::MaterializedView;
 pub use partitions::LonePartition;
@@ -33,7 +34,6 @@ pub use plan::{
     IndexStep, OWN_PUBLICATIONS, OrderedStep, Ownership, Plan, PlanOptions, SplitConstraint, Step,
     ValidatedStep, is_kept, manual_sql,
 };
-pub use statement::{UniqueIndex, owner as owner_statement, unique_index, write_owner};
 
 /// The prefix of the hidden databases and schemas of restores. Backups skip them.
 pub const HIDDEN: &str = "holdfast_restore_";

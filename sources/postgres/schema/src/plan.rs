@@ -3,11 +3,11 @@
 //! Each phase keeps the archive's order, which pg_dump derived from the dependencies in
 //! `pg_depend`.
 
+use crate::definition::statement::{self, TwoStepConstraint, UniqueConstraint};
 use crate::lookup::{Lookup, Lookups, runs_functions};
 use crate::pg_dump::archive::Archive;
 use crate::pg_dump::entry::{Entry, EntryId, Kind, Section};
 use crate::pg_dump::text;
-use crate::statement::{self, TwoStepConstraint, UniqueConstraint};
 use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use std::collections::{BTreeMap, BTreeSet};
 

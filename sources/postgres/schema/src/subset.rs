@@ -70,27 +70,14 @@ impl Archive {
     /// Returns the extensions whose operator classes an exclusion constraint may use. pg_dump
     /// records these dependencies only for plain indexes.
     fn operator_class_extensions(&self, entry: &Entry) -> Vec<EntryId> {
-        const SIGNS: [(&str, &str); 5] = [
-            ("btree_gist", " WITH ="),
-            ("btree_gist", " WITH <>"),
-            ("btree_gist", " WITHOUT OVERLAPS"),
-            ("pg_trgm", "gist_trgm_ops"),
-            ("intarray", "gist__int"),
-        ];
-        let has = |words: &str| entry.definition.contains(words);
-        let uses_gist = has("EXCLUDE USING \"gist\"") || has(" WITHOUT OVERLAPS");
-        if entry.kind() != Kind::Constraint || !uses_gist {
+        let names = entry.list_gist_extensions();
+        if names.is_empty() {
             return Vec::new();
         }
-        let extensions = self
-            .entries
-            .iter()
-            .filter(|entry| entry.kind() == Kind::Extension);
-        let used = extensions.filter(|extension| {
-            SIGNS
-                .iter()
-                .any(|(name, sign)| extension.name == *name && has(sign))
-        });
+        let is_used = |other: &&Entry| {
+            other.kind() == Kind::Extension && names.contains(&other.name.as_str())
+        };
+        let used = self.entries.iter().filter(is_used);
         used.map(|extension| extension.id).collect()
     }
 

@@ -19,6 +19,7 @@ pub mod segment;
 mod stored_changes;
 pub mod table_copies;
 mod table_reader;
+pub mod table_rows;
 
 use bytes::Bytes;
 use holdfast_postgres_layer::catalog::RelationEntry;

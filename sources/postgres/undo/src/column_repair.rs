@@ -8,7 +8,7 @@
 //! Rewritten values come from the *next whole state*: the first layer end or complete point after the migration. To
 //! *open* a column is to change the column so that it accepts its former values.
 
-use holdfast_postgres_schema::table_items::has_name;
+use holdfast_postgres_schema::definition::table_items::has_name;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::session::{Session, sql_state};

@@ -19,7 +19,7 @@ use super::{UndoTable, dropped_columns};
 #[derive(Default)]
 pub(crate) struct ComparedTables {
     /// The tables with rows or columns to set back.
-    tables: Vec<UndoTable>,
+    pub(crate) tables: Vec<UndoTable>,
     /// Whether any table was found to need nothing.
     has_unchanged: bool,
     /// The tables that cannot be undone, each with the reason.

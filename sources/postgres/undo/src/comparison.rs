@@ -385,6 +385,7 @@ impl UndoComparison<'_> {
         };
         let mut table = UndoTable {
             number: earlier.len(),
+            stored: layout.clone(),
             conversions: Vec::new(),
             missed_migrations: Remarks::default(),
             awaits_point: false,

@@ -3,6 +3,7 @@
 //! A foreign key says which columns refer to which table. Rails often has none, so a column such as
 //! `post_id` also counts as a reference to a table such as `posts`.
 
+use holdfast_postgres_customer::names::is_named_after;
 use holdfast_postgres_log::fold::{FoldedRows, Op};
 use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::tuple::{Field, Tuple};
@@ -99,22 +100,6 @@ pub(crate) fn list_references(
     references
 }
 
-/// Whether a column is named like a reference to a table, as `category_id` is to `categories`.
-fn is_named_after(column: &str, table: &str) -> bool {
-    let column = column.to_lowercase();
-    let Some(singular) = column.strip_suffix("id") else {
-        return false;
-    };
-    let singular = singular.trim_end_matches('_');
-    let stem = singular.strip_suffix('y').unwrap_or(singular);
-    let table = table.to_lowercase();
-    let endings = ["", "s", "es", "y", "ys", "ies"];
-    !stem.is_empty()
-        && endings
-            .iter()
-            .any(|ending| table.ends_with(&format!("{stem}{ending}")))
-}
-
 /// Hashes some values of a row. Integers of all widths are alike. Returns `None` if a value is null.
 fn hash_values(row: &Tuple, places: &[ValuePlace]) -> Option<u64> {
     let fields: Vec<Field<'_>> = row.fields().collect();
@@ -170,29 +155,5 @@ impl DeletedParents {
         self.0.iter().any(|(places, deleted)| {
             hash_values(row, places).is_some_and(|hash| deleted.contains(&hash))
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_column_is_named_after_its_table_in_the_singular() {
-        for (column, table) in [
-            ("post_id", "posts"),
-            ("category_id", "blog_categories"),
-            ("addressId", "Addresses"),
-            ("user_id", "auth_user"),
-        ] {
-            assert!(is_named_after(column, table), "{column}");
-        }
-        for (column, table) in [
-            ("id", "posts"),
-            ("tag_id", "posts"),
-            ("post_id", "post_tags"),
-        ] {
-            assert!(!is_named_after(column, table), "{column}");
-        }
     }
 }

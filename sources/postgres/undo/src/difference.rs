@@ -3,11 +3,14 @@
 //! The rows that may differ are sorted by their keys, or by their contents if they have none. If both
 //! states share their base, those are only the rows whose last changes differ.
 
+mod narrowing;
+
+pub(crate) use narrowing::NumberedPair;
+
 use bytes::Bytes;
 use holdfast_postgres_history::availability::Availability::{self, Available, Unavailable};
 use holdfast_postgres_history::label_map::LabelMap;
 use holdfast_postgres_history::same_values::SameValues;
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, fill, read_all};
 use holdfast_postgres_log::changes::ChangePosition;
 use holdfast_postgres_log::fold::{
     Fold, FoldEntry, FoldedRows, KeepVersions, NetChanges, Op, RelationRange, Version,
@@ -19,6 +22,7 @@ use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::moment::ChainReader;
+use holdfast_postgres_state::table_rows::{FilledSink, RowSink, fill, read_all};
 use holdfast_postgres_state::{TableReader, new_fold};
 use holdfast_types::Fault;
 use holdfast_types::changes::RowCounts;
@@ -161,7 +165,7 @@ pub(crate) struct TableDifference {
     pub(crate) has_groups: bool,
     /// The [rewritten](RowMarks::rewritten) columns of all rows.
     pub(crate) rewritten: ColumnSet,
-    _scratch: ScratchDir,
+    scratch: ScratchDir,
 }
 
 impl TableDifference {
@@ -301,30 +305,16 @@ impl DifferenceBuilder {
 
     /// Pairs the rows of both states, and keeps the pairs that differ. Blocking.
     pub(crate) fn finish(self) -> Result<TableDifference, Fault> {
+        let fold = new_fold(&self.scratch, KeepVersions::Last, "pairs")?;
         let mut pairs = Pairs {
-            fold: new_fold(&self.scratch, KeepVersions::Last, "pairs")?,
-            has_key: !self.key.is_empty(),
-            values: self.values,
             only_deleted: self.only_deleted,
             is_added_since: self.is_added_since,
-            count: 0,
-            counts: RowCounts::default(),
             has_lost_columns: !self.lost_columns.is_empty(),
             updated_columns: self.lost_columns,
-            has_groups: false,
-            rewritten: ColumnSet::default(),
+            ..Pairs::new(fold, !self.key.is_empty(), self.values)
         };
         pairs.add_all(self.fold.finish()?.rows())?;
-        let rows = pairs.fold.finish()?;
-        Ok(TableDifference {
-            ranges: rows.relations()?,
-            rows,
-            counts: pairs.counts,
-            updated_columns: pairs.updated_columns,
-            has_groups: pairs.has_groups,
-            rewritten: pairs.rewritten,
-            _scratch: self.scratch,
-        })
+        pairs.finish(self.scratch)
     }
 }
 
@@ -455,6 +445,35 @@ struct Pairs {
 }
 
 impl Pairs {
+    fn new(fold: Fold, has_key: bool, values: SameValues) -> Self {
+        Self {
+            fold,
+            has_key,
+            values,
+            only_deleted: false,
+            has_lost_columns: false,
+            is_added_since: None,
+            count: 0,
+            counts: RowCounts::default(),
+            updated_columns: BTreeSet::new(),
+            has_groups: false,
+            rewritten: ColumnSet::default(),
+        }
+    }
+
+    fn finish(self, scratch: ScratchDir) -> Result<TableDifference, Fault> {
+        let rows = self.fold.finish()?;
+        Ok(TableDifference {
+            ranges: rows.relations()?,
+            rows,
+            counts: self.counts,
+            updated_columns: self.updated_columns,
+            has_groups: self.has_groups,
+            rewritten: self.rewritten,
+            scratch,
+        })
+    }
+
     fn add_all(&mut self, mut candidates: FoldedRows) -> Result<(), Fault> {
         let mut identity = Vec::new();
         let mut pair = RowPair::default();

@@ -6,7 +6,6 @@
 use futures::TryStreamExt;
 use holdfast_postgres_history::same_values::SameValues;
 use holdfast_postgres_history::states::Cut;
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_log::fold::{FoldEntry, Op};
 use holdfast_postgres_log::key::Key;
@@ -17,6 +16,7 @@ use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::text_form::show_value;
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::StateTable;
+use holdfast_postgres_state::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::types::Type;

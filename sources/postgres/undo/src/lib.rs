@@ -10,6 +10,8 @@
 //! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
 //! `derived_tables`).
 //!
+//! The undo of one `customer` drops all other rows before it sends any.
+//!
 //! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
 //!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
@@ -24,6 +26,7 @@ mod compared_tables;
 mod comparison;
 mod conflict_list;
 mod constraint_checks;
+mod customer;
 mod deleted_parents;
 mod departures;
 mod dependents;
@@ -77,6 +80,7 @@ mod yielding;
 use holdfast_env::Env;
 use holdfast_postgres_restore::{set_path, without_values};
 use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_state};
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LayerReader, Notes, Steps};
@@ -107,6 +111,8 @@ const CONTEXT: &str = "cannot undo the changes";
 struct UndoTable {
     /// The suffix in the names of this table's temporary tables.
     number: usize,
+    /// The table before the changes.
+    stored: Layout,
     live: LiveTable,
     columns: ColumnMatch,
     difference: TableDifference,

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use super::checks::INDEX_COSTS;
 use super::compared_tables::ComparedTables;
 use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
+use super::customer::narrow_to_customer;
 use super::departures::{Departures, describe_unseen};
 use super::earlier_undos::EarlierUndos;
 use super::later_migrations::list_later_migrations;
@@ -82,6 +83,7 @@ impl PreparedUndo {
         let patterns = undo.scope.tables.iter().chain(&undo.exclude_tables);
         left_out::check_patterns(&changes, patterns)?;
         let mut schema = Box::pin(changes.add_migrations(undo, &session)).await?;
+        changes.refuse_shared_migration()?;
         if may_await_point
             && (changes.awaits_point || schema.may_be_outdated(&changes.history, began).await?)
         {
@@ -117,6 +119,14 @@ impl PreparedUndo {
         if may_await_point && compared.awaits_point {
             return Ok(None);
         }
+        let narrowing = narrow_to_customer(
+            &changes,
+            &whole,
+            undo,
+            std::mem::take(&mut compared.tables),
+            &mut plan,
+        );
+        compared.tables = Box::pin(narrowing).await?;
 
         let facts = &newest.newest().facts;
         let search_path = join_paths(["pg_catalog".to_owned(), application_path(facts)], []);
@@ -243,17 +253,22 @@ fn begin_plan(database: &str, changes: &mut UndoneChanges<'_>, undo: &Undo) -> U
         ..UndoPlan::default()
     };
     let lacks = changes.lacks.iter().chain(changes.shared_rows.values());
-    if undo.on_conflict == OnConflict::Stop {
-        plan.blockers
-            .extend(lacks.map(|lack| format!("{lack}; to undo the rest, skip or merge conflicts")));
-    } else {
-        plan.problems.extend(lacks.cloned());
-    }
+    add_lacks(&mut plan, undo, lacks.cloned());
     if let Some(chosen) = &changes.chosen {
         plan.chosen_count = chosen.count;
         plan.chosen = chosen.listed.values().cloned().collect();
     }
     plan
+}
+
+/// Adds the descriptions of changes that are not undone. They stop an undo that conflicts would stop.
+pub(crate) fn add_lacks(plan: &mut UndoPlan, undo: &Undo, lacks: impl Iterator<Item = String>) {
+    if undo.on_conflict == OnConflict::Stop {
+        plan.blockers
+            .extend(lacks.map(|lack| format!("{lack}; to undo the rest, skip or merge conflicts")));
+    } else {
+        plan.problems.extend(lacks);
+    }
 }
 
 fn describe_other_database(history: &DatabaseHistory<'_>, undo: &Undo, plan: &mut UndoPlan) {

@@ -11,7 +11,7 @@ use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::states::WholeState;
 use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::lineage::LayerCatalog;
-use holdfast_postgres_schema::table_items::TableItems;
+use holdfast_postgres_schema::definition::table_items::TableItems;
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
 use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::layout::WalPosition;
@@ -491,8 +491,8 @@ impl<'a> SchemaDifference<'a> {
 
     /// Returns the steps that give an enum type its labels again, unless it has lost none.
     fn list_label_steps(&self, entry: &Entry) -> Option<Vec<ReverseStep>> {
-        let before = list_labels(entry)?;
-        let after = list_labels(self.after.find(entry)?)?;
+        let before = entry.list_labels()?;
+        let after = self.after.find(entry)?.list_labels()?;
         if after.iter().any(|label| !before.contains(label)) {
             return None;
         }
@@ -520,11 +520,7 @@ impl<'a> SchemaDifference<'a> {
 
     fn redefine_entry(&self, entry: &Entry) -> Option<ReverseStep> {
         let sql = match entry.kind() {
-            Kind::Function | Kind::View => {
-                entry
-                    .definition
-                    .replacen("CREATE ", "CREATE OR REPLACE ", 1)
-            }
+            Kind::Function | Kind::View => entry.write_replacement(),
             // Dropping these would take data along.
             Kind::Type | Kind::Sequence | Kind::Schema | Kind::Extension => String::new(),
             _ => format!("{}{}", self.after.find(entry)?.drop, entry.definition),
@@ -630,29 +626,9 @@ fn name_column(alteration: &Alteration) -> Option<&String> {
     }
 }
 
-/// Lists the labels of an enum type, as literals.
-fn list_labels(entry: &Entry) -> Option<Vec<&str>> {
-    let (_, labels) = entry.definition.split_once(" AS ENUM (")?;
-    let tokens = split_tokens(labels);
-    (entry.kind() == Kind::Type).then(|| tokens.filter(|token| token.starts_with('\'')).collect())
-}
-
 /// Returns the statement that moves a column's sequence past its values, if an entry makes such a sequence.
 fn write_restart(entry: &Entry) -> Option<String> {
-    let sql = entry.definition.trim();
-    let (table, column) = match sql.split_once(" OWNED BY ") {
-        Some((_, owner)) if sql.starts_with("ALTER SEQUENCE ") => {
-            let owner = owner.strip_suffix(';')?;
-            let dot = owner.rfind("\".\"")? + 1;
-            (&owner[..dot], &owner[dot + 1..])
-        }
-        _ => {
-            let (start, _) = sql
-                .strip_prefix("ALTER TABLE ")?
-                .split_once(" ADD GENERATED ")?;
-            start.split_once(" ALTER COLUMN ")?
-        }
-    };
+    let (table, column) = entry.read_owning_column()?;
     let sequence = literal(&qualified(entry.schema.as_deref()?, &entry.name));
     Some(format!(
         " SELECT setval({sequence}, max({column})) FROM {table};"

@@ -9,9 +9,9 @@ use holdfast_postgres_history::transaction_test::{
 };
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
-use holdfast_types::Fault;
 use holdfast_types::changes::{ChangeScope, RowCounts, TransactionSummary};
 use holdfast_types::undo::TransactionChoice;
+use holdfast_types::{Fault, count_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -132,6 +132,20 @@ pub(crate) fn join_renamed(mut tables: Vec<TableSteps<'_>>) -> Vec<TableSteps<'_
     joined
 }
 
+/// Warns if the chosen transactions have more changes than the `matching` ones, which meet the condition.
+fn describe_unmatched(tables: &[TableSteps<'_>], matching: u64) -> Option<String> {
+    let counts = tables.iter().filter_map(|steps| steps.expected);
+    let all: u64 = counts
+        .map(|own| own.inserted + own.updated + own.deleted)
+        .sum();
+    let others = all.checked_sub(matching).filter(|others| *others > 0)?;
+    Some(format!(
+        "the condition chooses whole transactions, so this also undoes {} that it does not match; \
+         to change only the rows of one customer, name it with --for",
+        count_of(others, "change")
+    ))
+}
+
 /// The transactions that an undo has chosen.
 #[derive(Default)]
 pub(crate) struct ChosenTransactions {
@@ -176,6 +190,7 @@ impl UndoneChanges<'_> {
                 ));
             }
         }
+        let mut matching = None;
         if !choice.rows.is_empty() {
             let found = Box::pin(find_matches(&history, &test, Some(live))).await?;
             if let Some(misfit) = found.misfit {
@@ -183,6 +198,7 @@ impl UndoneChanges<'_> {
             }
             test.narrow_to(&found.commits);
             self.lacks.extend(found.unread);
+            matching = (!choice.rows.condition.is_empty()).then_some(found.changes);
         }
         let mut ranges = ChangedRanges::default();
         let mut count = 0;
@@ -238,6 +254,9 @@ impl UndoneChanges<'_> {
             .hint("try the filters with `holdfast changes`"));
         };
         Box::pin(self.find_unlogged_changes(first, last)).await?;
+        if let Some(matching) = matching.filter(|_| self.links.is_none()) {
+            self.notes.extend(describe_unmatched(&tables, matching));
+        }
         self.commits = Commits::of(Arc::new(std::mem::take(&mut chosen.commits)));
         self.chosen = Some(chosen);
         self.tables = join_renamed(tables)

@@ -1,5 +1,6 @@
 //! Finds the changes that an undo takes back, and the tables that they are in.
 
+use holdfast_postgres_customer::LinkMap;
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::live_database::LiveDatabase;
 use holdfast_postgres_history::patterns::TablePatterns;
@@ -17,6 +18,7 @@ use holdfast_types::undo::{Undo, UndoPart};
 use holdfast_types::{ErrorCode, Fault, RowSum, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::dropped_columns::DroppedColumns;
 use super::last_commits::LastCommits;
@@ -105,6 +107,8 @@ pub(crate) struct UndoneChanges<'a> {
     pub(crate) added_columns: BTreeSet<(Oid, i16)>,
     /// Whether the next complete point would let the undo do more.
     pub(crate) awaits_point: bool,
+    /// For the undo of a customer, how the tables belong to it.
+    pub(crate) links: Option<Arc<LinkMap>>,
 }
 
 impl<'a> UndoneChanges<'a> {
@@ -133,9 +137,11 @@ impl<'a> UndoneChanges<'a> {
             changed_commits: BTreeMap::new(),
             added_columns: BTreeSet::new(),
             awaits_point: false,
+            links: None,
             history,
             names,
         };
+        Box::pin(own.find_links(undo)).await?;
         let scope = &undo.scope;
         match (undo.commit, &undo.part) {
             (Some(commit), _) => Box::pin(own.pair_transaction(undo, commit)).await?,
@@ -353,6 +359,13 @@ pub(crate) fn choose_database<'a>(
         {
             matching.insert(history.name.clone(), history);
         }
+    }
+    let choice = undo.customer.read()?;
+    if matching
+        .values()
+        .any(|history| history.may_have_customer(&choice))
+    {
+        matching.retain(|_, history| history.may_have_customer(&choice));
     }
     match matching.values().collect::<Vec<_>>().as_slice() {
         [only] => Ok(JoinedHistory::join(only, chains).starting_at(undo.scope.since)),

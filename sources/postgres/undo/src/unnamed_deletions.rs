@@ -12,7 +12,6 @@ use holdfast_postgres_history::availability::Availability::{self, Available, Una
 use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
 use holdfast_postgres_history::same_values::SameValues;
 use holdfast_postgres_history::states::{WholeState, WholeTable};
-use holdfast_postgres_history::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_postgres_history::trails::{KeyedRow, RowStep};
 use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::course::TableCourse;
@@ -25,6 +24,7 @@ use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::{Handling, Layout, Oid};
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_postgres_state::new_fold;
+use holdfast_postgres_state::table_rows::{FilledSink, RowSink, read_all};
 use holdfast_types::Fault;
 use holdfast_types::changes::TransactionSummary;
 use std::sync::Arc;

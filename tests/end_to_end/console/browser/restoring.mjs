@@ -218,3 +218,30 @@ export async function bugAndDroppedColumn({ page, checkLooks }) {
   await page.getByRole("button", { name: "Write 500 rows to the live database" }).click();
   await succeeds(page);
 }
+
+// Two of three organisations have lost their projects since `time`.
+export async function oneCustomer({ page, checkLooks }, { time }) {
+  await open(page, "shop");
+  await page.getByRole("link", { name: "Find an accident" }).click();
+  await page.getByText("Bring one customer back").click();
+  await page.getByLabel("The customer's row").fill("organizations=1");
+  await page.getByLabel("Back to the time").fill(time);
+  await checkLooks();
+  await page.getByRole("button", { name: "Plan its undo" }).click();
+  await page.getByText("10 to put back").waitFor();
+  await page.getByText("organization_id (guessed) → organizations").waitFor();
+  await checkLooks();
+  await page.getByRole("button", { name: "Write 10 rows to the live database" }).click();
+  await succeeds(page);
+
+  await page.goto(`/sources/shop?object=database:shop&at=${time}`);
+  await page.getByText(/Dry run: nothing/).waitFor();
+  await page.getByText("More options").click();
+  await page.getByLabel("The customer's row").fill("organizations=2");
+  await page.getByLabel("Restore under the name").fill("second");
+  await page.getByText("10 rows; organization_id").waitFor();
+  await settled(page);
+  await checkLooks();
+  await page.getByRole("button", { name: "Restore database" }).click();
+  await succeeds(page);
+}

@@ -21,7 +21,7 @@ const UNDO: &str = "sources/postgres/undo/";
 const POSTGRES: &str = "sources/postgres/";
 
 /// For the tests in these modules, the beginnings of the paths that they check.
-const SUBJECTS: [(&[&str], &[&str]); 17] = [
+const SUBJECTS: [(&[&str], &[&str]); 18] = [
     (
         &["sources/postgres/tests/postgres/backup"],
         &[
@@ -68,6 +68,10 @@ const SUBJECTS: [(&[&str], &[&str]); 17] = [
     (&["tests/end_to_end/sql"], &["frontends/sql/"]),
     (&["tests/end_to_end/encryption"], &["storage/"]),
     (&["tests/end_to_end/undo"], &[HISTORY, UNDO]),
+    (
+        &["tests/end_to_end/customers"],
+        &["sources/postgres/customer/", HISTORY, RESTORE, UNDO],
+    ),
     (
         &["tests/end_to_end/standby", "tests/end_to_end/coming_back"],
         &[RESTORE, STANDBY, "cli/src/commands/standby"],

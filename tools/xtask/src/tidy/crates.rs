@@ -96,12 +96,13 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
 
 /// The parts of the PostgreSQL source, and last the crate that joins them. Each may depend on those
 /// before it, and on [`BELOW_POSTGRES`].
-const POSTGRES: [&str; 12] = [
+const POSTGRES: [&str; 13] = [
     "postgres-server",
     "postgres-schema",
     "postgres-log",
     "postgres-layer",
     "postgres-state",
+    "postgres-customer",
     "postgres-restore",
     "postgres-standby",
     "postgres-history",

@@ -6,7 +6,7 @@
 
 use holdfast_postgres_restore::try_in_savepoint;
 use holdfast_postgres_schema::pg_dump::text;
-use holdfast_postgres_schema::{Entry, EntryId, Kind, MaterializedView};
+use holdfast_postgres_schema::{Clause, Entry, EntryId, Kind, MaterializedView};
 use holdfast_postgres_server::identifier::cut;
 use holdfast_postgres_server::session::{Session, sql_state};
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, query_rows, run};
@@ -124,7 +124,7 @@ impl ScratchDatabase<'_> {
             .filter(|entry| entry.kind() == Kind::Table && may_name(statement, &entry.name));
         let tables: BTreeSet<_> = tables.map(|entry| entry.id).collect();
         let keys = entries.filter(|entry| {
-            entry.kind() == Kind::Constraint && entry.definition.contains(" PRIMARY KEY ")
+            entry.kind() == Kind::Constraint && entry.has_clause(Clause::PrimaryKey)
         });
         keys.filter(|key| key.needs.iter().any(|id| tables.contains(id)))
             .collect()

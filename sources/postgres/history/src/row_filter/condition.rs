@@ -24,7 +24,7 @@ use holdfast_postgres_server::text_row::{LONG_DEADLINE, run};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::new_fold;
 use holdfast_types::Fault;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::availability::Availability::{self, Available, Unavailable};
@@ -205,13 +205,13 @@ impl Condition {
         Ok(false)
     }
 
-    /// Returns the commits of the changes that meet the condition. The condition must [fit](Self::fits) the
+    /// Counts the changes that meet the condition, by their commits. The condition must [fit](Self::fits) the
     /// table.
     pub(super) async fn select(
         &self,
         layout: &Layout,
         rows: StepRows,
-    ) -> Result<Availability<BTreeSet<u64>>, Fault> {
+    ) -> Result<Availability<BTreeMap<u64, u64>>, Fault> {
         if rows.has_taken_label {
             return Ok(Unavailable(UNFOLLOWED.to_owned()));
         }
@@ -223,13 +223,13 @@ impl Condition {
             ..LoadTarget::of(layout, &self.facts)
         };
         let query = format!(
-            "SELECT DISTINCT holdfast_new.{COMMIT} FROM pg_temp.holdfast_changes holdfast_new
+            "SELECT holdfast_new.{COMMIT}, count(*) FROM pg_temp.holdfast_changes holdfast_new
             LEFT JOIN pg_temp.holdfast_changes old ON old.{NUMBER} = -holdfast_new.{NUMBER}
-            WHERE holdfast_new.{NUMBER} > 0 AND (SELECT {} FROM (SELECT holdfast_new.*) new)",
+            WHERE holdfast_new.{NUMBER} > 0 AND (SELECT {} FROM (SELECT holdfast_new.*) new) GROUP BY 1",
             enclose(&self.text)
         );
         let mut entries = self.env.blocking(move || rows.fold.finish()).await?.rows();
-        let mut commits = BTreeSet::new();
+        let mut commits = BTreeMap::new();
         loop {
             let block;
             (block, entries) = self.env.blocking(move || read_part(entries)).await?;
@@ -251,7 +251,11 @@ impl Condition {
             let found = asking
                 .await
                 .map_err(|fault| without_values(fault.context(CONTEXT)))?;
-            commits.extend(found.iter().map(|row| row.get::<_, i64>(0).cast_unsigned()));
+            for row in found {
+                let [commit, changes] =
+                    [0, 1].map(|column| row.get::<_, i64>(column).cast_unsigned());
+                *commits.entry(commit).or_default() += changes;
+            }
             run(&self.session, CONTEXT, "ROLLBACK").await?;
         }
     }

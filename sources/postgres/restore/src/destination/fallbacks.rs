@@ -6,7 +6,7 @@ use super::marks::Marks;
 use super::progress::RestoreProgress;
 use super::work_database::WorkDatabase;
 use crate::finish::duplicates::{build, count_shared_keys};
-use crate::plan::statements;
+use holdfast_postgres_schema::definition::rights::split_statements;
 use holdfast_postgres_schema::{Lookup, Step, UniqueIndex, unique_index};
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::{Session, sql_state};
@@ -140,7 +140,7 @@ impl WorkDatabase {
                 fault
             });
         }
-        if refusal == StepFallback::Partial && statements(&step.sql).len() > 1 {
+        if refusal == StepFallback::Partial && split_statements(&step.sql).len() > 1 {
             return self.run_singly(session, step, progress).await;
         }
         let reason = reason(&format!("cannot restore {}", step.name), &fault);
@@ -416,7 +416,7 @@ impl WorkDatabase {
         }
         let context = format!("cannot restore {}", step.name);
         let mut problems = String::new();
-        for (number, statement) in statements(&step.sql).into_iter().enumerate() {
+        for (number, statement) in split_statements(&step.sql).into_iter().enumerate() {
             let statement = statement.trim();
             if statement.is_empty() {
                 continue;

@@ -2,7 +2,7 @@
 
 use futures::FutureExt;
 use holdfast_postgres_layer::catalog::from_json;
-use holdfast_postgres_layer::fingerprint::{TableSum, fingerprint};
+use holdfast_postgres_layer::fingerprint::fingerprint;
 use holdfast_postgres_schema::{Kind, sequences};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
@@ -17,6 +17,7 @@ use super::{keep_existing, remove_provider_sequences};
 use crate::load::absent_tables::{absent, is_of_extension, is_present};
 use crate::load::large_objects::restore_large_objects;
 use crate::load::postponed_rows::postponed;
+use crate::load::row_filter::PartSums;
 use crate::load::small_tables::load_groups;
 use crate::load::table_reads::TableReads;
 use crate::load::{NoProgress, OnRejection, SpanLoader, parts_of, postponed_rows, table_of};
@@ -351,13 +352,15 @@ impl<'a> DatabaseFinisher<'a> {
                 .await?;
             }
         }
-        let mut sums = Sums::new();
+        let mut read = Sums::new();
+        let mut sent = Sums::new();
         for (part, note) in marks.part_notes(session).await? {
             let oid = table_of(&part).ok_or_else(|| {
                 crate::select::broken("the records of the loaded parts are damaged")
             })?;
-            let sum: TableSum = from_json(note.as_bytes())?;
-            sums.entry(oid).or_default().merge(&sum);
+            let sums: PartSums = from_json(note.as_bytes())?;
+            read.entry(oid).or_default().merge(&sums.read);
+            sent.entry(oid).or_default().merge(sums.sent());
         }
         let reporter = RestoreReporter::of(self.restore, &self.database.name);
         // A table that differs is kept, and does not stop the others. A test has nothing to keep.
@@ -371,14 +374,14 @@ impl<'a> DatabaseFinisher<'a> {
         };
         let mut total = RowSum::default();
         for relation in relations() {
-            let loaded = sums.get(&relation.layout.oid).copied().unwrap_or_default();
+            let find = |sums: &Sums| sums.get(&relation.layout.oid).copied().unwrap_or_default();
             let check = TableCheck::of(&self.database.state, relation)?;
             if self.database.sample.is_partial(relation.layout.oid) {
                 check.check_later_layers().or_else(report)?;
             } else {
-                check.check(&loaded, true).or_else(report)?;
+                check.check(&find(&read), true).or_else(report)?;
             }
-            total.merge(&loaded.stored);
+            total.merge(&find(&sent).stored);
         }
         let differing =
             postponed_rows::report(self.database, destination, session, &reporter).await?;
@@ -397,7 +400,7 @@ impl<'a> DatabaseFinisher<'a> {
                 self.database,
                 exact.collect(),
                 destination,
-                &sums,
+                &sent,
                 &reporter,
             );
             let compared = compared.await;

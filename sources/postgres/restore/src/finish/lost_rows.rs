@@ -18,6 +18,7 @@ pub(super) fn report(
     let is_whole = database.chosen().is_none()
         && matches!(database.stage, SelectionStage::Only)
         && database.without.relations.is_empty()
+        && database.customer.is_none()
         && restore.options.reads_rows();
     let has_log = database.state.log.is_some() || database.state.point().is_some();
     if !is_whole || !has_log || restore.job_options.purpose().is_test() {

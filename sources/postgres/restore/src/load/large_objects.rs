@@ -83,7 +83,7 @@ pub(crate) async fn restore_large_objects(
     layer_reader: &dyn LayerReader,
 ) -> Result<(), Fault> {
     let parts = &database.newest()?.catalog.large_objects;
-    if parts.count == 0 || database.sample.skips_large_objects {
+    if parts.count == 0 || !database.has_large_objects() {
         return Ok(());
     }
     let chunks = read_chunks(

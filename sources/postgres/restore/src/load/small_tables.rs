@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::absent_tables::absent;
 use super::postponed_rows::{postpone, postponed};
+use super::row_filter::{PartSums, RowFilter};
 use super::{defer_checks, table_of};
 use crate::database_destination::find_destination;
 use crate::resources::Resources;
@@ -333,9 +334,9 @@ impl GroupLoader<'_> {
                 .iter()
                 .map(|block| block.bytes.len() as u64)
                 .sum::<u64>();
-            let (blocks, sum) = self.rows_of(relation, base, forms).await?;
-            loaded.sum.merge(&sum.stored);
-            let note = String::from_utf8(to_json(&sum)?.into());
+            let (blocks, sums) = self.rows_of(relation, base, forms).await?;
+            loaded.sum.merge(&sums.sent().stored);
+            let note = String::from_utf8(to_json(&sums)?.into());
             let note = note.map_err(|_| broken("a checksum is not valid text"))?;
             notes.push((format!("{}/together", relation.layout.oid), note));
             rows.push(TableRows { target, blocks });
@@ -416,20 +417,32 @@ impl GroupLoader<'_> {
         Ok(found)
     }
 
-    /// Returns a table's final rows and their sum.
+    /// Returns the rows to send of a table, and the sums for its note.
     async fn rows_of(
         &self,
         relation: &SelectedRelation,
         base: Vec<TupleBlock>,
         forms: RowForms,
-    ) -> Result<(Vec<RowBlock>, TableSum), Fault> {
+    ) -> Result<(Vec<RowBlock>, PartSums), Fault> {
         let job = self.restore.job;
         let opening = self
             .resources
             .tables
             .open(job, self.database, relation, self.layer_reader);
         let table = opening.await?;
-        let work = move || table.read_small(base, &forms);
+        let filter = RowFilter::of(self.database, &relation.layout);
+        let work = move || {
+            let (mut blocks, read) = table.read_small(base, &forms)?;
+            let mut filtered = None;
+            if let Some(filter) = filter {
+                let sum = filtered.insert(TableSum::default());
+                for block in &mut blocks {
+                    *block = filter.apply_and_sum(std::mem::take(block), &forms, sum)?;
+                }
+                blocks.retain(|block| block.rows > 0);
+            }
+            Ok((blocks, PartSums { read, filtered }))
+        };
         self.resources.server.env().blocking(work).await
     }
 }

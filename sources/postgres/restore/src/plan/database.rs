@@ -1,6 +1,6 @@
 //! Plans the outcome for a database and all its objects.
 
-use super::objects::{doubt, find_libc_locale, finding};
+use super::objects::{doubt, finding};
 use super::target_facts::TargetFacts;
 use super::trial::{TrialOutcome, try_objects, try_properties};
 use super::{Finding, MISSING_ROLE, PlanLevel};
@@ -55,7 +55,12 @@ impl RestoredDatabase<'_> {
     pub(super) async fn read_locales(&self, server: &RestoreServer) -> Result<TargetFacts, Fault> {
         let locale = &self.facts.locale;
         let mut names = vec![locale.collate.clone(), locale.ctype.clone()];
-        names.extend(self.archive.entries.iter().filter_map(find_libc_locale));
+        names.extend(
+            self.archive
+                .entries
+                .iter()
+                .filter_map(Entry::find_libc_locale),
+        );
         let mut target = self.target.clone();
         target.try_locales(server, names).await?;
         Ok(target)

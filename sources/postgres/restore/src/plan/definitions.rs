@@ -3,14 +3,13 @@
 
 use holdfast_postgres_schema::globals::DatabaseFacts;
 use holdfast_postgres_schema::{
-    Archive, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions,
+    Archive, Clause, Entry, EntryId, Kind, Lookups, MaterializedView, Plan, PlanOptions,
 };
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::objects::mentioned_roles;
 use crate::placement::place_database;
 use crate::select::{SelectedDatabase, TargetDatabase};
 use crate::{
@@ -141,12 +140,12 @@ fn list_extension_owners(facts: &DatabaseFacts) -> BTreeMap<String, String> {
 /// Finds the tables that show their new owner no row, because every policy is for other roles.
 fn find_closed_tables(archive: &Archive, target: &TargetFacts) -> Vec<Finding> {
     let is_for_restoring_role = |policy: &Entry| {
-        let roles = mentioned_roles(policy);
+        let roles = policy.list_roles();
         roles.is_empty() || roles.iter().any(|role| target.member_of.contains(role))
     };
     let mut findings = Vec::new();
     for table in &archive.entries {
-        if table.kind() != Kind::Table || !table.definition.contains(" FORCE ROW LEVEL SECURITY;") {
+        if table.kind() != Kind::Table || !table.has_clause(Clause::ForcedRowSecurity) {
             continue;
         }
         let mut policies = archive
@@ -192,10 +191,7 @@ fn remove_forbidden(
     let is_forbidden = |entry: &mut Entry| match (entry.label.as_str(), &entry.owner) {
         ("COMMENT", _) => {
             let is_on_extension = entry.needs.iter().any(|need| extensions.contains(need));
-            is_on_extension
-                || entry
-                    .definition
-                    .contains("\"public\" IS 'standard public schema'")
+            is_on_extension || entry.is_default_comment()
         }
         ("DEFAULT ACL", Some(role)) => {
             !options.owners && target.roles.contains(role) && !target.member_of.contains(role)

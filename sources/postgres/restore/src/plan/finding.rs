@@ -19,6 +19,8 @@ pub enum PlanLevel {
     /// The object is restored with a difference, or skipped because of an option. The job gets a
     /// note.
     Changed,
+    /// The object is restored, but is not what the user asked for. The job records a problem.
+    Flawed,
     /// The object is left out. The job records a problem.
     Missing,
     /// The server will reject the object. The job records a problem when it does.
@@ -131,7 +133,7 @@ pub(crate) fn merge_findings(
 ) {
     let stands = |finding: &Finding, other: &Finding| match finding.level {
         PlanLevel::Restored | PlanLevel::Changed => false,
-        PlanLevel::Remark | PlanLevel::Missing | PlanLevel::Refused => {
+        PlanLevel::Remark | PlanLevel::Flawed | PlanLevel::Missing | PlanLevel::Refused => {
             other.level != PlanLevel::Blocks
         }
         PlanLevel::Blocks => true,

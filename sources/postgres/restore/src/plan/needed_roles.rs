@@ -10,7 +10,6 @@ use holdfast_source::LayerReader;
 use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
-use super::objects::mentioned_roles;
 use super::{Finding, PlanLevel};
 use crate::load::large_objects::LargeObjectRoles;
 use crate::select::Selection;
@@ -78,7 +77,7 @@ impl NamedRoles {
 
     pub(crate) fn add(&mut self, archive: &Archive, facts: &DatabaseFacts) {
         for entry in &archive.entries {
-            let mentioned = mentioned_roles(entry);
+            let mentioned = entry.list_roles();
             if entry.label == "POLICY" {
                 self.of_policies.extend(mentioned.iter().cloned());
             }

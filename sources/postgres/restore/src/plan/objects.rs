@@ -4,8 +4,7 @@ use super::database::RestoredDatabase;
 use super::target_facts::TargetFacts;
 use super::trial::{TrialOutcome, TrialOutcomes};
 use super::{Finding, MISSING_ROLE};
-use holdfast_postgres_schema::{Entry, Kind, is_kept, manual_sql};
-use holdfast_postgres_server::sql_tokens::{Token, Tokens, unquote};
+use holdfast_postgres_schema::{Clause, Entry, Kind, is_kept, manual_sql};
 
 const AS_SUPERUSER: &str = "restore as a superuser";
 
@@ -57,9 +56,7 @@ pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'st
     }
     let what = match (entry.kind(), entry.label.as_str()) {
         (Kind::EventTrigger, _) => "an event trigger",
-        (_, "PUBLICATION") if entry.definition.contains(" FOR ALL TABLES") => {
-            "a publication of all tables"
-        }
+        (_, "PUBLICATION") if entry.has_clause(Clause::AllTables) => "a publication of all tables",
         (_, "PUBLICATION TABLES IN SCHEMA") => "a publication of a schema",
         (Kind::Subscription, _) => "a subscription",
         (_, "FOREIGN DATA WRAPPER" | "PROCEDURAL LANGUAGE" | "CAST" | "OPERATOR CLASS")
@@ -67,10 +64,8 @@ pub(super) fn doubt(entry: &Entry, target: &TargetFacts) -> Option<(String, &'st
             _,
             "OPERATOR FAMILY" | "ACCESS METHOD" | "TEXT SEARCH TEMPLATE" | "TEXT SEARCH PARSER",
         ) => "it",
-        (Kind::Function, _) if entry.definition.contains("LANGUAGE \"c\"") => {
-            "a C-language function"
-        }
-        (Kind::Type, "TYPE") if entry.definition.contains("INPUT = ") => "a base type",
+        (Kind::Function, _) if entry.has_clause(Clause::LanguageC) => "a C-language function",
+        (Kind::Type, "TYPE") if entry.has_clause(Clause::InputFunction) => "a base type",
         _ => return None,
     };
     by_role(what)
@@ -133,60 +128,10 @@ fn roles(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Finding> {
             return blocks(why, BE_MEMBER);
         }
     }
-    let mut mentioned = mentioned_roles(entry).into_iter();
+    let mut mentioned = entry.list_roles().into_iter();
     let missing = mentioned.find(|role| !target.roles.contains(role))?;
     let why = format!("role {} does not exist", missing.escape_debug());
     blocks(why, MISSING_ROLE)
-}
-
-/// Returns the roles that a definition names: grantees, and the roles of a policy or user mapping.
-pub(super) fn mentioned_roles(entry: &Entry) -> Vec<String> {
-    let (before, stop): (&[&str], &[&str]) = match (entry.kind(), entry.label.as_str()) {
-        (Kind::Rights, _) => return roles_of_rights(&entry.definition),
-        (_, "POLICY") => (&["TO"], &["USING", "CHECK"]),
-        (_, "USER MAPPING") => (&["FOR"], &["SERVER"]),
-        _ => return Vec::new(),
-    };
-    names_after(&entry.definition, before, stop)
-}
-
-/// Returns the roles that privilege statements name.
-pub(crate) fn roles_of_rights(statements: &str) -> Vec<String> {
-    names_after(statements, &["TO", "FROM", "ROLE", "AUTHORIZATION"], &[])
-}
-
-/// Returns the quoted names that follow a word in `before`, up to the first word in `stop`.
-pub(super) fn names_after(text: &str, before: &[&str], stop: &[&str]) -> Vec<String> {
-    let mut roles = Vec::new();
-    let mut names_follow = false;
-    for token in Tokens(text) {
-        match token {
-            Token::Word(word) if stop.contains(&word) => break,
-            Token::Word(word) => names_follow = before.contains(&word),
-            // This means all roles, quoted or not, because no role can have this name.
-            Token::Name(name) if names_follow && name == "public" => {}
-            Token::Name(name) if names_follow => roles.push(name),
-            Token::Name(_) => {}
-            // A comma continues a list of roles.
-            Token::Sign(',') => {}
-            Token::Sign(_) => names_follow = false,
-        }
-    }
-    roles.sort();
-    roles.dedup();
-    roles
-}
-
-/// Returns the C library's locale that a collation uses.
-pub(super) fn find_libc_locale(entry: &Entry) -> Option<String> {
-    let definition = &entry.definition;
-    if entry.label != "COLLATION" || !definition.contains("provider = libc") {
-        return None;
-    }
-    let (_, rest) = definition
-        .split_once("locale = ")
-        .or_else(|| definition.split_once("lc_collate = "))?;
-    unquote(rest)
 }
 
 fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
@@ -194,11 +139,11 @@ fn collation(entry: &Entry, target: &TargetFacts) -> Option<Finding> {
         return None;
     }
     let blocks = |why: String, help: &str| Some(Finding::blocks(entry.display_name(), why, help));
-    if entry.definition.contains("provider = icu") && !target.has_icu {
+    if entry.has_clause(Clause::IcuProvider) && !target.has_icu {
         let why = "the server was built without ICU".to_owned();
         return blocks(why, "restore into a server with ICU");
     }
-    let locale = find_libc_locale(entry)?;
+    let locale = entry.find_libc_locale()?;
     if target.knows_locale(&locale) {
         return None;
     }
@@ -224,66 +169,4 @@ fn access_method(database: &RestoredDatabase<'_>, entry: &Entry) -> Option<Findi
             "install the extension that provides it",
         )
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use holdfast_postgres_schema::Section;
-    use holdfast_postgres_server::layout::Oid;
-
-    fn roles_of(label: &str, definition: &str) -> Vec<String> {
-        mentioned_roles(&Entry {
-            id: 1,
-            catalog: Oid(0),
-            oid: Oid(0),
-            name: "n".to_owned(),
-            label: label.to_owned(),
-            section: Section::After,
-            definition: definition.to_owned(),
-            drop: String::new(),
-            schema: None,
-            tablespace: None,
-            access_method: None,
-            relation_kind: None,
-            owner: None,
-            needs: Vec::new(),
-        })
-    }
-
-    #[test]
-    fn roles_are_found_wherever_a_definition_names_them() {
-        assert_eq!(
-            roles_of(
-                "ACL",
-                "REVOKE ALL ON TABLE \"from\".\"t\" FROM PUBLIC;\nGRANT SELECT(\"to\") ON TABLE \"s\".\"a TO b\" TO \"hf \"\"Odd\" WITH GRANT OPTION;\n\
-                 SET SESSION AUTHORIZATION \"x;y\";\n"
-            ),
-            ["hf \"Odd", "x;y"]
-        );
-        assert_eq!(
-            roles_of(
-                "POLICY",
-                "CREATE POLICY \"p\" ON \"s\".\"t\" FOR SELECT TO \"a\", \"b\" USING (EXISTS (SELECT FROM \"u\" WHERE x TO \"c\"));"
-            ),
-            ["a", "b"]
-        );
-        assert_eq!(
-            roles_of(
-                "DEFAULT ACL",
-                "ALTER DEFAULT PRIVILEGES FOR ROLE \"o\" IN SCHEMA \"app\" GRANT SELECT ON TABLES  TO \"r\";"
-            ),
-            ["o", "r"]
-        );
-        assert_eq!(
-            roles_of(
-                "USER MAPPING",
-                "CREATE USER MAPPING FOR \"o\" SERVER \"elsewhere\" OPTIONS (\"user\" 'FOR');"
-            ),
-            ["o"]
-        );
-        let everybody = "CREATE USER MAPPING FOR \"public\" SERVER \"elsewhere\";";
-        assert!(roles_of("USER MAPPING", everybody).is_empty());
-        assert!(roles_of("TABLE", "CREATE TABLE \"x\" (\"a\" TO \"b\");").is_empty());
-    }
 }

@@ -75,6 +75,9 @@ impl ObjectPlan<'_> {
             };
             match finding.level {
                 PlanLevel::Changed => notes.add(format!("{named}: {what}")),
+                PlanLevel::Flawed => {
+                    notes.problem(format!("{named}: {what}"), finding.help.as_deref())?
+                }
                 // The step that fails reports this itself. A strict job fails before that.
                 PlanLevel::Refused if !notes.is_strict() => {}
                 PlanLevel::Missing | PlanLevel::Refused => {
@@ -130,6 +133,9 @@ impl ObjectPlan<'_> {
     /// Summarises the restore in one line.
     fn summary(&self, restore: &LoggedRestore) -> String {
         let rows = match (restore.options.schema_only, restore.options.verify_data) {
+            (false, _) if !restore.job_options.customer.is_empty() => {
+                "with the rows of one customer"
+            }
             (false, _) => "with their rows",
             (true, false) => "without rows",
             (true, true) => "without rows, which are read and compared",
@@ -168,6 +174,7 @@ fn check_finding(database: Option<&str>, finding: Finding) -> CheckFinding {
     let (level, what) = match finding.level {
         PlanLevel::Restored => (CheckLevel::Fine, finding.what),
         PlanLevel::Remark | PlanLevel::Changed => (CheckLevel::Handled, finding.what),
+        PlanLevel::Flawed => (CheckLevel::Handled, format!("problem: {}", finding.what)),
         PlanLevel::Missing | PlanLevel::Refused => {
             (CheckLevel::Handled, format!("missing: {}", finding.what))
         }

@@ -1,6 +1,8 @@
 //! Adapts privileges to the target's roles and version.
 
-use super::objects::{names_after, roles_of_rights};
+use holdfast_postgres_schema::definition::rights::{
+    names_after, roles_of_rights, split_statements,
+};
 use holdfast_postgres_schema::{Archive, Kind};
 use std::collections::BTreeSet;
 
@@ -36,7 +38,7 @@ fn of_known_roles(definition: &str, exists: impl Fn(&str) -> bool) -> (String, B
     let mut kept = String::new();
     let mut missing = BTreeSet::new();
     let mut is_of_missing = false;
-    for statement in statements(definition) {
+    for statement in split_statements(definition) {
         let mut absent = roles_of_rights(statement);
         absent.retain(|role| !exists(role));
         let words = statement.trim_start();
@@ -70,7 +72,7 @@ pub fn keep_rights(archive: &mut Archive, from: u32, to: u32) {
     for entry in &mut archive.entries {
         if entry.kind() == Kind::Rights {
             let owner = entry.owner.as_deref();
-            let all = statements(&entry.definition).into_iter();
+            let all = split_statements(&entry.definition).into_iter();
             entry.definition = all.map(|statement| as_before(statement, owner)).collect();
         }
     }
@@ -95,26 +97,6 @@ fn as_before(statement: &str, owner: Option<&str>) -> String {
         }
     }
     statement.to_owned()
-}
-
-/// Splits SQL into statements with their semicolons, plus any text after the last one.
-pub(crate) fn statements(definition: &str) -> Vec<&str> {
-    let mut open = None;
-    definition
-        .split_inclusive(|letter: char| match open {
-            // A doubled quote closes the string and reopens it.
-            Some(quote) => {
-                if letter == quote {
-                    open = None;
-                }
-                false
-            }
-            None => {
-                open = matches!(letter, '"' | '\'').then_some(letter);
-                letter == ';'
-            }
-        })
-        .collect()
 }
 
 #[cfg(test)]

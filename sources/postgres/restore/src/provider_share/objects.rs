@@ -1,12 +1,12 @@
 //! Takes the provider's share out of a database's definitions.
 
-use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
+use holdfast_postgres_schema::definition::rights::{roles_of_rights, split_statements};
+use holdfast_postgres_schema::{Archive, Clause, Entry, EntryId, Kind};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_types::count_of;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ProviderShare;
-use crate::plan::{roles_of_rights, statements};
 use crate::{Finding, TargetFacts, limit_rights, spare_missing_roles};
 
 /// pg_dump's name for the privileges on the schema `public`, which has no entry of its own.
@@ -105,7 +105,7 @@ impl ProviderShare {
         let schema = entry.schema.as_deref().unwrap_or_default();
         match entry.kind() {
             Kind::EventTrigger => true,
-            Kind::Function if entry.definition.contains(" RETURNS \"event_trigger\"") => true,
+            Kind::Function if entry.has_clause(Clause::EventTriggerResult) => true,
             Kind::Schema => profile.has_schema(database, &entry.name),
             Kind::Table => profile.has_table(database, schema, &entry.name),
             _ => profile.has_schema(database, schema),
@@ -208,7 +208,7 @@ impl ProviderShare {
             {
                 return true;
             }
-            entry.definition = statements(&entry.definition)
+            entry.definition = split_statements(&entry.definition)
                 .into_iter()
                 .filter(is_to_application)
                 .collect();

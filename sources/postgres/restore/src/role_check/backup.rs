@@ -1,5 +1,6 @@
 //! Reads from a backup who could do what.
 
+use holdfast_postgres_schema::definition::rights::split_statements;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::{Archive, Entry, Kind};
 use holdfast_postgres_server::sql_tokens::{Token, Tokens};
@@ -7,7 +8,6 @@ use std::collections::BTreeMap;
 
 use super::rights::{Access, ObjectKind, ObjectName, Privilege, Rights};
 use super::roles::{DATABASE_OWNER, RoleGraph};
-use crate::plan::statements;
 
 /// The first major version in which `PUBLIC` may create nothing in the schema `public`.
 const CLOSED_PUBLIC_SINCE: u32 = 15;
@@ -38,7 +38,7 @@ pub(super) fn read_access(archive: &Archive, facts: &DatabaseFacts, globals: &Gl
         if let Some(name) = name
             && let Some(rights) = objects.get_mut(name)
         {
-            for statement in statements(&entry.definition) {
+            for statement in split_statements(&entry.definition) {
                 apply(statement, name.kind, rights);
             }
         }
@@ -123,7 +123,7 @@ mod tests {
             REVOKE GRANT OPTION FOR INSERT ON TABLE "s"."TO" FROM "a;b";
             GRANT UPDATE("c") ON TABLE "s"."TO" TO "a;b";
             GRANT DELETE ON TABLE "s"."TO" TO PUBLIC;"#;
-        for statement in statements(definition) {
+        for statement in split_statements(definition) {
             apply(statement, ObjectKind::Table, &mut rights);
         }
         let role = Some("a;b".to_owned());

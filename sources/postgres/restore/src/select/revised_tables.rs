@@ -1,8 +1,8 @@
 //! Selects tables at a commit between their DDL and the next layer.
 
 use holdfast_postgres_layer::lineage::LayerCatalog;
+use holdfast_postgres_schema::definition::table_items::has_name;
 use holdfast_postgres_schema::definition_marks::ObjectKey;
-use holdfast_postgres_schema::table_items::has_name;
 use holdfast_postgres_schema::{Archive, Entry, PG_CLASS};
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::logged_state::LogSelection;

@@ -4,15 +4,9 @@ use holdfast_postgres_server::layout::Oid;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CallGraph, CallNode, NodeKind};
+use crate::Clause;
 use crate::pg_dump::archive::Archive;
 use crate::pg_dump::entry::{Entry, EntryId, Kind};
-
-/// Returns a function's definition without its arguments, its result and its language.
-fn find_body(definition: &str) -> &str {
-    let options = definition.split_once("\n    LANGUAGE ");
-    let body = options.and_then(|(_, rest)| rest.split_once('\n'));
-    body.map_or(definition, |(_, body)| body)
-}
 
 fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
     let name = entry.name.as_str();
@@ -23,7 +17,7 @@ fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
         (_, "CAST") => (NodeKind::Operator, name.rsplit([' ', '.']).next()?),
         _ => return None,
     };
-    let body = (kind == NodeKind::Function).then(|| find_body(&entry.definition).to_owned());
+    let body = (kind == NodeKind::Function).then(|| entry.find_function_body().to_owned());
     Some(CallNode {
         kind,
         name: name.to_owned(),
@@ -35,7 +29,7 @@ fn describe_node(entry: &Entry) -> Option<CallNode<EntryId>> {
 /// Whether a load may store its results. Most other functions of tables belong to defaults.
 fn is_immutable(entry: &Entry) -> bool {
     entry.label == "OPERATOR"
-        || entry.kind() == Kind::Function && entry.definition.contains("IMMUTABLE")
+        || entry.kind() == Kind::Function && entry.has_clause(Clause::Immutable)
 }
 
 impl Archive {

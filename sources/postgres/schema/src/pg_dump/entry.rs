@@ -100,11 +100,6 @@ impl Entry {
         matches!(self.kind(), Kind::Table | Kind::ForeignTable)
     }
 
-    /// Whether the entry makes a backslash an escape character in every string literal.
-    pub fn turns_on_escapes(&self) -> bool {
-        self.label == "STDSTRINGS" && self.definition.contains("'off'")
-    }
-
     /// Returns the kind of object that the entry creates.
     #[must_use]
     pub fn kind(&self) -> Kind {

@@ -74,10 +74,7 @@ impl DumpedSchema {
         defaults.sort_by(|one, other| one.name.cmp(&other.name));
         for default in defaults {
             let is_owner = |object: &DumpedObject| {
-                object.entry.kind() != Kind::Function
-                    && default
-                        .definition
-                        .starts_with(&format!("ALTER TABLE ONLY {} ", object.quote()))
+                object.entry.kind() != Kind::Function && default.alters_table(&object.quote())
             };
             let mut needed = default.needs.iter().filter_map(|id| places.get(id));
             match needed.find(|place| is_owner(&objects[**place])) {

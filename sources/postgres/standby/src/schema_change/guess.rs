@@ -243,9 +243,8 @@ impl<'a> Guess<'a> {
                 Kind::Index | Kind::Constraint => !used.is_empty(),
                 Kind::Table => pair
                     .entry
-                    .definition
-                    .split_once(" GENERATED ALWAYS AS (")
-                    .is_some_and(|(_, rest)| names(rest, &used)),
+                    .find_generations()
+                    .is_some_and(|rest| names(rest, &used)),
                 _ => false,
             }
         })

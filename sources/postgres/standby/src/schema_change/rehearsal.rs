@@ -138,24 +138,6 @@ pub(super) async fn write_labels(
     Ok(statements.concat())
 }
 
-/// Returns the statement that undoes an entry for which `pg_dump` has none.
-fn write_release(object: &DumpedObject) -> Option<String> {
-    let definition = &object.entry.definition;
-    Some(match object.entry.label.as_str() {
-        "SEQUENCE OWNED BY" => format!("ALTER SEQUENCE {} OWNED BY NONE", object.quote()),
-        "SEQUENCE" => format!(
-            "{} DROP IDENTITY",
-            definition.split_once(" ADD GENERATED ")?.0
-        ),
-        "TABLE ATTACH" => format!(
-            "{} DETACH PARTITION {}",
-            definition.split_once(" ATTACH PARTITION ")?.0,
-            object.quote()
-        ),
-        _ => return None,
-    })
-}
-
 /// Returns the objects that may have properties, by their names.
 fn index_owners<'a>(
     objects: impl Iterator<Item = Subject<'a>>,
@@ -302,7 +284,7 @@ impl<'a> Rehearsal<'a> {
     async fn drop_objects(&mut self) -> Result<(), RehearsalError> {
         let guess = self.guess;
         for subject in guess.list_dropped() {
-            if let Some(sql) = write_release(subject.1) {
+            if let Some(sql) = subject.1.entry.write_release(&subject.1.quote()) {
                 self.queue_removal(subject, sql);
             }
         }
@@ -323,7 +305,7 @@ impl<'a> Rehearsal<'a> {
         self.queue_column_drops();
         for subject @ (_, object) in guess.list_dropped() {
             if object.entry.kind() != Kind::Schema
-                && write_release(object).is_none()
+                && object.entry.write_release(&object.quote()).is_none()
                 && !object.entry.drop.is_empty()
             {
                 self.queue_removal(subject, object.entry.drop.clone());
@@ -338,13 +320,7 @@ impl<'a> Rehearsal<'a> {
             .list_kept()
             .filter(|kept| kept.kind() == Kind::Function && kept.has_changed())
         {
-            self.queue(
-                (kept.id, kept.new),
-                kept.new
-                    .entry
-                    .definition
-                    .replacen("CREATE", "CREATE OR REPLACE", 1),
-            );
+            self.queue((kept.id, kept.new), kept.new.entry.write_replacement());
         }
     }
 

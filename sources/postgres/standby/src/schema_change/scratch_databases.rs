@@ -158,7 +158,7 @@ impl<'a> ScratchDatabases<'a> {
             // The entry of `public` is only a comment.
             is_early(entry)
                 && entry.schema.as_ref().unwrap_or(&entry.name) != marks.schema()
-                && !entry.definition.starts_with("--")
+                && !entry.creates_nothing()
         });
         let of_source = &self.step.definitions.options;
         let mut expressions = expressions::capture(&session).await?;

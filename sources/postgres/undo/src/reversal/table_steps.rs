@@ -1,6 +1,6 @@
 //! The steps that give a table its former columns and checks.
 
-use holdfast_postgres_schema::table_items::{DumpedColumn, TableItems};
+use holdfast_postgres_schema::definition::table_items::{DumpedColumn, TableItems};
 use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_types::Timestamp;

@@ -95,7 +95,7 @@ impl<'a> Rehearsal<'a> {
             let subject = (id, new);
             if kept.kind() == Kind::Extension
                 && kept.has_changed()
-                && let Some((_, schema)) = new.entry.definition.split_once(" WITH SCHEMA ")
+                && let Some(schema) = new.entry.find_extension_schema()
                 && !schemas
                     .values()
                     .any(|name| schema.starts_with(&quote(name)))

@@ -6,10 +6,11 @@ use holdfast_env::Env;
 use holdfast_postgres_layer::fingerprint::RowForms;
 use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::tuple::Tuple;
-use holdfast_postgres_state::moment::ChainReader;
-use holdfast_postgres_state::{RowBlock, TableItem, TableReader};
 use holdfast_types::Fault;
 use std::sync::Arc;
+
+use crate::moment::ChainReader;
+use crate::{RowBlock, TableItem, TableReader};
 
 /// Takes rows, off the event loop.
 pub trait RowSink: Send + 'static {

@@ -2,6 +2,7 @@
 //! an index and a constraint on it. A foreign key is added without checking rows, then validated.
 //! Unrecognised statements run unchanged.
 
+use super::parser::PrefixParser;
 use crate::pg_dump::entry::{Entry, Kind};
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::sql_tokens::split_tokens;
@@ -266,86 +267,6 @@ pub(crate) fn foreign_key(definition: &str) -> Option<TwoStepConstraint> {
         validate: format!("ALTER TABLE {table} VALIDATE CONSTRAINT {name}"),
         table,
     })
-}
-
-/// Parses statement prefixes as pg_dump writes them, with every identifier quoted.
-struct PrefixParser<'a> {
-    rest: &'a str,
-}
-
-impl<'a> PrefixParser<'a> {
-    fn new(text: &'a str) -> Self {
-        Self { rest: text }
-    }
-
-    /// Parses `ALTER TABLE [ONLY] table ADD CONSTRAINT name`.
-    fn add_constraint(&mut self) -> Option<(String, String)> {
-        if !self.words("ALTER TABLE") {
-            return None;
-        }
-        self.words("ONLY");
-        let schema = self.identifier()?;
-        self.rest = self.rest.strip_prefix('.')?;
-        let table = self.identifier()?;
-        if !self.words("ADD CONSTRAINT") {
-            return None;
-        }
-        Some((format!("{schema}.{table}"), self.identifier()?.to_owned()))
-    }
-
-    fn words(&mut self, words: &str) -> bool {
-        let mut rest = self.rest;
-        for word in words.split(' ') {
-            let Some(after) = rest.trim_start().strip_prefix(word) else {
-                return false;
-            };
-            if after.starts_with(|next: char| next.is_alphanumeric() || next == '_') {
-                return false;
-            }
-            rest = after;
-        }
-        self.rest = rest;
-        true
-    }
-
-    /// Parses a quoted identifier, keeping its quotes.
-    fn identifier(&mut self) -> Option<&'a str> {
-        let text = self.rest.trim_start();
-        let name = split_tokens(text)
-            .next()
-            .filter(|token| token.starts_with('"'))?;
-        self.rest = text.get(name.len()..)?;
-        Some(name)
-    }
-
-    /// Parses a balanced parenthesised list, keeping its parentheses.
-    fn parentheses(&mut self) -> Option<&'a str> {
-        let text = self.rest.trim_start();
-        if !text.starts_with('(') {
-            return None;
-        }
-        let mut depth = 0usize;
-        let mut at = 0usize;
-        for token in split_tokens(text) {
-            match token {
-                "(" => depth += 1,
-                ")" => depth = depth.checked_sub(1)?,
-                _ => {}
-            }
-            at += token.len();
-            if depth == 0 {
-                let (list, rest) = text.split_at_checked(at)?;
-                self.rest = rest;
-                return Some(list);
-            }
-        }
-        None
-    }
-
-    /// Parses the end of the statement and returns the statements after it.
-    fn end(&mut self) -> Option<&'a str> {
-        self.rest.trim_start().strip_prefix(';').map(str::trim)
-    }
 }
 
 impl Entry {

@@ -1,0 +1,458 @@
+//! Tells the user how tables belong to a customer, and which option settles each doubt.
+
+use holdfast_types::customer::TablePath;
+use holdfast_types::{Fault, count_of, printable};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::binding::{RowValues, TableBinding};
+use crate::key_form::KeyForm;
+use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId};
+use crate::names::{has_customer_word, has_reference_ending, split_words};
+use crate::owners::{Owner, OwnerGraph, Vote};
+
+/// The number of a type column's unknown values that are named.
+const MAX_NAMED_TYPES: usize = 5;
+
+/// The number of tables that a path names after its first.
+const MAX_PATH_TABLES: usize = 6;
+
+/// A reason why a customer may not be whole, and the option that settles it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LinkProblem {
+    /// The table's `schema.name`.
+    pub table: String,
+    pub what: String,
+    pub remedy: String,
+}
+
+impl fmt::Display for LinkProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}; {}", self.table, self.what, self.remedy)
+    }
+}
+
+/// The rows whose owner is not certain.
+#[derive(Debug, Default)]
+pub struct LinkDoubts {
+    /// By the link that leads to the customer, and the one that leads to another.
+    disputes: BTreeMap<(LinkId, LinkId), u64>,
+    unknown_types: BTreeMap<LinkId, BTreeSet<String>>,
+}
+
+/// Writes an option as a shell takes it.
+fn spell_option(flag: &str, value: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "_.=:,".contains(letter);
+    if value.chars().all(is_plain) {
+        format!("`--{flag} {value}`")
+    } else {
+        format!("`--{flag} '{}'`", value.replace('\'', r"'\''"))
+    }
+}
+
+impl LinkDoubts {
+    pub(crate) fn add_dispute(&mut self, votes: &[Vote], rows: u64) {
+        let find = |owner| {
+            votes
+                .iter()
+                .find(|vote| vote.owner == owner)
+                .map(|vote| vote.link)
+        };
+        let inherited = find(Owner::Disputed).map(|link| (link, link));
+        if let Some(links) = find(Owner::Customer)
+            .zip(find(Owner::Another))
+            .or(inherited)
+        {
+            *self.disputes.entry(links).or_default() += rows;
+        }
+    }
+
+    /// Counts a row that a graph has judged as disputed.
+    pub fn add_disputed_row(
+        &mut self,
+        graph: &OwnerGraph,
+        binding: &mut TableBinding,
+        row: &RowValues<'_>,
+    ) {
+        self.add_dispute(&graph.list_votes(binding, row), 1);
+    }
+
+    /// Remembers the value of a row's type column, if it names no table.
+    pub fn note_unknown_type(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) {
+        if let Some((link, value)) = binding.find_unknown_type(row) {
+            let values = self.unknown_types.entry(link).or_default();
+            if values.len() < MAX_NAMED_TYPES {
+                values.insert(value);
+            }
+        }
+    }
+
+    /// Describes the disputed rows. `outcome` says what happens to them.
+    #[must_use]
+    pub fn describe_disputes(&self, map: &LinkMap, outcome: &str) -> Vec<LinkProblem> {
+        let describe = |((own, other), rows): (&(LinkId, LinkId), &u64)| {
+            let is_inherited = own == other;
+            let [own, other] = [own, other].map(|link| &map.links[*link]);
+            let rows = count_of(rows, "disputed row");
+            let [own_columns, other_columns] = [own, other].map(|link| map.show_columns(link));
+            let [to_other, to_customer] = [own, other].map(|link| map.spell_stop(link));
+            if is_inherited {
+                let what = format!(
+                    "{rows} {outcome}, whose parent by {own_columns} is also another customer's"
+                );
+                return map.make_problem(
+                    own.table,
+                    what,
+                    format!("settle that parent, or stop the link with {to_other}"),
+                );
+            }
+            let what = format!(
+                "{rows} {outcome}: {own_columns} leads to this customer, and {other_columns} to another"
+            );
+            let remedy = format!(
+                "{to_customer} lets {own_columns} decide, and {to_other} lets {other_columns} decide"
+            );
+            map.make_problem(own.table, what, remedy)
+        };
+        self.disputes.iter().map(describe).collect()
+    }
+
+    /// Describes the links that could not be followed.
+    #[must_use]
+    pub fn describe_unfollowed(&self, map: &LinkMap) -> Vec<LinkProblem> {
+        let mut problems = map.describe_unfollowed_keys();
+        for (link, values) in &self.unknown_types {
+            let link = &map.links[*link];
+            let LinkParent::ByType(type_column) = &link.parent else {
+                continue;
+            };
+            let column = map.tables.spell(link.table, &[type_column.column]);
+            let values: Vec<String> = values
+                .iter()
+                .map(|value| printable(&value.chars().take(60).collect::<String>()))
+                .collect();
+            let what = format!(
+                "no table is named like {} in {column}, so the owner of such rows is unknown",
+                values.join(", ")
+            );
+            let start = format!("{column}:{}=", values[0]);
+            let remedy = format!(
+                "name its table with {}, or say that such rows are no customer's with {}",
+                spell_option("link", &format!("{start}TABLE")),
+                spell_option("link", &start)
+            );
+            problems.push(map.make_problem(link.table, what, remedy));
+        }
+        problems
+    }
+
+    pub(crate) fn describe(&self, map: &LinkMap, outcome: &str) -> Vec<LinkProblem> {
+        [
+            self.describe_disputes(map, outcome),
+            self.describe_unfollowed(map),
+        ]
+        .concat()
+    }
+}
+
+impl OwnerGraph {
+    /// Describes the tables whose rows were needed to find an owner, and could not be read.
+    #[must_use]
+    pub fn describe_unread(&self) -> Vec<LinkProblem> {
+        let describe = |table: &TableId| {
+            let what =
+                "the backup lacks its rows of that time, so the owner of their children is unknown";
+            self.map
+                .make_problem(*table, what.to_owned(), "choose another period".to_owned())
+        };
+        self.unread.iter().map(describe).collect()
+    }
+}
+
+impl LinkMap {
+    fn make_problem(&self, table: TableId, what: String, remedy: String) -> LinkProblem {
+        LinkProblem {
+            table: self.show_table(table),
+            what,
+            remedy,
+        }
+    }
+
+    /// Returns a table's `schema.name`, for a message.
+    #[must_use]
+    pub fn show_table(&self, table: TableId) -> String {
+        self.tables.all[table].show()
+    }
+
+    fn show_columns(&self, link: &Link) -> String {
+        let columns = &self.tables.all[link.table].columns;
+        let names: Vec<_> = link
+            .columns
+            .iter()
+            .map(|column| printable(&columns[*column].name))
+            .collect();
+        match names.as_slice() {
+            [only] => only.clone(),
+            several => format!("({})", several.join(", ")),
+        }
+    }
+
+    fn show_parent(&self, link: &Link) -> String {
+        match &link.parent {
+            LinkParent::Target(target) => self.tables.spell(self.targets[*target].table, &[]),
+            LinkParent::ByType(own) => {
+                let name = &self.tables.all[link.table].columns[own.column].name;
+                format!("the table in {}", printable(name))
+            }
+        }
+    }
+
+    fn spell_stop(&self, link: &Link) -> String {
+        spell_option(
+            "link",
+            &format!("{}=", self.tables.spell(link.table, &link.columns)),
+        )
+    }
+
+    /// Spells the option that makes a link decide.
+    fn spell_link(&self, link: &Link) -> Option<String> {
+        let LinkParent::Target(target) = link.parent else {
+            return None;
+        };
+        let parent = &self.targets[target];
+        let columns = if target == parent.table {
+            &[]
+        } else {
+            &parent.columns[..]
+        };
+        let ends = [
+            self.tables.spell(link.table, &link.columns),
+            self.tables.spell(parent.table, columns),
+        ];
+        Some(spell_option("link", &ends.join("=")))
+    }
+
+    /// Fails if some of the named rows do not exist. `when` says where they were looked for.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn refuse_missing(&self, keys: &BTreeSet<&str>, when: &str) -> Result<(), Fault> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let root = &self.targets[self.root];
+        let keys: Vec<&str> = keys.iter().copied().take(20).collect();
+        let message = format!(
+            "no row has {}={} {when}",
+            self.tables.spell(root.table, &root.columns),
+            keys.join(",")
+        );
+        Err(Fault::not_found(message)
+            .hint("check the key, or choose a time at which the row existed"))
+    }
+
+    /// Describes a link and the shortest way from its parent to the root: `task_id → tasks → projects`.
+    fn describe_link(&self, link: &Link) -> String {
+        let mut text = self.show_columns(link);
+        if link.origin == LinkOrigin::Guess {
+            text += " (guessed)";
+        }
+        let follow =
+            |link: &&Link| Some(&self.links[self.roles[self.find_parent(link)?].next_link?]);
+        for (number, step) in std::iter::successors(Some(link), follow).enumerate() {
+            if number > MAX_PATH_TABLES {
+                return text + " → …";
+            }
+            text += &format!(" → {}", self.show_parent(step));
+        }
+        text
+    }
+
+    /// Describes how a table's rows belong to a customer.
+    #[must_use]
+    pub fn describe_path(&self, table: TableId) -> TablePath {
+        let describe = |rank| {
+            let links = self
+                .list_deciding(table)
+                .filter(|(_, link)| link.rank == rank);
+            links
+                .map(|(_, link)| self.describe_link(link))
+                .collect::<Vec<_>>()
+                .join(", and ")
+        };
+        let mut ways = vec![describe(LinkRank::First), describe(LinkRank::Second)];
+        if table == self.root_table() {
+            ways.insert(0, "the named rows".to_owned());
+        }
+        ways.retain(|way| !way.is_empty());
+        TablePath {
+            table: self.show_table(table),
+            path: ways.join("; else "),
+            is_guessed: self
+                .list_deciding(table)
+                .any(|(_, link)| link.origin == LinkOrigin::Guess),
+        }
+    }
+
+    /// Lists all tables: parents before their children, and last those without a path.
+    #[must_use]
+    pub fn list_tables(&self) -> Vec<TableId> {
+        let mut tables: Vec<TableId> = (0..self.roles.len()).collect();
+        tables.sort_by_key(|table| {
+            (
+                !self.has_path(*table),
+                self.roles[*table].order,
+                &self.tables.all[*table].name,
+            )
+        });
+        tables
+    }
+
+    /// Describes the guessed links that decide: `events.org_id → organizations`.
+    #[must_use]
+    pub fn list_guesses(&self) -> Vec<String> {
+        let guesses = self
+            .links
+            .iter()
+            .filter(|link| link.decides() && link.origin == LinkOrigin::Guess);
+        let describe = |link: &Link| {
+            format!(
+                "{} → {}",
+                self.tables.spell(link.table, &link.columns),
+                self.show_parent(link)
+            )
+        };
+        guesses.map(describe).collect()
+    }
+
+    /// Describes the links that lead to the customer and do not decide, although the user may expect it.
+    #[must_use]
+    pub fn list_notes(&self) -> Vec<String> {
+        let root = self.root_table();
+        let trees = self.list_links(root).map(|(_, link)| link);
+        let trees = trees.filter(|link| {
+            self.find_parent(link) == Some(root)
+                && !link.decides()
+                && link.origin != LinkOrigin::StoppedKey
+        });
+        let pointers = self.pointers.iter().map(|id| &self.links[*id]);
+        let describe = |link: &Link| {
+            Some(format!(
+                "a row of {} is not the customer's because of its {}; with {} it is",
+                self.show_table(link.table),
+                self.show_columns(link),
+                self.spell_link(link)?
+            ))
+        };
+        trees.chain(pointers).filter_map(describe).collect()
+    }
+
+    fn describe_unfollowed_keys(&self) -> Vec<LinkProblem> {
+        let keys = self
+            .unfollowed
+            .iter()
+            .map(|key| &self.tables.foreign_keys[*key]);
+        let mut problems = Vec::new();
+        for key in keys.filter(|key| self.has_path(key.parent) && !self.is_shared(key.table)) {
+            let role = &self.roles[key.table];
+            let columns = self.tables.all[key.table].find_columns(&key.columns);
+            if role.is_always_owned
+                || columns.is_some_and(|all| all.iter().all(|own| role.settled.contains(own)))
+            {
+                continue;
+            }
+            let what = format!(
+                "its foreign key on {} cannot be followed, because a column is generated, or its equal values may differ in their bytes",
+                printable(&key.columns.join(", "))
+            );
+            problems.push(self.make_problem(key.table, what, self.offer_link(key.table, None)));
+        }
+        problems
+    }
+
+    /// Offers the options that give a table a path, or say that it has none.
+    #[must_use]
+    pub fn offer_path(&self, table: TableId) -> String {
+        self.offer_link(table, self.find_unexplained(table))
+    }
+
+    fn offer_link(&self, table: TableId, suspect: Option<(usize, Option<TableId>)>) -> String {
+        let name = self.tables.spell(table, &[]);
+        let child = suspect.map_or(format!("{name}.COLUMN"), |(column, _)| {
+            self.tables.spell(table, &[column])
+        });
+        let parent = suspect.and_then(|(_, parent)| parent);
+        let parent = parent.map_or("PARENT".to_owned(), |parent| self.tables.spell(parent, &[]));
+        let pointer = self
+            .pointers
+            .iter()
+            .map(|id| &self.links[*id])
+            .find(|link| link.table == table);
+        let link = pointer
+            .filter(|_| suspect.is_none())
+            .and_then(|link| self.spell_link(link));
+        format!(
+            "add a link with {}, or say that the table is no customer's with {}",
+            link.unwrap_or_else(|| spell_option("link", &format!("{child}={parent}"))),
+            spell_option("link", &format!("{name}="))
+        )
+    }
+
+    /// Returns the table that some words of a column's name stand for, the longest first.
+    fn suggest_parent(&self, table: TableId, column: usize) -> Option<TableId> {
+        let own = &self.tables.all[table];
+        let words = split_words(&own.columns[column].name);
+        let mut runs = (1..=words.len())
+            .rev()
+            .flat_map(|length| words.windows(length));
+        runs.find_map(|run| self.tables.nouns.find_for_column(run, &own.name))
+    }
+
+    /// Finds a column that may refer to a customer's rows and is no link, with the parent that its name suggests.
+    fn find_unexplained(&self, table: TableId) -> Option<(usize, Option<TableId>)> {
+        let own = &self.tables.all[table];
+        let has_key_like = |form: KeyForm| {
+            let mut keys = self
+                .list_with_path()
+                .flat_map(|table| self.list_forms(table));
+            keys.any(|key| form.is_like(key))
+        };
+        let judge = |column: usize| {
+            let name = &own.columns[column].name;
+            let form = own.columns[column].form;
+            let is_linked = self
+                .list_links(table)
+                .any(|(_, link)| link.columns.contains(&column));
+            if is_linked || self.roles[table].settled.contains(&column) {
+                return None;
+            }
+            let is_reference = has_reference_ending(name) || has_customer_word(name);
+            let is_suspect = match self.suggest_parent(table, column) {
+                Some(parent) if self.has_path(parent) => {
+                    let is_only_noun = split_words(name).len() == 1
+                        && self.list_forms(parent).all(|key| form.is_like(key));
+                    return (is_reference || is_only_noun).then_some((column, Some(parent)));
+                }
+                Some(_) => false,
+                None => is_reference && own.key != [column] && has_key_like(form),
+            };
+            is_suspect.then_some((column, None))
+        };
+        let suspects: Vec<_> = (0..own.columns.len()).filter_map(judge).collect();
+        let named = suspects.iter().find(|(_, parent)| parent.is_some());
+        named.or(suspects.first()).copied()
+    }
+
+    /// Returns a problem if a table has no path, and a column that looks like a link.
+    #[must_use]
+    pub fn find_forgotten_link(&self, table: TableId) -> Option<LinkProblem> {
+        if self.has_path(table) || self.is_shared(table) {
+            return None;
+        }
+        let suspect = self.find_unexplained(table)?;
+        let column = printable(&self.tables.all[table].columns[suspect.0].name);
+        let what =
+            format!("it has no path to the customer, but its column {column} looks like a link");
+        Some(self.make_problem(table, what, self.offer_link(table, Some(suspect))))
+    }
+}

@@ -1,0 +1,370 @@
+//! Finds the links of a database: its foreign keys, those that names suggest, and those of the user.
+
+use holdfast_types::Fault;
+use holdfast_types::customer::TypedLink;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::key_form::KeyForm;
+use crate::link_map::{
+    Link, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId, TargetId, TypeColumn,
+};
+use crate::names::{find_stem, split_words};
+use crate::tables::TableScope;
+
+/// The stems of columns that mean another parent in each table.
+const VAGUE_STEMS: [&str; 10] = [
+    "entity", "item", "object", "owner", "parent", "record", "resource", "source", "subject",
+    "target",
+];
+
+/// For each name of a column, the parents of the foreign keys on such a column.
+type DeclaredParents = BTreeMap<String, Vec<TargetId>>;
+
+impl LinkMap {
+    pub(crate) fn find_links(&mut self, typed: &[TypedLink]) -> Result<(), Fault> {
+        for key in 0..self.tables.foreign_keys.len() {
+            if self.add_foreign_key(key).is_none() {
+                self.unfollowed.push(key);
+            }
+        }
+        let declared = self.list_declared_parents();
+        for table in 0..self.tables.all.len() {
+            for column in 0..self.tables.all[table].columns.len() {
+                self.guess_link(table, column, &declared);
+            }
+        }
+        for link in typed {
+            self.apply_typed(link)?;
+        }
+        self.list_referenced_targets();
+        Ok(())
+    }
+
+    fn add_link(
+        &mut self,
+        table: TableId,
+        columns: Vec<usize>,
+        parent: LinkParent,
+        origin: LinkOrigin,
+    ) {
+        self.roles[table].links.push(self.links.len());
+        self.links.push(Link {
+            table,
+            columns,
+            parent,
+            origin,
+            rank: LinkRank::Never,
+        });
+    }
+
+    /// Whether some columns have a target's types, by a test of each pair.
+    fn fits(
+        &self,
+        table: TableId,
+        columns: &[usize],
+        target: TargetId,
+        test: fn(KeyForm, KeyForm) -> bool,
+    ) -> bool {
+        let own = columns
+            .iter()
+            .map(|column| self.tables.all[table].columns[*column].form);
+        columns.len() == self.targets[target].columns.len()
+            && own
+                .zip(self.list_forms(target))
+                .all(|(own, parent)| test(own, parent))
+    }
+
+    /// Returns `None` if the key has a column that is not stored, or whose values cannot be compared.
+    fn add_foreign_key(&mut self, key: usize) -> Option<()> {
+        let key = &self.tables.foreign_keys[key];
+        let table = key.table;
+        let columns = self.tables.all[table].find_columns(&key.columns)?;
+        let parent_columns = self.tables.all[key.parent].find_columns(&key.parent_columns)?;
+        let target = self.add_target(key.parent, parent_columns, true);
+        self.fits(table, &columns, target, KeyForm::is_like)
+            .then_some(())?;
+        let parent = LinkParent::Target(target);
+        // Each partition may have the same key.
+        let is_known = |(_, link): (_, &Link)| link.columns == columns && link.parent == parent;
+        if !self.list_links(table).any(is_known) {
+            self.add_link(table, columns, parent, LinkOrigin::ForeignKey);
+        }
+        Some(())
+    }
+
+    fn list_declared_parents(&self) -> DeclaredParents {
+        let mut declared = DeclaredParents::new();
+        for link in &self.links {
+            if let ([column], LinkParent::Target(target)) = (&link.columns[..], &link.parent) {
+                let name = &self.tables.all[link.table].columns[*column].name;
+                declared.entry(name.clone()).or_default().push(*target);
+            }
+        }
+        declared
+    }
+
+    fn guess_link(&mut self, table: TableId, column: usize, declared: &DeclaredParents) {
+        let own = &self.tables.all[table];
+        let Some(stem) = find_stem(&own.columns[column].name) else {
+            return;
+        };
+        let named = self.guess_parent(table, column, &stem, declared);
+        // In `(org_id, project_id)`, the first column is also a link by itself.
+        let is_covered = |(_, link): (_, &Link)| {
+            let is_to_root = named
+                .as_ref()
+                .is_some_and(|(_, target)| *target == self.root);
+            link.origin == LinkOrigin::ForeignKey
+                && (link.columns == [column] || link.columns.contains(&column) && !is_to_root)
+        };
+        if self.list_links(table).any(is_covered) {
+            return;
+        }
+        let type_words = [&stem[..], &["type".to_owned()]].concat();
+        let mut columns = self.tables.all[table].columns.iter();
+        let type_column = columns
+            .position(|other| other.form.is_text() && split_words(&other.name) == type_words);
+        match (type_column, named) {
+            (Some(type_column), named)
+                if named
+                    .as_ref()
+                    .is_none_or(|(_, target)| *target != self.root) =>
+            {
+                let parent = LinkParent::ByType(TypeColumn {
+                    column: type_column,
+                    given: BTreeMap::new(),
+                    otherwise: named
+                        .filter(|(columns, _)| columns.len() == 1)
+                        .map(|(_, target)| target),
+                });
+                self.add_link(table, vec![column], parent, LinkOrigin::Guess);
+            }
+            (_, Some((columns, target))) => self.add_link(
+                table,
+                columns,
+                LinkParent::Target(target),
+                LinkOrigin::Guess,
+            ),
+            (_, None) => {}
+        }
+    }
+
+    /// Returns the link's columns and its target, if a column's name and type suggest one.
+    fn guess_parent(
+        &mut self,
+        table: TableId,
+        column: usize,
+        stem: &[String],
+        declared: &DeclaredParents,
+    ) -> Option<(Vec<usize>, TargetId)> {
+        let own = &self.tables.all[table];
+        let noun = stem.concat();
+        let is_vague = VAGUE_STEMS.contains(&noun.as_str());
+        let others = declared.get(&own.columns[column].name).map(Vec::as_slice);
+        let named = self.tables.nouns.find_for_column(stem, &own.name);
+        let (columns, target) = match (named, others.unwrap_or_default()) {
+            (_, [first, rest @ ..])
+                if !is_vague && !rest.is_empty() && rest.iter().all(|other| other == first) =>
+            {
+                (vec![column], *first)
+            }
+            (Some(parent), _) => self.match_key(table, column, parent)?,
+            (None, _) if noun == "parent" => self.match_key(table, column, table)?,
+            (None, _) => return None,
+        };
+        let is_own_key =
+            self.targets[target].table == table && self.targets[target].columns == columns;
+        (!is_own_key && self.fits(table, &columns, target, KeyForm::is_like))
+            .then_some((columns, target))
+    }
+
+    /// Pairs a column with the key of the table that it is named after.
+    fn match_key(
+        &mut self,
+        table: TableId,
+        column: usize,
+        parent: TableId,
+    ) -> Option<(Vec<usize>, TargetId)> {
+        let [own, other] = [table, parent].map(|table| &self.tables.all[table]);
+        let name = &own.columns[column].name;
+        // `project_uuid` for `projects.uuid`
+        let namesake = other
+            .find_column(&split_words(name).pop()?)
+            .or(other.find_column(name).filter(|_| other.key.len() > 1));
+        let referenced = match (namesake, &other.key[..]) {
+            (Some(namesake), _) => namesake,
+            (None, [only]) => *only,
+            (None, _) => return None,
+        };
+        if other.key.len() > 1 && other.key.contains(&referenced) {
+            // An id may be unique only within a customer, or within a partition.
+            let find_own = |part: &usize| {
+                if *part == referenced {
+                    Some(column)
+                } else {
+                    own.find_column(&other.columns[*part].name)
+                }
+            };
+            let is_by_time = |part: &usize| matches!(other.columns[*part].form, KeyForm::Bytes(_));
+            if !(other.is_partitioned && other.key.iter().any(is_by_time)) {
+                return Some((
+                    other.key.iter().map(find_own).collect::<Option<_>>()?,
+                    parent,
+                ));
+            }
+        }
+        Some((
+            vec![column],
+            self.add_target(parent, vec![referenced], true),
+        ))
+    }
+
+    /// Lists the links that the user means by some columns of a table.
+    fn list_meant(&self, table: TableId, columns: &[usize]) -> Vec<usize> {
+        let list = |test: &dyn Fn(&Link) -> bool| {
+            let meant = self.list_links(table).filter(|(_, link)| test(link));
+            meant.map(|(id, _)| id).collect::<Vec<_>>()
+        };
+        let exact = list(&|link| {
+            link.columns == columns
+                || matches!(&link.parent, LinkParent::ByType(own) if [own.column] == columns)
+        });
+        if !exact.is_empty() {
+            return exact;
+        }
+        list(&|link| columns.iter().all(|column| link.columns.contains(column)))
+    }
+
+    fn apply_typed(&mut self, typed: &TypedLink) -> Result<(), Fault> {
+        let (table, columns) = self.tables.resolve(&typed.child)?;
+        let mut target = None;
+        if let Some(parent) = &typed.parent {
+            let (parent, columns) = self.tables.resolve(parent)?;
+            target = Some(self.find_target(parent, columns)?);
+        }
+        let name = self.tables.spell(table, &columns);
+        match (&typed.type_value, target) {
+            (None, None) if columns.is_empty() => {
+                let scope = &mut self.tables.all[table].scope;
+                if *scope == TableScope::Linked {
+                    *scope = TableScope::Shared;
+                }
+            }
+            _ if columns.is_empty() => {
+                let message = format!("the link of {name} names no column");
+                return Err(Fault::invalid(message).hint(format!("write {name}.COLUMN=PARENT")));
+            }
+            (Some(value), _) => self.explain_type(table, &columns, value, target)?,
+            (None, None) => self.stop_links(table, &columns),
+            (None, Some(target)) => self.add_typed(table, columns, target)?,
+        }
+        Ok(())
+    }
+
+    fn check_types(
+        &self,
+        table: TableId,
+        columns: &[usize],
+        target: TargetId,
+    ) -> Result<(), Fault> {
+        if self.fits(table, columns, target, KeyForm::can_name) {
+            return Ok(());
+        }
+        let parent = &self.targets[target];
+        let message = format!(
+            "the values of {} cannot be compared with those of {}",
+            self.tables.spell(table, columns),
+            self.tables.spell(parent.table, &parent.columns)
+        );
+        Err(Fault::invalid(message).hint("link as many columns of integers, UUIDs or text"))
+    }
+
+    fn add_typed(
+        &mut self,
+        table: TableId,
+        columns: Vec<usize>,
+        target: TargetId,
+    ) -> Result<(), Fault> {
+        self.check_types(table, &columns, target)?;
+        let parent = LinkParent::Target(target);
+        let is_replaced = |link: &Link| {
+            link.columns == columns && (link.origin == LinkOrigin::Guess || link.parent == parent)
+        };
+        self.roles[table]
+            .links
+            .retain(|id| !is_replaced(&self.links[*id]));
+        self.add_link(table, columns, parent, LinkOrigin::User);
+        Ok(())
+    }
+
+    /// Forgets a guess. A foreign key only stops deciding, because a copy still needs its parents.
+    fn stop_links(&mut self, table: TableId, columns: &[usize]) {
+        self.roles[table].settled.extend(columns);
+        for id in self.list_meant(table, columns) {
+            let link = &mut self.links[id];
+            if matches!(link.origin, LinkOrigin::ForeignKey | LinkOrigin::StoppedKey) {
+                link.origin = LinkOrigin::StoppedKey;
+            } else {
+                self.roles[table].settled.extend(&link.columns);
+                self.roles[table].links.retain(|other| *other != id);
+            }
+        }
+    }
+
+    fn explain_type(
+        &mut self,
+        table: TableId,
+        columns: &[usize],
+        value: &str,
+        target: Option<TargetId>,
+    ) -> Result<(), Fault> {
+        // `notes(kind,target):Task=tasks` makes a type column of `kind`.
+        if let [type_column, id_column] = *columns
+            && !self
+                .list_links(table)
+                .any(|(_, link)| link.columns == [id_column] && self.find_parent(link).is_none())
+        {
+            self.stop_links(table, &[id_column]);
+            let parent = LinkParent::ByType(TypeColumn {
+                column: type_column,
+                given: BTreeMap::new(),
+                otherwise: None,
+            });
+            self.add_link(table, vec![id_column], parent, LinkOrigin::User);
+        }
+        for id in self.list_meant(table, &columns[..1]) {
+            if let Some(target) = target {
+                self.check_types(table, &self.links[id].columns, target)?;
+            }
+            if let LinkParent::ByType(own) = &mut self.links[id].parent {
+                own.given.insert(value.to_owned(), target);
+                return Ok(());
+            }
+        }
+        let message = format!("{} is no type column", self.tables.spell(table, columns));
+        let hint = "name it with the column that has the keys, as in notes(kind,target):Task=tasks";
+        Err(Fault::invalid(message).hint(hint))
+    }
+
+    /// Records for each table the targets by which its rows may be referred to.
+    fn list_referenced_targets(&mut self) {
+        let mut referenced = BTreeSet::from([self.root]);
+        let mut has_type_column = false;
+        for id in self.roles.iter().flat_map(|role| &role.links) {
+            match &self.links[*id].parent {
+                LinkParent::Target(target) => referenced.extend([*target]),
+                LinkParent::ByType(own) => {
+                    has_type_column = true;
+                    referenced.extend(own.given.values().flatten().chain(&own.otherwise));
+                }
+            }
+        }
+        for (table, role) in self.roles.iter_mut().enumerate() {
+            if has_type_column && self.targets[table].columns.len() == 1 {
+                referenced.insert(table);
+            }
+            role.targets.insert(table);
+            role.targets.retain(|target| referenced.contains(target));
+        }
+    }
+}

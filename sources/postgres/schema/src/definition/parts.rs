@@ -1,0 +1,66 @@
+//! Takes single parts out of definitions.
+
+use super::parser::split_at_words;
+use crate::Entry;
+
+impl Entry {
+    /// Returns a function's definition without its arguments, its result and its language.
+    pub(crate) fn find_function_body(&self) -> &str {
+        let options = self.definition.split_once("\n    LANGUAGE ");
+        let body = options.and_then(|(_, rest)| rest.split_once('\n'));
+        body.map_or(&self.definition, |(_, body)| body)
+    }
+
+    /// Returns a table's definition from its first generated column on.
+    #[must_use]
+    pub fn find_generations(&self) -> Option<&str> {
+        Some(split_at_words(&self.definition, " GENERATED ALWAYS AS (")?.1)
+    }
+
+    /// Returns an extension's definition from the quoted name of its schema on.
+    #[must_use]
+    pub fn find_extension_schema(&self) -> Option<&str> {
+        Some(split_at_words(&self.definition, " WITH SCHEMA ")?.1)
+    }
+
+    /// Whether the definition alters only the table with this quoted name.
+    #[must_use]
+    pub fn alters_table(&self, table: &str) -> bool {
+        self.definition
+            .starts_with(&format!("ALTER TABLE ONLY {table} "))
+    }
+
+    /// Returns the quoted table and column that own a sequence, if the entry says so.
+    #[must_use]
+    pub fn read_owning_column(&self) -> Option<(&str, &str)> {
+        let sql = self.definition.trim();
+        if let Some(rest) = sql.strip_prefix("ALTER SEQUENCE ") {
+            let owner = split_at_words(rest, " OWNED BY ")?.1.strip_suffix(';')?;
+            let dot = owner.rfind("\".\"")? + 1;
+            return Some((&owner[..dot], &owner[dot + 1..]));
+        }
+        let (column, _) = split_at_words(sql.strip_prefix("ALTER TABLE ")?, " ADD GENERATED ")?;
+        split_at_words(column, " ALTER COLUMN ")
+    }
+
+    /// Returns the statement that gives an existing function or view this definition.
+    #[must_use]
+    pub fn write_replacement(&self) -> String {
+        self.definition.replacen("CREATE ", "CREATE OR REPLACE ", 1)
+    }
+
+    /// Returns the statement that undoes an entry for which pg_dump has none. `name` is its quoted name.
+    #[must_use]
+    pub fn write_release(&self, name: &str) -> Option<String> {
+        let find_start = |words| Some(split_at_words(&self.definition, words)?.0);
+        Some(match self.label.as_str() {
+            "SEQUENCE OWNED BY" => format!("ALTER SEQUENCE {name} OWNED BY NONE"),
+            "SEQUENCE" => format!("{} DROP IDENTITY", find_start(" ADD GENERATED ")?),
+            "TABLE ATTACH" => format!(
+                "{} DETACH PARTITION {name}",
+                find_start(" ATTACH PARTITION ")?
+            ),
+            _ => return None,
+        })
+    }
+}

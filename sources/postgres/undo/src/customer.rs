@@ -1,0 +1,445 @@
+//! Narrows an undo to the rows of one customer.
+//!
+//! The undo compares whole tables as ever. Before any row is sent, each pair is judged in both states, and only the
+//! customer's pairs stay. A row that is also another customer's, in either state or since, is left out as a conflict.
+//! A row of nobody only comes back, and only if it is a parent of the customer's rows.
+
+mod unlinked_tables;
+
+use holdfast_postgres_customer::{
+    LinkDoubts, LinkMap, MissingParents, Owner, OwnerGraph, RowValues, TableBinding, TableId,
+};
+use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::transaction_test::TransactionTest;
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_types::changes::{ChangeFilter, ChangeScope, TransactionSummary};
+use holdfast_types::undo::{OnConflict, Undo, UndoPlan};
+use holdfast_types::{Fault, Timestamp, count_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::UndoTable;
+use super::preparation::add_lacks;
+use super::undone_changes::{TableChanges, UndoneChanges};
+use crate::difference::{NumberedPair, Side};
+
+const GOOD_WRITES: &str = "this also takes back the customer's good writes among these changes, such as payments, revoked \
+    tokens and erased people; --table, --exclude-table and the filters narrow it";
+
+/// A compared table, and the pairs of it that are undone.
+struct CustomerTable {
+    table: UndoTable,
+    binding: TableBinding,
+    kept: BTreeSet<u64>,
+}
+
+/// The work on the compared tables. Its methods block.
+struct Narrowing {
+    map: Arc<LinkMap>,
+    tables: Vec<CustomerTable>,
+    doubts: LinkDoubts,
+    /// The number of each table's rows that have changed their owner.
+    moved: BTreeMap<TableId, u64>,
+    /// Names a deleted row by the index of its table, and by its pair.
+    missing: MissingParents<(usize, u64)>,
+    /// The number of each table's rows that come back only as parents.
+    parents: BTreeMap<TableId, u64>,
+}
+
+impl UndoneChanges<'_> {
+    /// Finds the links of the undo's customer, if it has one, and excludes the tables that its rows cannot need.
+    pub(crate) async fn find_links(&mut self, undo: &Undo) -> Result<(), Fault> {
+        if undo.customer.is_empty() {
+            return Ok(());
+        }
+        let choice = undo.customer.read()?;
+        if choice.rows.iter().any(|rows| rows.keys.is_empty()) {
+            let message = "the undo of a customer never changes a whole table";
+            return Err(Fault::invalid(message)
+                .hint("give a key with each --for, and undo that table by itself"));
+        }
+        let map = self.history.read_links(undo.scope.until, &choice).await?;
+        let needed = map.list_needed();
+        for (name, _) in map
+            .list_names()
+            .filter(|(_, table)| !needed.contains(table))
+        {
+            self.excluded.add(name.clone());
+        }
+        self.links = Some(map);
+        Ok(())
+    }
+
+    /// Refuses to undo a migration for one customer.
+    pub(crate) fn refuse_shared_migration(&self) -> Result<(), Fault> {
+        let is_of_rows = |table: &&TableChanges<'_>| {
+            matches!(table, TableChanges::States(_) | TableChanges::Steps(_))
+        };
+        match self.tables.iter().find(|table| !is_of_rows(table)) {
+            Some(table) if self.links.is_some() => {
+                let message = format!(
+                    "a migration has destroyed values of {} for all customers",
+                    table.name()
+                );
+                Err(Fault::precondition(message).hint("undo that transaction without --for"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Keeps the rows of the undo's customer, if it has one. `whole` has the later chains too.
+pub(crate) async fn narrow_to_customer(
+    changes: &UndoneChanges<'_>,
+    whole: &JoinedHistory<'_>,
+    undo: &Undo,
+    tables: Vec<UndoTable>,
+    plan: &mut UndoPlan,
+) -> Result<Vec<UndoTable>, Fault> {
+    let Some(map) = &changes.links else {
+        return Ok(tables);
+    };
+    let env = whole.last().chain.scratch_dirs.env();
+    let mut work = Narrowing::new(changes, map, tables, plan);
+    let graphs;
+    (graphs, work) = env.blocking(move || (work.collect_rows(), work)).await;
+    let [before, after] = graphs?;
+    let earlier = changes
+        .history
+        .select_parents(map, undo.scope.since)
+        .await?;
+    let later = changes
+        .history
+        .select_parents(map, undo.scope.until)
+        .await?;
+    // A row may outlast its parent, and a parent may be newer than the start of the chosen transactions.
+    let before = before
+        .find_parents(&[earlier.list(), later.list()].concat())
+        .await?;
+    let after = after
+        .find_parents(&[later.list(), earlier.list()].concat())
+        .await?;
+    map.refuse_missing(&before.list_missing_keys(), "before or after these changes")?;
+    let unread: BTreeSet<_> = [&before, &after]
+        .into_iter()
+        .flat_map(OwnerGraph::describe_unread)
+        .map(|own| own.to_string())
+        .collect();
+    plan.problems.extend(unread);
+    work = env
+        .blocking(move || work.judge_pairs([before, after]))
+        .await?;
+    let newest = whole.last().kept_until();
+    if undo.scope.until < newest && Box::pin(has_later_changes(whole, map, undo)).await? {
+        let overwrites = undo.on_conflict == OnConflict::Overwrite;
+        let present;
+        (present, work) = env
+            .blocking(move || (work.collect_kept(overwrites), work))
+            .await;
+        let states = whole
+            .select_tables(map, &map.list_with_path().collect(), newest)
+            .await?;
+        let present = present?.find_parents(&states.list()).await?;
+        work = env.blocking(move || work.drop_moved(present)).await?;
+    }
+    work = env.blocking(move || work.add_missing_parents()).await?;
+    work.describe(undo, plan);
+    Box::pin(unlinked_tables::describe(
+        changes,
+        undo,
+        &work.parents,
+        plan,
+    ))
+    .await?;
+    env.blocking(move || work.finish()).await
+}
+
+/// Whether a transaction after the undone ones may have given a row to another customer.
+async fn has_later_changes(
+    whole: &JoinedHistory<'_>,
+    map: &LinkMap,
+    undo: &Undo,
+) -> Result<bool, Fault> {
+    let filter = ChangeFilter::of(ChangeScope {
+        database: None,
+        tables: Vec::new(),
+        since: undo.scope.until,
+        until: Timestamp::MAX,
+    });
+    let has_path = |printed: &String| {
+        let mut tables = QualifiedName::list_readings(printed).map(|name| map.find_named(&name));
+        tables.any(|table| table.is_none_or(|table| map.has_path(table)))
+    };
+    let mut is_found = false;
+    let mut look =
+        |transaction: TransactionSummary| is_found |= transaction.tables.keys().any(has_path);
+    TransactionTest::new(whole, &filter)?
+        .pass_all(whole, &mut look)
+        .await?;
+    Ok(is_found)
+}
+
+impl Narrowing {
+    fn new(
+        changes: &UndoneChanges<'_>,
+        map: &Arc<LinkMap>,
+        tables: Vec<UndoTable>,
+        plan: &mut UndoPlan,
+    ) -> Self {
+        let mut bound = Vec::new();
+        for table in tables {
+            match TableBinding::with_columns(map, &table.stored, &table.columns.columns) {
+                Some(binding) => bound.push(CustomerTable {
+                    table,
+                    binding,
+                    kept: BTreeSet::new(),
+                }),
+                None => {
+                    let why = "the backup has none of its links at the end of the changes";
+                    plan.problems
+                        .push(changes.describe_refusal(&table.live.name, why));
+                }
+            }
+        }
+        Self {
+            map: Arc::clone(map),
+            tables: bound,
+            doubts: LinkDoubts::default(),
+            moved: BTreeMap::new(),
+            missing: MissingParents::default(),
+            parents: BTreeMap::new(),
+        }
+    }
+
+    /// Returns a graph of the changed rows for each state.
+    fn collect_rows(&mut self) -> Result<[OwnerGraph; 2], Fault> {
+        let mut graphs = Side::BOTH.map(|_| OwnerGraph::new(&self.map));
+        graphs[0].want_named_rows()?;
+        for own in self
+            .tables
+            .iter_mut()
+            .filter(|own| self.map.has_path(own.binding.table()))
+        {
+            own.table.difference.pass_pairs(&mut |pair| {
+                let [before, after] = Side::BOTH.map(|side| pair.row(side));
+                // A deleted row still says whose its orphans are.
+                for (graph, row) in graphs.iter_mut().zip([before.or(after), after.or(before)]) {
+                    graph.add_row(&mut own.binding, &RowValues::of(row.unwrap_or_default()))?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(graphs)
+    }
+
+    fn judge_pairs(mut self, mut graphs: [OwnerGraph; 2]) -> Result<Self, Fault> {
+        graphs.iter_mut().for_each(OwnerGraph::solve);
+        let judge = |binding: &mut TableBinding, pair: &NumberedPair| {
+            Side::BOTH.map(|side| {
+                let row = pair.row(side).map(RowValues::of);
+                row.map_or(Owner::Nobody, |row| {
+                    graphs[side as usize].judge(binding, &row)
+                })
+            })
+        };
+        // A row that got another key or partition has several pairs.
+        let mut groups: BTreeMap<u64, Owner> = BTreeMap::new();
+        for own in self
+            .tables
+            .iter_mut()
+            .filter(|own| own.table.difference.has_groups)
+        {
+            own.table.difference.pass_pairs(&mut |pair| {
+                let [before, after] = judge(&mut own.binding, &pair);
+                let owner = groups.entry(pair.group()).or_default();
+                *owner = owner.join(before).join(after);
+                Ok(())
+            })?;
+        }
+        groups.remove(&0);
+        for own in self
+            .tables
+            .iter_mut()
+            .filter(|own| self.map.has_path(own.binding.table()))
+        {
+            own.table.difference.pass_pairs(&mut |pair| {
+                let owners = judge(&mut own.binding, &pair);
+                let find_row = |owner| {
+                    let mut sides = Side::BOTH
+                        .into_iter()
+                        .filter(|side| owners[*side as usize] == owner);
+                    sides.find_map(|side| Some((side, RowValues::of(pair.row(side)?))))
+                };
+                let owner = groups.get(&pair.group()).copied();
+                match (
+                    owner.unwrap_or(owners[0].join(owners[1])),
+                    find_row(Owner::Disputed),
+                ) {
+                    (Owner::Customer, _) => own.kept.extend([pair.number]),
+                    (Owner::Another, _) => {}
+                    (Owner::Nobody, _) => {
+                        if let Some((_, row)) = find_row(Owner::Nobody) {
+                            self.doubts.note_unknown_type(&mut own.binding, &row);
+                        }
+                    }
+                    (Owner::Disputed, Some((side, row))) => {
+                        self.doubts.add_disputed_row(
+                            &graphs[side as usize],
+                            &mut own.binding,
+                            &row,
+                        );
+                    }
+                    (Owner::Disputed, None) => {
+                        *self.moved.entry(own.binding.table()).or_default() += 1
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        self.list_deleted(&graphs[0])?;
+        Ok(self)
+    }
+
+    /// Remembers the deleted rows that were nobody's.
+    fn list_deleted(&mut self, before: &OwnerGraph) -> Result<(), Fault> {
+        for (place, own) in self.tables.iter_mut().enumerate() {
+            if own.table.difference.counts.deleted == 0 {
+                continue;
+            }
+            own.table.difference.pass_pairs(&mut |pair| {
+                if let [Some(row), None] = Side::BOTH.map(|side| pair.row(side).map(RowValues::of))
+                    && pair.group() == 0
+                    && before.judge(&mut own.binding, &row) == Owner::Nobody
+                {
+                    self.missing
+                        .add_deleted((place, pair.number), &mut own.binding, &row);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns a graph that wants the present state of the kept rows.
+    fn collect_kept(&mut self, overwrites: bool) -> Result<OwnerGraph, Fault> {
+        let mut graph = OwnerGraph::new(&self.map);
+        for own in &mut self.tables {
+            own.pass_kept(&mut |binding, pair| {
+                let after = pair.row(Side::After);
+                let row = RowValues::of(after.or(pair.row(Side::Before)).unwrap_or_default());
+                graph.want_successor(binding, &row, overwrites || after.is_some())
+            })?;
+        }
+        Ok(graph)
+    }
+
+    /// Leaves out the rows that another customer has got since the changes.
+    fn drop_moved(mut self, mut present: OwnerGraph) -> Result<Self, Fault> {
+        present.solve();
+        for own in &mut self.tables {
+            let mut moved = BTreeSet::new();
+            own.pass_kept(&mut |binding, pair| {
+                let row = pair.row(Side::After).or(pair.row(Side::Before));
+                if matches!(
+                    present.judge_successor(binding, &RowValues::of(row.unwrap_or_default())),
+                    Owner::Another | Owner::Disputed
+                ) {
+                    moved.insert(pair.number);
+                }
+                Ok(())
+            })?;
+            if !moved.is_empty() {
+                *self.moved.entry(own.binding.table()).or_default() += moved.len() as u64;
+                own.kept = &own.kept - &moved;
+            }
+        }
+        Ok(self)
+    }
+
+    fn add_missing_parents(mut self) -> Result<Self, Fault> {
+        let mut missing = std::mem::take(&mut self.missing);
+        for own in &mut self.tables {
+            own.pass_kept(&mut |binding, pair| {
+                if let Some(row) = pair.row(Side::Before) {
+                    missing.add_child(binding, &RowValues::of(row));
+                }
+                Ok(())
+            })?;
+        }
+        for (place, number) in missing.finish() {
+            let own = &mut self.tables[place];
+            own.kept.insert(number);
+            *self.parents.entry(own.binding.table()).or_default() += 1;
+        }
+        Ok(self)
+    }
+
+    fn describe(&self, undo: &Undo, plan: &mut UndoPlan) {
+        let map = &self.map;
+        plan.paths = map
+            .list_tables()
+            .into_iter()
+            .map(|table| map.describe_path(table))
+            .collect();
+        if self.tables.iter().any(|own| !own.kept.is_empty()) {
+            plan.notes.push(GOOD_WRITES.to_owned());
+        }
+        plan.notes.extend(map.list_notes());
+        plan.notes.extend(self.parents.iter().map(|(table, rows)| {
+            let table = map.show_table(*table);
+            format!("the customer's rows need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
+        }));
+        plan.problems.extend(
+            self.doubts
+                .describe_unfollowed(map)
+                .iter()
+                .map(ToString::to_string),
+        );
+        let disputes = self.doubts.describe_disputes(map, "not undone");
+        let moved = self.moved.iter().map(|(table, rows)| {
+            format!(
+                "{}: {} not undone, whose owner has changed between this customer and another; naming both in --for undoes the changes of both",
+                map.show_table(*table),
+                count_of(rows, "row")
+            )
+        });
+        add_lacks(
+            plan,
+            undo,
+            disputes.iter().map(ToString::to_string).chain(moved),
+        );
+    }
+
+    /// Returns the tables with rows to undo.
+    fn finish(self) -> Result<Vec<UndoTable>, Fault> {
+        let mut tables = Vec::new();
+        for CustomerTable {
+            mut table, kept, ..
+        } in self.tables
+        {
+            if !kept.is_empty() {
+                table.difference = table
+                    .difference
+                    .keep_pairs(&kept, table.columns.has_key())?;
+                tables.push(table);
+            }
+        }
+        Ok(tables)
+    }
+}
+
+type KeptSink<'a> = &'a mut dyn FnMut(&mut TableBinding, &NumberedPair) -> Result<(), Fault>;
+
+impl CustomerTable {
+    fn pass_kept(&mut self, take: KeptSink<'_>) -> Result<(), Fault> {
+        if self.kept.is_empty() {
+            return Ok(());
+        }
+        self.table.difference.pass_pairs(&mut |pair| {
+            if self.kept.contains(&pair.number) {
+                take(&mut self.binding, &pair)?;
+            }
+            Ok(())
+        })
+    }
+}
