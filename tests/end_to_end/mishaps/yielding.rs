@@ -108,6 +108,32 @@ async fn a_followed_database_can_be_dropped_in_the_middle_of_a_round() {
     assert_eq!(shop.server.psql("postgres", slots), "0");
 }
 
+#[tokio::test]
+async fn a_database_can_be_copied_and_dropped_while_its_slot_waits_for_a_transaction() {
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let run = |sql: &str| shop.server.psql("postgres", sql);
+    run("CREATE DATABASE ci");
+    let stays_open = "BEGIN; SELECT pg_current_xact_id();
+        DO $$ BEGIN WHILE EXISTS (SELECT FROM pg_database WHERE datname = 'ci')
+            AND clock_timestamp() < now() + interval '60 s' LOOP PERFORM pg_sleep(0.05); END LOOP; END $$";
+    let waiting_slots = "SELECT count(*) FROM pg_replication_slots s JOIN pg_locks l ON l.pid = s.active_pid
+        WHERE s.database = 'ci' AND NOT l.granted";
+    std::thread::scope(|threads| {
+        let holding = threads.spawn(|| shop.sql(stays_open));
+        while run("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == "0" {
+            assert!(!holding.is_finished(), "no transaction began");
+        }
+        let backup = threads.spawn(|| shop.types("holdfast backup $SERVER INTO ./c --start-chain"));
+        for statement in ["CREATE DATABASE copy TEMPLATE ci", "DROP DATABASE ci"] {
+            while run(waiting_slots) == "0" {
+                assert!(!holding.is_finished(), "no slot has waited");
+            }
+            run(statement);
+        }
+        backup.join().expect("a backup").assert_ok();
+    });
+}
+
 /// Renames the followed database while the store hangs on the changes of `sql`.
 async fn rename_while_the_store_hangs(sql: &str) {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY, note text)");

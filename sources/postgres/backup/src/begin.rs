@@ -116,6 +116,9 @@ async fn plan(
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
+    for database in chosen.iter().filter(|database| report.obstacle(&database.name).is_some()) {
+        check_still_there(session, backup, database).await?;
+    }
     let (chosen, closed) = omissions::keep_readable(backup, chosen, &report)?;
     // The parent layer also omits these databases, so nothing needs the WAL that their slots
     // retain.
@@ -186,6 +189,7 @@ async fn plan(
             }
             Err(fault) if Plugin::refused_by(&fault).is_some() => return Err(fault),
             Err(fault) if omissions::affects_only_one_database(&fault) => {
+                check_still_there(session, backup, database).await?;
                 relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
             }
@@ -199,6 +203,15 @@ async fn plan(
     }
     omissions::skip_failed_databases(backup, failures, has_others)?;
     Ok(relations)
+}
+
+/// Has a backup of the whole source planned again, if one of its databases has just been dropped. That is no problem.
+async fn check_still_there(session: &Session, backup: &LoggedBackup, database: &Database) -> Result<(), Fault> {
+    if backup.target != Target::Source || databases(session).await?.iter().any(|own| own.oid == database.oid) {
+        return Ok(());
+    }
+    let name = database.name.escape_debug();
+    Err(Fault::unavailable(format!("database {name} was dropped while the backup was planned")))
 }
 
 /// Returns the backup with its chain's exclusions.

@@ -7,6 +7,7 @@
 
 use holdfast_env::LeaseScope;
 use holdfast_postgres_schema::HIDDEN;
+use holdfast_postgres_server::database_lock::SLOT_GRACE;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::{Fault, printable};
 use parking_lot::Mutex;
@@ -179,6 +180,13 @@ impl<'a> Lookout<'a> {
     ) -> Result<T, Fault> {
         let yields = &self.member.lookouts.yields;
         let earlier = yields.lock().get(work.database).copied().unwrap_or(0);
+        let watching = async {
+            let wait = self.wait_until_in_the_way(work, earlier).await?;
+            if wait.holder.is_none() && matches!(work.sessions, WorkSessions::Named(_)) {
+                tokio::time::sleep(SLOT_GRACE).await;
+            }
+            Ok::<_, Fault>(wait)
+        };
         let wait = tokio::select! {
             biased;
             ended = Box::pin(running) => {
@@ -187,7 +195,7 @@ impl<'a> Lookout<'a> {
                 }
                 return ended;
             }
-            wait = Box::pin(self.wait_until_in_the_way(work, earlier)) => wait?,
+            wait = Box::pin(watching) => wait?,
         };
         if let Some(dump) = wait.holder.as_ref().filter(|holder| work.is_dump(holder)) {
             self.cancel(dump.pid).await;

@@ -17,6 +17,9 @@ use crate::session::{LOCK_TIMEOUT, Session, is_lock_timeout};
 /// The interval at which a session looks whether it is in the way.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time in which the creation of a slot notices by itself that it is in the way, and ends.
+pub const SLOT_GRACE: Duration = Duration::from_millis(500);
+
 const DATABASE_IS_WANTED: &str = "SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_database d ON d.oid = l.objid
     WHERE l.locktype = 'object' AND l.classid = 'pg_catalog.pg_database'::pg_catalog.regclass
       AND l.mode IN ('ShareLock', 'AccessExclusiveLock') AND d.datname = pg_catalog.current_database()";
@@ -89,6 +92,21 @@ impl Session {
                 return done;
             }
             self.check_database_unwanted().await?;
+        }
+    }
+
+    /// Like [`Self::unless_database_wanted`], for work that creates a slot. That gets time to end its slot first.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn unless_database_stays_wanted<T>(
+        &self,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let mut work = Box::pin(work);
+        match self.unless_database_wanted(async { Ok((&mut work).await) }).await {
+            Ok(done) => done,
+            Err(fault) => tokio::time::timeout(SLOT_GRACE, work).await.unwrap_or(Err(fault)),
         }
     }
 

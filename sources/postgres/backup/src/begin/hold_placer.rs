@@ -51,7 +51,8 @@ impl HoldPlacer<'_> {
                 )
                 .await?;
                 // The process that created the slot may not have waited for visibility.
-                hold::wait_for_writers(session, member.limits.hold_deadline, &show).await?;
+                let waiting = hold::wait_for_writers(session, member.limits.hold_deadline, &show);
+                session.unless_database_wanted(waiting).await?;
                 return Ok((seen, stamps, slot.confirmed));
             }
         }
@@ -98,7 +99,7 @@ impl HoldPlacer<'_> {
             deadline,
             show,
         );
-        let placed = placing.await.map_err(make_retryable)?;
+        let placed = session.unless_database_stays_wanted(placing).await.map_err(make_retryable)?;
         for relation in stamps.relations.values_mut() {
             relation.is_recent = false;
         }

@@ -2,6 +2,7 @@
 //! visible.
 
 use holdfast_env::Env;
+use holdfast_postgres_server::database_lock::yield_database;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_postgres_server::plugin::Plugin;
@@ -110,7 +111,8 @@ pub async fn place(
 /// Creates a slot, and reports the transactions that it waits for to `show`.
 ///
 /// # Errors
-/// `DeadlineExceeded`, naming the blocking transactions, or any other server error.
+/// `DeadlineExceeded`, naming the blocking transactions; `Unavailable` if a statement wants the database; or any other
+/// server error.
 pub(crate) async fn create(
     session: &Session,
     slots: &mut ReplicationSession,
@@ -129,19 +131,33 @@ pub(crate) async fn create(
             Ok(()) = wait_until_quiet(session), if !temporary => Err(explain_quiet_primary()),
         };
     }
+    // Without this lock, `DROP DATABASE` would fail for as long as the slot waits.
+    if !session.try_lock_database().await? {
+        return Err(yield_database());
+    }
     let mut blockers = Vec::new();
     let result = loop {
         tokio::select! {
             created = &mut creation => break created,
             () = tokio::time::sleep(LOOK_INTERVAL) => {
-                // The report is only informational, so keep waiting if the query fails.
-                if let Ok(found) = blocking(session, waiter).await {
-                    blockers = found;
-                    show(&HoldWait::ForWriters(blockers.clone()));
+                if session.is_database_wanted().await? {
+                    // The slot must be gone before the lock is.
+                    session.query("SELECT pg_catalog.pg_terminate_backend($1, 2000)", &[&waiter]).await?;
+                    break Err(yield_database());
+                }
+                session.execute("SELECT pg_catalog.pg_stat_clear_snapshot()").await?;
+                match blocking(session, waiter).await {
+                    Ok(found) => {
+                        blockers = found;
+                        show(&HoldWait::ForWriters(blockers.clone()));
+                    }
+                    // The report is only informational, so keep waiting.
+                    Err(_) => session.execute("ROLLBACK TO locked").await?,
                 }
             }
         }
     };
+    session.execute("ROLLBACK").await?;
     result.map_err(|fault| match fault.code {
         ErrorCode::DeadlineExceeded => overdue(
             "creating a replication slot has to wait for write transactions",
