@@ -424,3 +424,47 @@ async fn a_killed_copy_goes_on_with_the_same_rows() {
         sum_rows(&shop, "shop", "id % 10 = 7")
     );
 }
+
+/// A tracker without foreign keys. Its projects are a nested set, and its users belong to no project.
+const TRACKER: &str = "
+CREATE ROLE app LOGIN CREATEDB; ALTER DATABASE shop OWNER TO app; GRANT ALL ON SCHEMA public TO app; SET ROLE app;
+CREATE TABLE projects (id int PRIMARY KEY, slug text, parent_id int, lft int, rgt int);
+CREATE TABLE users (id int PRIMARY KEY);
+CREATE TABLE devices (id int PRIMARY KEY, user_id int NOT NULL);
+CREATE TABLE issues (id int PRIMARY KEY, project_id int NOT NULL, user_id int NOT NULL, priority_id int NOT NULL);
+CREATE TABLE notes (id int PRIMARY KEY, issue_id int NOT NULL);
+INSERT INTO projects VALUES (1, 'web', NULL, 1, 4), (2, 'web', 1, 2, 3), (3, 'app', NULL, 5, 6);
+INSERT INTO users VALUES (1), (2), (3);
+INSERT INTO devices SELECT id, id FROM users;
+INSERT INTO issues SELECT id, id, id, 1 FROM users;
+INSERT INTO notes SELECT id, id FROM users";
+
+#[tokio::test]
+async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
+    let teams = Teams::begin(TRACKER).await;
+    let shop = &teams.shop;
+    let list = |database, table| {
+        let sql = format!("SELECT string_agg(id::text, ' ' ORDER BY id) FROM {table}");
+        shop.server.psql(database, &sql)
+    };
+    assert_ends(&teams.restore("web", "--for projects.slug=web"), 1, "2 rows have such a value");
+    let copied = teams.restore("third", "--for projects=3 --link devices.user_id=users");
+    assert_ends(&copied, 0, "issues.priority_id");
+    assert_eq!(list("third", "devices"), "3");
+
+    let deletion = teams.commit(
+        "DELETE FROM notes WHERE id < 3; DELETE FROM issues WHERE id < 3; DELETE FROM projects WHERE id < 3; \
+         UPDATE projects SET lft = 1, rgt = 2
+        DELETE FROM devices WHERE id = 1; DELETE FROM users WHERE id = 1",
+    );
+    let undone = teams.undo(&format!("--for projects=1 {deletion}"));
+    for words in ["nested set", "`--link projects.parent_id=projects` includes such rows"] {
+        assert_ends(&undone, 8, words);
+    }
+    assert_eq!([list("shop", "devices"), list("shop", "notes")], ["1 2 3", "1 3"]);
+
+    let moving = teams.commit("UPDATE issues SET project_id = 1 WHERE id = 3; DELETE FROM notes WHERE id = 3");
+    let skipped = teams.undo(&format!("--for projects=3 --on-conflict skip {moving}"));
+    assert_ends(&skipped, 8, "public.notes: 1 row not undone");
+    assert_eq!(list("shop", "notes"), "1");
+}

@@ -215,11 +215,10 @@ pub struct RestoreArgs {
         help_heading = NAMES
     )]
     pub into_db: Option<String>,
-    /// With one --database: restore it under this name
+    /// With one database: restore it under this name
     #[arg(
         long,
         value_name = "NAME",
-        requires = "database",
         conflicts_with = "table",
         help_heading = NAMES
     )]

@@ -98,9 +98,11 @@ async fn plan_and_submit(
     } else {
         output.result(&plan, || undo_plan_text(&plan));
     }
+    // Half a customer is no success. Other plans with problems keep the exit code of earlier releases.
+    let planned = if request.customer.is_some() && !plan.problems.is_empty() { Exit::Problems } else { Exit::Ok };
     if let Some(path) = &arguments.sql {
         write_script(context, path, std::mem::take(&mut plan.script)).await?;
-        return Ok(Progress::Ended(Exit::Ok));
+        return Ok(Progress::Ended(planned));
     }
     obstacle.map_or(Ok(()), Err)?;
     if is_empty_plan(&plan) {
@@ -116,7 +118,7 @@ async fn plan_and_submit(
         let is_confirmed = context.confirm(question).await;
         if !is_confirmed {
             output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
-            return Ok(Progress::Ended(Exit::Ok));
+            return Ok(Progress::Ended(planned));
         }
     }
     pin_to_plan(&mut request, &plan);

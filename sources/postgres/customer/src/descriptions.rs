@@ -8,8 +8,9 @@ use std::fmt;
 use crate::binding::{RowValues, TableBinding};
 use crate::key_form::KeyForm;
 use crate::link_map::{Link, LinkId, LinkMap, LinkOrigin, LinkParent, LinkRank, TableId};
-use crate::names::{has_customer_word, has_reference_ending, split_words};
+use crate::names::{has_customer_word, has_reference_ending, split_words, strip_endings};
 use crate::owners::{Owner, OwnerGraph, Vote};
+use crate::tables::TableColumn;
 
 /// The number of a type column's unknown values that are named.
 const MAX_NAMED_TYPES: usize = 5;
@@ -38,6 +39,8 @@ pub struct LinkDoubts {
     /// By the link that leads to the customer, and the one that leads to another.
     disputes: BTreeMap<(LinkId, LinkId), u64>,
     unknown_types: BTreeMap<LinkId, BTreeSet<String>>,
+    /// The deleted rows of the root that were below a named one, by their link.
+    subtrees: BTreeMap<LinkId, u64>,
 }
 
 /// Writes an option as a shell takes it.
@@ -75,6 +78,22 @@ impl LinkDoubts {
         row: &RowValues<'_>,
     ) {
         self.add_dispute(&graph.list_votes(binding, row), 1);
+    }
+
+    /// Counts a deleted row of another customer, if it is in the root and refers to a named row.
+    pub fn note_deleted_child(&mut self, graph: &OwnerGraph, binding: &mut TableBinding, row: &RowValues<'_>) {
+        let map = &graph.map;
+        let root = map.root_table();
+        if binding.table != root {
+            return;
+        }
+        for (id, key) in binding.list_references(row, true) {
+            let link = &map.links[id];
+            let is_tree = map.find_parent(link) == Some(root) && link.origin != LinkOrigin::StoppedKey;
+            if is_tree && graph.find_owner(&key) == Owner::Customer {
+                *self.subtrees.entry(id).or_default() += 1;
+            }
+        }
     }
 
     /// Remembers the value of a row's type column, if it names no table.
@@ -121,6 +140,17 @@ impl LinkDoubts {
     #[must_use]
     pub fn describe_unfollowed(&self, map: &LinkMap) -> Vec<LinkProblem> {
         let mut problems = map.describe_unfollowed_keys();
+        for (link, rows) in &self.subtrees {
+            let link = &map.links[*link];
+            let what = format!(
+                "{} below the customer by {} did not come back",
+                count_of(rows, "deleted row"),
+                map.show_columns(link)
+            );
+            let taken = map.spell_link(link).unwrap_or_default();
+            let remedy = format!("{taken} includes such rows, and {} says that they are not meant", map.spell_stop(link));
+            problems.push(map.make_problem(link.table, what, remedy));
+        }
         for (link, values) in &self.unknown_types {
             let link = &map.links[*link];
             let LinkParent::ByType(type_column) = &link.parent else {
@@ -156,6 +186,26 @@ impl LinkDoubts {
 }
 
 impl OwnerGraph {
+    /// Fails if a named row does not exist, or a value names several. `when` says where they were looked for.
+    ///
+    /// # Errors
+    /// `NotFound` or `InvalidArgument`.
+    pub fn check_named_rows(&self, when: &str) -> Result<(), Fault> {
+        let map = &self.map;
+        map.refuse_missing(&self.list_missing_keys(), when)?;
+        let root = &map.targets[map.root];
+        let named = self.rows.keys().filter(|row| row.is_named);
+        let rows = named.map(|row| &row.keys).collect::<BTreeSet<_>>().len();
+        // A user who links tables to such a column means all of its rows.
+        let is_meant = map.links.iter().any(|link| link.parent == LinkParent::Target(map.root));
+        if root.is_unique || is_meant || rows <= map.root_keys.len() {
+            return Ok(());
+        }
+        let name = map.tables.spell(root.table, &root.columns);
+        let message = format!("{name} is not unique: {rows} rows have such a value, and may be different customers");
+        Err(Fault::invalid(message).hint("name the rows by their primary keys, or by several columns: 'events(org_id,slug)=(7,fair)'"))
+    }
+
     /// Describes the tables whose rows were needed to find an owner, and could not be read.
     #[must_use]
     pub fn describe_unread(&self) -> Vec<LinkProblem> {
@@ -207,6 +257,16 @@ impl LinkMap {
         }
     }
 
+    /// Describes a link by which a copy needs a row, with the option that ends that if there is one.
+    pub(crate) fn describe_need(&self, id: LinkId) -> String {
+        let link = &self.links[id];
+        let child = self.tables.spell(link.table, &link.columns);
+        match link.origin {
+            LinkOrigin::Guess => format!("{child} (a guess, which {} forgets)", self.spell_stop(link)),
+            _ => child,
+        }
+    }
+
     fn spell_stop(&self, link: &Link) -> String {
         spell_option(
             "link",
@@ -248,7 +308,7 @@ impl LinkMap {
             keys.join(",")
         );
         Err(Fault::not_found(message)
-            .hint("check the key, or choose a time at which the row existed"))
+            .hint("check the key, or choose a time at which the row existed; without --as-of latest, a copy is of the last backup"))
     }
 
     /// Describes a link and the shortest way from its parent to the root: `task_id → tasks → projects`.
@@ -308,13 +368,11 @@ impl LinkMap {
         tables
     }
 
-    /// Describes the guessed links that decide: `events.org_id → organizations`.
+    /// Describes the guessed links of a table: `events.org_id → organizations`.
     #[must_use]
-    pub fn list_guesses(&self) -> Vec<String> {
-        let guesses = self
-            .links
-            .iter()
-            .filter(|link| link.decides() && link.origin == LinkOrigin::Guess);
+    pub fn list_guesses(&self, table: TableId) -> Vec<String> {
+        let links = self.list_links(table).map(|(_, link)| link);
+        let guesses = links.filter(|link| link.origin == LinkOrigin::Guess);
         let describe = |link: &Link| {
             format!(
                 "{} → {}",
@@ -391,20 +449,25 @@ impl LinkMap {
         let link = pointer
             .filter(|_| suspect.is_none())
             .and_then(|link| self.spell_link(link));
-        format!(
-            "add a link with {}, or say that the table is no customer's with {}",
-            link.unwrap_or_else(|| spell_option("link", &format!("{child}={parent}"))),
-            spell_option("link", &format!("{name}="))
-        )
+        let pair = suspect.and_then(|(column, _)| Some([self.find_content_type(table, column)?, column]));
+        let value = match pair {
+            Some(pair) => format!("{}:CONTENT_TYPE_ID=PARENT", self.tables.spell(table, &pair)),
+            None => format!("{child}={parent}"),
+        };
+        let denial = if suspect.is_some() && self.has_path(table) {
+            format!("it is none with {}", spell_option("link", &format!("{child}=")))
+        } else {
+            format!("the table is no customer's with {}", spell_option("link", &format!("{name}=")))
+        };
+        let link = link.unwrap_or_else(|| spell_option("link", &value));
+        format!("add a link with {link}, or say that {denial}")
     }
 
-    /// Returns the table that some words of a column's name stand for, the longest first.
+    /// Returns the table that the last words of a column's name stand for, the most words first.
     fn suggest_parent(&self, table: TableId, column: usize) -> Option<TableId> {
         let own = &self.tables.all[table];
-        let words = split_words(&own.columns[column].name);
-        let mut runs = (1..=words.len())
-            .rev()
-            .flat_map(|length| words.windows(length));
+        let words = strip_endings(&own.columns[column].name);
+        let mut runs = (0..words.len()).map(|first| &words[first..]);
         runs.find_map(|run| self.tables.nouns.find_for_column(run, &own.name))
     }
 
@@ -434,6 +497,9 @@ impl LinkMap {
                     return (is_reference || is_only_noun).then_some((column, Some(parent)));
                 }
                 Some(_) => false,
+                None if self.find_content_type(table, column).is_some() => true,
+                // In a table with a path, most such columns refer to lookup tables.
+                None if self.has_path(table) || name.to_lowercase().ends_with("key") => false,
                 None => is_reference && own.key != [column] && has_key_like(form),
             };
             is_suspect.then_some((column, None))
@@ -443,16 +509,51 @@ impl LinkMap {
         named.or(suspects.first()).copied()
     }
 
-    /// Returns a problem if a table has no path, and a column that looks like a link.
+    /// Returns Django's `content_type_id`, if a column is the `object_id` that goes with it.
+    fn find_content_type(&self, table: TableId, column: usize) -> Option<usize> {
+        let own = &self.tables.all[table];
+        let name = &own.columns[column].name;
+        let prefix = name.strip_suffix("object_id").or(name.strip_suffix("object_pk"))?;
+        own.find_column(&format!("{prefix}content_type_id"))
+    }
+
+    /// Returns a problem if some rows of a table may have no owner, and one of its columns looks like a link.
     #[must_use]
     pub fn find_forgotten_link(&self, table: TableId) -> Option<LinkProblem> {
-        if self.has_path(table) || self.is_shared(table) {
+        if self.roles[table].is_always_owned || self.is_shared(table) {
             return None;
         }
         let suspect = self.find_unexplained(table)?;
         let column = printable(&self.tables.all[table].columns[suspect.0].name);
-        let what =
-            format!("it has no path to the customer, but its column {column} looks like a link");
+        let what = if self.has_path(table) {
+            format!("its column {column} looks like a further link to the customer")
+        } else {
+            format!("it has no path to the customer, but its column {column} looks like a link")
+        };
         Some(self.make_problem(table, what, self.offer_link(table, Some(suspect))))
+    }
+
+    /// Lists the `NOT NULL` columns of a table that are named like links, and are none.
+    #[must_use]
+    pub fn list_loose_columns(&self, table: TableId) -> Vec<String> {
+        let own = &self.tables.all[table];
+        let is_loose = |column: &usize| {
+            let TableColumn { name, form, not_null } = &own.columns[*column];
+            let is_linked = self.list_links(table).any(|(_, link)| link.columns.contains(column));
+            let is_explained = is_linked || self.roles[table].settled.contains(column) || own.key == [*column];
+            *not_null && !form.is_text() && has_reference_ending(name) && !is_explained
+        };
+        let loose = (0..own.columns.len()).filter(is_loose);
+        loose.map(|column| self.tables.spell(table, &[column])).collect()
+    }
+
+    /// Returns a problem if a table numbers the rows of all customers as one tree.
+    #[must_use]
+    pub fn find_nested_set(&self, table: TableId) -> Option<LinkProblem> {
+        let has = |name| self.tables.all[table].find_column(name).is_some();
+        (has("lft") && (has("rgt") || has("rght"))).then(|| {
+            let what = "it is a nested set, so the customer's old numbers in lft may overlap those of other customers";
+            self.make_problem(table, what.to_owned(), "rebuild the tree with your application, before anybody uses it".to_owned())
+        })
     }
 }

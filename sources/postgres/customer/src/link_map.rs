@@ -142,6 +142,11 @@ impl Link {
     pub(crate) fn decides(&self) -> bool {
         self.rank != LinkRank::Never
     }
+
+    /// Whether the user has linked a table to one without a path. A copy then has the children of the rows that it needs.
+    pub(crate) fn attaches(&self) -> bool {
+        self.origin == LinkOrigin::User && !self.decides()
+    }
 }
 
 impl LinkMap {
@@ -369,16 +374,21 @@ impl LinkMap {
         (0..self.roles.len()).filter(|table| self.has_path(*table))
     }
 
-    /// Lists the tables with a path, and all that their rows may need as parents.
+    /// Lists the tables with a path, and all whose rows may have to come back with theirs: parents, and their children.
     #[must_use]
     pub fn list_needed(&self) -> BTreeSet<TableId> {
+        let mut neighbours: BTreeMap<TableId, Vec<TableId>> = BTreeMap::new();
+        for (_, link) in (0..self.roles.len()).flat_map(|table| self.list_links(table)) {
+            if let Some(parent) = self.find_parent(link) {
+                neighbours.entry(link.table).or_default().push(parent);
+                neighbours.entry(parent).or_default().extend((!self.is_shared(link.table)).then_some(link.table));
+            }
+        }
         let mut pending: Vec<TableId> = self.list_with_path().collect();
         let mut needed: BTreeSet<TableId> = pending.iter().copied().collect();
         while let Some(table) = pending.pop() {
-            let parents = self
-                .list_links(table)
-                .filter_map(|(_, link)| self.find_parent(link));
-            pending.extend(parents.filter(|parent| needed.insert(*parent)));
+            let next = neighbours.remove(&table).unwrap_or_default();
+            pending.extend(next.into_iter().filter(|other| needed.insert(*other)));
         }
         needed
     }

@@ -124,6 +124,8 @@ impl LinkMap {
         let mut columns = self.tables.all[table].columns.iter();
         let type_column = columns
             .position(|other| other.form.is_text() && split_words(&other.name) == type_words);
+        // In OAuth, `client_type` says whether a client has a secret.
+        let type_column = type_column.filter(|_| stem != ["client"]);
         match (type_column, named) {
             (Some(type_column), named)
                 if named
@@ -168,6 +170,8 @@ impl LinkMap {
             {
                 (vec![column], *first)
             }
+            // `devices.device_id` numbers the table's own rows.
+            (Some(parent), _) if parent == table => return None,
             (Some(parent), _) => self.match_key(table, column, parent)?,
             (None, _) if noun == "parent" => self.match_key(table, column, table)?,
             (None, _) => return None,

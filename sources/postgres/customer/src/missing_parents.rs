@@ -1,4 +1,5 @@
-//! Finds the deleted rows that belong to nobody, and that the rows which come back need.
+//! Finds the deleted rows that belong to nobody, and that the rows which come back need. Such a row brings its own
+//! deleted children, as a user does the device for their second factor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +12,16 @@ pub struct MissingParents<T> {
     needed: BTreeSet<RowKey>,
     /// The indexes in `deleted` of the rows with each key.
     by_key: BTreeMap<RowKey, Vec<usize>>,
-    /// Each with its own references.
-    deleted: Vec<Option<(T, Vec<RowKey>)>>,
+    /// The same for the rows that refer to each key.
+    by_parent: BTreeMap<RowKey, Vec<usize>>,
+    deleted: Vec<Option<DeletedRow<T>>>,
+}
+
+#[derive(Debug)]
+struct DeletedRow<T> {
+    name: T,
+    keys: Vec<RowKey>,
+    parents: Vec<RowKey>,
 }
 
 impl<T> Default for MissingParents<T> {
@@ -20,6 +29,7 @@ impl<T> Default for MissingParents<T> {
         Self {
             needed: BTreeSet::new(),
             by_key: BTreeMap::new(),
+            by_parent: BTreeMap::new(),
             deleted: Vec::new(),
         }
     }
@@ -43,22 +53,28 @@ impl<T> MissingParents<T> {
 
     /// Adds a deleted row that is no customer's.
     pub fn add_deleted(&mut self, name: T, binding: &mut TableBinding, row: &RowValues<'_>) {
-        for key in binding.list_keys(row) {
-            self.by_key.entry(key).or_default().push(self.deleted.len());
+        let keys = binding.list_keys(row);
+        let parents = list_parents(binding, row);
+        for key in &keys {
+            self.by_key.entry(key.clone()).or_default().push(self.deleted.len());
         }
-        self.deleted.push(Some((name, list_parents(binding, row))));
+        for key in parents.iter().filter(|_| !binding.map.is_shared(binding.table)) {
+            self.by_parent.entry(key.clone()).or_default().push(self.deleted.len());
+        }
+        self.deleted.push(Some(DeletedRow { name, keys, parents }));
     }
 
     /// Returns the deleted rows that must come back.
     #[must_use]
     pub fn finish(mut self) -> Vec<T> {
         let mut names = Vec::new();
-        while let Some(key) = self.needed.pop_first() {
-            for place in self.by_key.remove(&key).unwrap_or_default() {
-                if let Some((name, parents)) = self.deleted[place].take() {
-                    names.push(name);
-                    self.needed.extend(parents);
-                }
+        let needed = self.needed.iter();
+        let mut pending: Vec<usize> = needed.filter_map(|key| self.by_key.remove(key)).flatten().collect();
+        while let Some(place) = pending.pop() {
+            if let Some(row) = self.deleted[place].take() {
+                names.push(row.name);
+                pending.extend(row.parents.iter().filter_map(|key| self.by_key.remove(key)).flatten());
+                pending.extend(row.keys.iter().filter_map(|key| self.by_parent.remove(key)).flatten());
             }
         }
         names

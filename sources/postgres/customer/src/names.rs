@@ -11,6 +11,9 @@ const KEY_WORDS: [&str; 3] = ["id", "uuid", "guid"];
 /// Words with which a column may also end if it refers to other rows.
 const REFERENCE_WORDS: [&str; 5] = ["ids", "uuids", "ref", "fk", "key"];
 
+/// Words that say at which end of a relation a row is, as in `issue_from_id`.
+const END_WORDS: [&str; 6] = ["a", "b", "from", "left", "right", "to"];
+
 /// What applications call a customer, whatever its table is called.
 const CUSTOMER_WORDS: [&str; 4] = ["tenant", "customer", "owner", "account"];
 
@@ -90,6 +93,14 @@ pub(crate) fn find_stem(column: &str) -> Option<Vec<String>> {
 pub(crate) fn has_reference_ending(column: &str) -> bool {
     let is_ending = |word: &str| KEY_WORDS.contains(&word) || REFERENCE_WORDS.contains(&word);
     matches!(&split_words(column)[..], [_, .., last] if is_ending(last))
+}
+
+/// Returns the words of a column up to the noun that it may refer to: `default issue query` of `default_issue_query_id`.
+pub(crate) fn strip_endings(column: &str) -> Vec<String> {
+    let mut words = split_words(column);
+    let is_ending = |word: &str| [&KEY_WORDS[..], &REFERENCE_WORDS, &END_WORDS].concat().contains(&word);
+    while words.len() > 1 && words.pop_if(|word| is_ending(word)).is_some() {}
+    words
 }
 
 /// Whether a column is named after a customer.

@@ -390,15 +390,18 @@ impl OwnerGraph {
         self.count_votes(row.table, row.is_named, &self.list_votes_of(row))
     }
 
+    pub(crate) fn find_owner(&self, key: &RowKey) -> Owner {
+        let known = self.find_id(key).map(|id| self.keys[id].owner);
+        known.unwrap_or_else(|| self.find_direct_owner(key))
+    }
+
     pub(crate) fn list_votes(&self, binding: &mut TableBinding, row: &RowValues<'_>) -> Vec<Vote> {
         let votes = binding
             .list_references(row, false)
             .into_iter()
             .map(|(link, key)| Vote {
                 link,
-                owner: self
-                    .find_id(&key)
-                    .map_or_else(|| self.find_direct_owner(&key), |id| self.keys[id].owner),
+                owner: self.find_owner(&key),
             });
         self.keep_deciding(votes.collect())
     }

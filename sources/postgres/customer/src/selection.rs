@@ -3,7 +3,7 @@
 //! 1. It walks down from the named rows, and collects every row with a deciding reference to a collected one. A table
 //!    is read once, unless a cycle or a tree brings it new parents.
 //! 2. It reads the other parents of those rows, and so learns which of them are the customer's alone.
-//! 3. It walks up from those, over all links.
+//! 3. It walks up from those, over all links. Where the user has attached a table to such parents, it adds their rows.
 //!
 //! The result depends only on the state. So the workers of one job agree, and a resumed job selects the same rows.
 
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use crate::binding::{RowValues, TableBinding};
 use crate::descriptions::{LinkDoubts, LinkProblem};
-use crate::link_map::{LinkMap, LinkParent, TableId, TargetId};
+use crate::link_map::{LinkId, LinkMap, LinkParent, TableId, TargetId};
 use crate::owners::{KeyId, Owner, OwnerGraph, RowFacts};
 use crate::parent_search::{RowVisitor, StoredState};
 use crate::tables::TableScope;
@@ -40,8 +40,10 @@ pub struct TableCounts {
 #[derive(Debug)]
 pub struct CustomerRows {
     graph: OwnerGraph,
-    /// The keys that the rows of the copy refer to.
-    needed: BTreeSet<KeyId>,
+    /// The keys that the rows of the copy refer to, each with the first link that does.
+    needed: BTreeMap<KeyId, LinkId>,
+    /// The links that have brought rows of other customers into the copy.
+    foreign_links: BTreeSet<LinkId>,
     /// One for each table.
     pub counts: Vec<TableCounts>,
     pub problems: Vec<LinkProblem>,
@@ -83,6 +85,22 @@ impl RowVisitor for Descent {
             self.reach(&facts.keys);
         }
         *self.found.entry(facts).or_default() += 1;
+        Ok(())
+    }
+}
+
+/// The search for the children of needed rows.
+struct AttachedSearch {
+    rows: CustomerRows,
+    found: BTreeMap<RowFacts, u64>,
+}
+
+impl RowVisitor for AttachedSearch {
+    fn visit(&mut self, binding: &mut TableBinding, row: &RowValues<'_>) -> Result<(), Fault> {
+        if self.rows.is_attached(binding, row) {
+            let facts = self.rows.graph.read_facts(binding, row, None)?;
+            *self.found.entry(facts).or_default() += 1;
+        }
         Ok(())
     }
 }
@@ -161,13 +179,14 @@ impl CustomerRows {
         graph.has_all_links = true;
         graph.want_named_rows()?;
         let graph = graph.find_parents(&[source]).await?;
-        map.refuse_missing(&graph.list_missing_keys(), "at that time")?;
+        graph.check_named_rows("at that time")?;
         let Descent {
             graph, mut doubts, ..
         } = Box::pin(Descent::new(graph).walk(source)).await?;
         let mut rows = Self {
             graph: graph.find_parents(&[source]).await?,
-            needed: BTreeSet::new(),
+            needed: BTreeMap::new(),
+            foreign_links: BTreeSet::new(),
             counts: Vec::new(),
             problems: Vec::new(),
         };
@@ -175,7 +194,11 @@ impl CustomerRows {
             let is_complete;
             (is_complete, rows) = env.blocking(move || (rows.want_needed(), rows)).await;
             if is_complete {
-                break;
+                let known = rows.graph.rows.len();
+                rows = Box::pin(rows.add_attached(source)).await?;
+                if rows.graph.rows.len() == known {
+                    break;
+                }
             }
             rows.graph = rows.graph.find_parents(&[source]).await?;
         }
@@ -191,10 +214,48 @@ impl CustomerRows {
         Ok(rows)
     }
 
+    /// Reads the tables that the user has attached to needed parents.
+    async fn add_attached(self, source: StoredState<'_>) -> Result<Self, Fault> {
+        let map = Arc::clone(self.map());
+        let mut search = AttachedSearch {
+            rows: self,
+            found: BTreeMap::new(),
+        };
+        for table in (0..map.roles.len()).filter(|table| map.list_links(*table).any(|(_, link)| link.attaches())) {
+            for relation in source.list_parts(&map, table) {
+                if let Some(binding) = TableBinding::of(&map, &relation.layout) {
+                    search = source.visit(relation, binding, None, search).await?;
+                }
+            }
+        }
+        for (facts, copies) in search.found {
+            search.rows.graph.add_facts(facts, copies)?;
+        }
+        Ok(search.rows)
+    }
+
+    fn attaches(&self, link: LinkId, parent: Option<KeyId>) -> bool {
+        self.map().links[link].attaches() && parent.is_some_and(|id| self.needed.contains_key(&id))
+    }
+
+    fn is_attached(&self, binding: &mut TableBinding, row: &RowValues<'_>) -> bool {
+        let mut references = binding.list_references(row, true).into_iter();
+        references.any(|(link, key)| self.attaches(link, self.graph.find_id(&key)))
+    }
+
     fn has_facts(&self, row: &RowFacts) -> bool {
+        let is_attached = || row.references.iter().any(|(link, id)| self.attaches(*link, Some(*id)));
+        let owner = self.graph.judge_facts(row);
         self.graph.map.tables.all[row.table].scope == TableScope::Whole
-            || row.keys.iter().any(|id| self.needed.contains(id))
-            || self.graph.judge_facts(row) == Owner::Customer
+            || row.keys.iter().any(|id| self.needed.contains_key(id))
+            || owner == Owner::Customer
+            || owner == Owner::Nobody && is_attached()
+    }
+
+    /// Describes the links that have brought rows of other customers into the copy.
+    #[must_use]
+    pub fn list_foreign_links(&self) -> Vec<String> {
+        self.foreign_links.iter().map(|link| self.map().describe_need(*link)).collect()
     }
 
     /// Asks for the parents of the rows that the copy has so far. Returns whether all were known. Blocking.
@@ -214,8 +275,9 @@ impl CustomerRows {
         }
         let mut added = Vec::new();
         while let Some(row) = pending.pop() {
-            for (_, id) in &row.references {
-                if graph.map.targets[graph.key(*id).target].is_unique && self.needed.insert(*id) {
+            for (link, id) in &row.references {
+                if graph.map.targets[graph.key(*id).target].is_unique && !self.needed.contains_key(id) {
+                    self.needed.insert(*id, *link);
                     added.push(*id);
                     pending.extend(by_key.remove(id).unwrap_or_default());
                 }
@@ -253,7 +315,10 @@ impl CustomerRows {
                 _ if !is_in_copy || counts.is_whole => {}
                 Owner::Customer => counts.own += copies,
                 Owner::Nobody => counts.shared += copies,
-                Owner::Another | Owner::Disputed => counts.foreign += copies,
+                Owner::Another | Owner::Disputed => {
+                    counts.foreign += copies;
+                    self.foreign_links.extend(row.keys.iter().filter_map(|id| self.needed.get(id)));
+                }
             }
         }
         doubts
@@ -284,13 +349,16 @@ impl CustomerRows {
             return Ok(block);
         }
         let has_parents = counts.shared + counts.foreign > 0;
+        let is_attached = self.map().list_links(binding.table).any(|(_, link)| link.attaches());
         let mut bytes = BytesMut::new();
         let mut rows = 0;
         for row in rows_of(&block.bytes, layout.columns.len()) {
             let row = row?;
             let values = RowValues::of(row);
-            let is_kept = has_parents && self.is_needed(&binding, &values)
-                || self.graph.judge(&mut binding, &values) == Owner::Customer;
+            let owner = self.graph.judge(&mut binding, &values);
+            let is_kept = owner == Owner::Customer
+                || has_parents && self.is_needed(&binding, &values)
+                || is_attached && owner == Owner::Nobody && self.is_attached(&mut binding, &values);
             if is_kept {
                 bytes.extend_from_slice(row);
                 rows += 1;
@@ -306,7 +374,7 @@ impl CustomerRows {
         let keys = binding.list_keys(row);
         keys.iter()
             .filter_map(|key| self.graph.find_id(key))
-            .any(|id| self.needed.contains(&id))
+            .any(|id| self.needed.contains_key(&id))
     }
 }
 

@@ -193,7 +193,12 @@ impl LinkedTables {
 
     fn describe_missing(&self, typed: &TypedName) -> Fault {
         let mut nouns = typed.path.iter().map(|part| split_words(part).concat());
-        let hint = match nouns.find_map(|noun| self.nouns.find(&noun, "public")) {
+        // Django begins a table's name with that of its app.
+        let find_prefixed = |noun: &String| {
+            let mut tables = self.all.iter();
+            tables.position(|table| split_words(&table.name.name).last() == Some(noun))
+        };
+        let hint = match nouns.find_map(|noun| self.nouns.find(&noun, "public").or_else(|| find_prefixed(&noun))) {
             Some(table) => format!("perhaps you mean {}", self.all[table].show()),
             None => "list the tables with `holdfast backups show`; name a partition by its partitioned table".to_owned(),
         };

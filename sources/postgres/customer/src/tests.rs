@@ -262,6 +262,26 @@ fn the_children_of_a_named_row_belong_to_it_only_on_request() {
 }
 
 #[test]
+fn names_that_mislead_are_not_taken_for_links() {
+    let schema = "orgs: name; devices: org_id>orgs device_id; news: org_id; issues: org_id; flows: new_status_id; \
+        sessions: login_key; clients: org_id? client_id client_type; ties: issue_from_id issue_to_id; \
+        tags: org_id? content_type_id object_id";
+    let map = map_links(schema, "orgs=7 ties.issue_from_id=issues").expect("a map");
+    let find = |name| map.find_named(&QualifiedName::new("public", name)).expect(name);
+    assert!(map.list_guesses(find("devices")).is_empty());
+    assert_eq!(map.list_guesses(find("clients")), ["clients.org_id → orgs"]);
+    assert_eq!(map.find_forgotten_link(find("sessions")), None);
+    for (table, offer) in [
+        ("flows", "flows.new_status_id=PARENT"),
+        ("ties", "ties.issue_to_id=issues"),
+        ("tags", "tags(content_type_id,object_id):CONTENT_TYPE_ID=PARENT"),
+    ] {
+        let problem = map.find_forgotten_link(find(table)).expect(table);
+        assert!(problem.remedy.contains(offer), "{problem}");
+    }
+}
+
+#[test]
 fn a_mistyped_option_names_the_way_out() {
     for (options, expected) in [
         ("org=7", "perhaps you mean public.orgs"),

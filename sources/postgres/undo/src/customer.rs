@@ -2,7 +2,7 @@
 //!
 //! The undo compares whole tables as ever. Before any row is sent, each pair is judged in both states, and only the
 //! customer's pairs stay. A row that is also another customer's, in either state or since, is left out as a conflict.
-//! A row of nobody only comes back, and only if it is a parent of the customer's rows.
+//! A row of nobody only comes back, and only as a parent of the customer's rows, or as a child of such a parent.
 
 mod unlinked_tables;
 
@@ -119,7 +119,7 @@ pub(crate) async fn narrow_to_customer(
     let after = after
         .find_parents(&[later.list(), earlier.list()].concat())
         .await?;
-    map.refuse_missing(&before.list_missing_keys(), "before or after these changes")?;
+    before.check_named_rows("before or after these changes")?;
     let unread: BTreeSet<_> = [&before, &after]
         .into_iter()
         .flat_map(OwnerGraph::describe_unread)
@@ -235,12 +235,16 @@ impl Narrowing {
     fn judge_pairs(mut self, mut graphs: [OwnerGraph; 2]) -> Result<Self, Fault> {
         graphs.iter_mut().for_each(OwnerGraph::solve);
         let judge = |binding: &mut TableBinding, pair: &NumberedPair| {
-            Side::BOTH.map(|side| {
+            let mut judge_in = |state: Side, side| {
                 let row = pair.row(side).map(RowValues::of);
-                row.map_or(Owner::Nobody, |row| {
-                    graphs[side as usize].judge(binding, &row)
-                })
-            })
+                row.map(|row| graphs[state as usize].judge(binding, &row))
+            };
+            let before = judge_in(Side::Before, Side::Before).unwrap_or_default();
+            let after = judge_in(Side::After, Side::After).or_else(|| {
+                // The parent of a deleted row may have gone to another customer.
+                judge_in(Side::After, Side::Before).filter(|owner| before == Owner::Customer && *owner == Owner::Another)
+            });
+            [before, after.unwrap_or_default()]
         };
         // A row that got another key or partition has several pairs.
         let mut groups: BTreeMap<u64, Owner> = BTreeMap::new();
@@ -276,7 +280,11 @@ impl Narrowing {
                     find_row(Owner::Disputed),
                 ) {
                     (Owner::Customer, _) => own.kept.extend([pair.number]),
-                    (Owner::Another, _) => {}
+                    (Owner::Another, _) => {
+                        if let [Some(row), None] = Side::BOTH.map(|side| pair.row(side)) {
+                            self.doubts.note_deleted_child(&graphs[0], &mut own.binding, &RowValues::of(row));
+                        }
+                    }
                     (Owner::Nobody, _) => {
                         if let Some((_, row)) = find_row(Owner::Nobody) {
                             self.doubts.note_unknown_type(&mut own.binding, &row);
@@ -384,10 +392,18 @@ impl Narrowing {
         if self.tables.iter().any(|own| !own.kept.is_empty()) {
             plan.notes.push(GOOD_WRITES.to_owned());
         }
-        plan.notes.extend(map.list_notes());
+        let mut doubtful = BTreeSet::new();
+        for own in self.tables.iter().filter(|own| map.has_path(own.binding.table())) {
+            let table = own.binding.table();
+            let counts = own.table.difference.counts;
+            let has_reshaped = !own.kept.is_empty() && counts.deleted + counts.inserted > 0;
+            let nested = map.find_nested_set(table).filter(|_| has_reshaped);
+            doubtful.extend(nested.into_iter().chain(map.find_forgotten_link(table)).map(|problem| problem.to_string()));
+        }
+        plan.problems.extend(doubtful);
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {
             let table = map.show_table(*table);
-            format!("the customer's rows need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
+            format!("the customer's rows, or their parents, need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
         }));
         plan.problems.extend(
             self.doubts

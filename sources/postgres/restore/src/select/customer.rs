@@ -146,9 +146,13 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
         (!counts.is_empty())
             .then(|| format!("{} of {}", describe_counts(counts), map.show_table(table)))
     }));
+    let is_used = |table: &&TableId| map.has_path(**table) || !rows.counts[**table].is_empty();
+    let guesses = tables.iter().filter(is_used).flat_map(|table| map.list_guesses(*table));
+    findings.extend(list_in_notes("guessed links", guesses));
+    let filled = tables.iter().filter(|table| !rows.counts[**table].is_empty());
     findings.extend(list_in_notes(
-        "guessed links",
-        map.list_guesses().into_iter(),
+        "required columns that are no links, so the copy may lack their parents (`--link TABLE.COLUMN=PARENT` adds them)",
+        filled.flat_map(|table| map.list_loose_columns(*table)),
     ));
     findings.extend(list(
         "empty, because they have no path (`--for TABLE` copies all rows)",
@@ -168,9 +172,10 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
             (foreign > 0).then(|| format!("{foreign} of {}", map.show_table(table)))
         },
     );
+    let help = format!("look at them before you give the copy away; they come by {}", rows.list_foreign_links().join(", "));
     findings.extend(foreign.into_iter().map(|finding| Finding {
         level: PlanLevel::Flawed,
-        ..finding.help("look at them before you give the copy away")
+        ..finding.help(&help)
     }));
     findings.extend(rows.problems.iter().cloned().map(describe_problem));
     findings
