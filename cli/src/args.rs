@@ -479,7 +479,6 @@ mod tests {
             "holdfast backup bank INTO file:///b too much",
             "holdfast restore --local --from file:///b",
             "holdfast restore --from file:///b --member m=a:1",
-            "holdfast restore --from file:///b --new-db-name x",
             "holdfast restore --from file:///b --database a --into-db x",
             "holdfast start --single --role worker --data-dir d",
             "holdfast source add bank",

@@ -12,6 +12,7 @@ use crate::args::{RestoreTime, StateArgs, TableChoice, TargetArgs};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::RemoteExport;
+use crate::mask_draft;
 use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
@@ -41,6 +42,7 @@ pub(crate) async fn with_state(
 ) -> Result<Exit, Fault> {
     let reading = async |api: &dyn ControlApi, stores| {
         let request = build_request(context, api, (arguments, tables), stores).await?;
+        Box::pin(mask_draft::check_export(context, api, request.clone())).await?;
         let opened = api.open_export(request).await?;
         opened
             .notes
@@ -139,6 +141,8 @@ async fn build_request(
         ("strict", strict),
         ("for", customer.rows),
         ("links", customer.links),
+        ("mask", tables.mask.iter().cloned().collect()),
+        ("exclude_table_data", tables.exclude_table_data.clone()),
         ("exclude_tables", tables.exclude_table.clone()),
         ("exclude_schemas", tables.exclude_schema.clone()),
     ];

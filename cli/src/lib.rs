@@ -20,6 +20,7 @@ pub mod follow;
 mod keys;
 pub mod local_cluster;
 mod loss_alarms;
+mod mask_draft;
 mod name_filter;
 pub mod one_shot;
 pub mod output;

@@ -2,7 +2,8 @@
 //! with or without a byte-order mark, and may have any system's line endings.
 
 use holdfast_env::{Env, decode_text, read_at_most, with_line_feeds, without_mark};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_postgres_local::MaskRules;
+use holdfast_types::{ErrorCode, Fault, JobOption};
 use std::io::{self, BufRead, Read, stdin};
 use std::sync::Arc;
 
@@ -144,6 +145,20 @@ pub(crate) async fn read_file(env: &Env, path: String) -> Result<Vec<u8>, Fault>
 /// Reads a configuration file, which `name` describes.
 pub(crate) fn read_settings(path: &str, name: &str) -> Result<Vec<u8>, Fault> {
     read_at_most(path, MAX_SETTINGS_BYTES).map_err(|error| unreadable(name, &error))
+}
+
+/// Reads a file whose content is the value of an option.
+pub(crate) fn read_document(path: &str) -> Result<String, Fault> {
+    let bytes = read_at_most(path, JobOption::MAX_DOCUMENT_BYTES as u64);
+    let bytes = bytes.map_err(|error| unreadable(&place(path), &error))?;
+    decode_text(&place(path), bytes).map(with_line_feeds)
+}
+
+/// Reads a file of rules, and checks its syntax.
+pub(crate) fn read_mask(path: &str) -> Result<String, Fault> {
+    let text = read_document(path)?;
+    MaskRules::parse(&text)?;
+    Ok(text)
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Fault {

@@ -135,7 +135,9 @@ impl Job {
     /// For the job of a restore test, returns the full schedule whose backup it restores.
     #[must_use]
     pub fn restore_test_of(&self) -> Option<ScheduleId> {
-        let key = self.request().filter(|_| self.spec.is_restore_test())?;
+        let key = self
+            .request()
+            .filter(|_| self.spec.counts_as_restore_test())?;
         key.schedule()
     }
 

@@ -447,7 +447,11 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
         let sql = format!("SELECT string_agg(id::text, ' ' ORDER BY id) FROM {table}");
         shop.server.psql(database, &sql)
     };
-    assert_ends(&teams.restore("web", "--for projects.slug=web"), 1, "2 rows have such a value");
+    assert_ends(
+        &teams.restore("web", "--for projects.slug=web"),
+        1,
+        "2 rows have such a value",
+    );
     let copied = teams.restore("third", "--for projects=3 --link devices.user_id=users");
     assert_ends(&copied, 0, "issues.priority_id");
     assert_eq!(list("third", "devices"), "3");
@@ -458,12 +462,19 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
         DELETE FROM devices WHERE id = 1; DELETE FROM users WHERE id = 1",
     );
     let undone = teams.undo(&format!("--for projects=1 {deletion}"));
-    for words in ["nested set", "`--link projects.parent_id=projects` includes such rows"] {
+    for words in [
+        "nested set",
+        "`--link projects.parent_id=projects` includes such rows",
+    ] {
         assert_ends(&undone, 8, words);
     }
-    assert_eq!([list("shop", "devices"), list("shop", "notes")], ["1 2 3", "1 3"]);
+    assert_eq!(
+        [list("shop", "devices"), list("shop", "notes")],
+        ["1 2 3", "1 3"]
+    );
 
-    let moving = teams.commit("UPDATE issues SET project_id = 1 WHERE id = 3; DELETE FROM notes WHERE id = 3");
+    let moving = teams
+        .commit("UPDATE issues SET project_id = 1 WHERE id = 3; DELETE FROM notes WHERE id = 3");
     let skipped = teams.undo(&format!("--for projects=3 --on-conflict skip {moving}"));
     assert_ends(&skipped, 8, "public.notes: 1 row not undone");
     assert_eq!(list("shop", "notes"), "1");

@@ -2,6 +2,7 @@
 
 mod cut_off_worker;
 mod hundred_databases;
+mod refresh;
 
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_ports::free_port;

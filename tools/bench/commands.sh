@@ -36,6 +36,8 @@ run_sql 'CREATE DATABASE copy'
 measure 'pg_restore' pg_restore -j2 -d $server/copy stored/dump
 run_sql 'DROP DATABASE copy'
 measure_restore 'restore' stored/plain
+printf '[small]\nkeep = "id"\n[lines]\nkeep = ["id", "account", "amount"]\nscramble = "note"\n' >mask.toml
+measure_restore 'restore with --mask' stored/plain --mask mask.toml
 
 runuser -u nobody -- pg_ctl -D data -w stop >/dev/null
 start_server -c wal_level=minimal -c max_wal_senders=0 -c max_wal_size=4GB

@@ -9,6 +9,7 @@ use crate::complete_point::Fallback;
 use crate::customer::Customer;
 use crate::error::Fault;
 use crate::log::LogPoint;
+use crate::mask::{Mask, Refresh};
 use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
@@ -102,6 +103,12 @@ pub struct JobOptions {
     pub sample: Option<TestSample>,
     /// For a restore or an undo, the only customer whose rows it covers.
     pub customer: Customer,
+    /// For a restore, how it masks the rows.
+    pub mask: Option<Mask>,
+    /// For a restore, the SQL that runs in each database before that takes its name.
+    pub run_sql: String,
+    /// For a schedule, the masked copy that its restore tests refresh. Of its jobs, only those restores have it.
+    pub refresh: Refresh,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -201,6 +208,9 @@ pub(crate) enum StoredOption {
     ProveLimitMib(u32),
     Sample(TestSample),
     Customer(Customer),
+    Mask(Mask),
+    RunSql(String),
+    Refresh(Refresh),
 }
 
 impl StoredOption {
@@ -244,7 +254,7 @@ impl StoredOption {
             | Self::SplitTables
             | Self::ProveLimitMib(_)
             | Self::Sample(_) => 4,
-            Self::Customer(_) => 5,
+            Self::Customer(_) | Self::Mask(_) | Self::RunSql(_) | Self::Refresh(_) => 5,
         }
     }
 }
@@ -301,6 +311,9 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.prove_limit_mib.map(StoredOption::ProveLimitMib),
             options.sample.map(StoredOption::Sample),
             (!options.customer.is_empty()).then_some(StoredOption::Customer(options.customer)),
+            options.mask.map(StoredOption::Mask),
+            (!options.run_sql.is_empty()).then_some(StoredOption::RunSql(options.run_sql)),
+            (!options.refresh.is_empty()).then_some(StoredOption::Refresh(options.refresh)),
         ];
         all.into_iter().flatten().collect()
     }
@@ -347,6 +360,9 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::ProveLimitMib(limit) => options.prove_limit_mib = Some(limit),
                 StoredOption::Sample(sample) => options.sample = Some(sample),
                 StoredOption::Customer(customer) => options.customer = customer,
+                StoredOption::Mask(mask) => options.mask = Some(mask),
+                StoredOption::RunSql(sql) => options.run_sql = sql,
+                StoredOption::Refresh(refresh) => options.refresh = refresh,
             }
         }
         options
@@ -383,6 +399,12 @@ impl JobOptions {
             .unwrap_or(RestorePurpose::Restore)
     }
 
+    /// Returns whether a schedule has submitted a restore with these options, as its test or its refresh.
+    #[must_use]
+    pub fn is_of_restore_test(&self) -> bool {
+        self.purpose().is_test() || !self.refresh.is_empty()
+    }
+
     /// Parses [`Self::first_tables`].
     ///
     /// # Errors
@@ -408,6 +430,12 @@ impl JobSpec {
     #[must_use]
     pub fn is_restore_test(&self) -> bool {
         matches!(self, Self::Restore(spec) if spec.job_options.purpose().is_test())
+    }
+
+    /// Returns whether the job's result is that of a restore test. Unlike a test, a refresh keeps its database.
+    #[must_use]
+    pub fn counts_as_restore_test(&self) -> bool {
+        matches!(self, Self::Restore(spec) if spec.job_options.is_of_restore_test())
     }
 }
 
@@ -597,6 +625,9 @@ mod tests {
             }],
             needs_new_worker: true,
             first_tables: vec!["orders".into()],
+            mask: None,
+            run_sql: String::new(),
+            refresh: Refresh::default(),
             fallback: Some(Fallback {
                 points: Vec::new(),
                 recovery_point: Millis(10_000),

@@ -41,6 +41,7 @@ mod log;
 mod loss;
 mod lost_commits;
 mod lsn;
+pub mod mask;
 mod moved_database;
 mod name_ending;
 mod name_pattern;

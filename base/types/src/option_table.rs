@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::count_of;
 use crate::error::Fault;
 use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
 use crate::job_options::{Globals, JobOptions};
 use crate::log::MIN_RECOVERY_POINT;
+use crate::mask::Mask;
 use crate::printable::printable;
 use crate::source_kind::{SourceDescriptor, SourceKind};
 use crate::units::Millis;
@@ -40,6 +42,9 @@ pub struct JobOption {
 }
 
 impl JobOption {
+    /// The size limit of an option that is the content of a file. Two of them fit into a request.
+    pub const MAX_DOCUMENT_BYTES: usize = 384 << 10;
+
     /// All options, in the order in which they are printed.
     pub const ALL: &[Self] = &[
         Self {
@@ -272,6 +277,56 @@ impl JobOption {
             help: "PostgreSQL: add a link to such a row, as in audits.subject=users, or stop one",
             field: Field::Texts("LINK", |options| &mut options.customer.links),
         },
+        Self {
+            name: "mask",
+            flag: "mask",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: mask the rows by these rules; each column needs one, and an empty file gives a draft",
+            field: Field::Mask,
+        },
+        Self {
+            name: "run_sql",
+            flag: "run-sql",
+            short: None,
+            jobs: &[Restore],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: run this SQL in the restored database, before that takes its name",
+            field: Field::Document(|options| &mut options.run_sql),
+        },
+        Self {
+            name: "refresh",
+            flag: "refresh",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: a schedule's restore tests replace this database of their scratch source with a masked copy",
+            field: Field::Text(|options| &mut options.refresh.database),
+        },
+        Self {
+            name: "refresh_mask",
+            flag: "refresh-mask",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: the rules that mask such a copy",
+            field: Field::Document(|options| &mut options.refresh.mask),
+        },
+        Self {
+            name: "refresh_sql",
+            flag: "refresh-sql",
+            short: None,
+            jobs: &[Backup],
+            sources: |kind| kind.has_definitions,
+            is_recorded: false,
+            help: "PostgreSQL: the SQL that runs in such a copy, before that takes its name",
+            field: Field::Document(|options| &mut options.refresh.sql),
+        },
     ];
 }
 
@@ -306,6 +361,10 @@ enum Field {
     Number(fn(&mut JobOptions) -> &mut Option<u32>),
     Alert,
     Condition,
+    /// The content of a file.
+    Document(fn(&mut JobOptions) -> &mut String),
+    /// The same, but an empty one is a mask too. An unset variable must not give a copy with clear values.
+    Mask,
 }
 
 impl JobOption {
@@ -340,7 +399,9 @@ impl JobOption {
             | Field::Percent(_)
             | Field::Number(_)
             | Field::Alert
-            | Field::Condition => ValueKind::Text,
+            | Field::Condition
+            | Field::Document(_)
+            | Field::Mask => ValueKind::Text,
         }
     }
 
@@ -351,8 +412,25 @@ impl JobOption {
             Field::Patterns(_) => "PATTERN",
             Field::Texts(name, _) => name,
             Field::Duration(_) => "TIME",
+            _ if self.is_document() => "FILE",
             _ => "TEXT",
         }
+    }
+
+    /// Whether its value is the content of a file. A command takes that file's name.
+    #[must_use]
+    pub fn is_document(&self) -> bool {
+        matches!(self.field, Field::Document(_) | Field::Mask)
+    }
+
+    /// Returns a value for display. A document is shown by its size and its digest.
+    #[must_use]
+    pub fn show_value(&self, value: &str) -> String {
+        if !self.is_document() {
+            return value.to_owned();
+        }
+        let lines = count_of(value.lines().count(), "line");
+        format!("({lines}, {:.12})", blake3::hash(value.as_bytes()).to_hex())
     }
 
     /// Whether it narrows what a job covers.
@@ -378,7 +456,8 @@ impl JobOption {
                 return std::mem::take(field(options));
             }
             Field::Duration(field) => field(options).map(Millis::in_words),
-            Field::Text(field) => {
+            Field::Mask => options.mask.take().map(|mask| mask.rules),
+            Field::Text(field) | Field::Document(field) => {
                 Some(std::mem::take(field(options))).filter(|text| !text.is_empty())
             }
             Field::Percent(field) => field(options).map(|share| format!("{share}%")),
@@ -443,8 +522,22 @@ impl JobOption {
                     .transpose()?
             }
             Field::Condition => options.condition = condition(single()?)?,
+            Field::Document(field) => *field(options) = read_document(single()?)?,
+            Field::Mask => {
+                let rules = read_document(single()?)?;
+                options.mask = Some(Mask {
+                    rules,
+                    secret: None,
+                });
+            }
         }
         Ok(())
+    }
+
+    /// Like [`Self::sql`], for display.
+    fn describe(&self, values: &[String]) -> String {
+        let shown: Vec<_> = values.iter().map(|value| self.show_value(value)).collect();
+        self.sql(&shown)
     }
 
     /// The option as SQL writes it.
@@ -508,7 +601,7 @@ impl JobOptions {
             } else {
                 continue;
             };
-            let message = format!("cannot use {} {context}", option.sql(&values));
+            let message = format!("cannot use {} {context}", option.describe(&values));
             return Err(Fault::unsupported(message).hint(hint));
         }
         if self.alert_rows.is_some() && self.recovery_point.is_none() {
@@ -521,7 +614,9 @@ impl JobOptions {
     /// The options that differ from their defaults, as SQL writes them.
     #[must_use]
     pub fn given(&self) -> Vec<String> {
-        let given = self.values().map(|(option, values)| option.sql(&values));
+        let given = self
+            .values()
+            .map(|(option, values)| option.describe(&values));
         // The coordinator chooses the ending, so it has no row in the table.
         let renames = self
             .name_ending
@@ -579,6 +674,22 @@ fn condition(text: &str) -> Result<String, Fault> {
         );
     }
     Ok(text.trim().to_owned())
+}
+
+fn read_document(text: &str) -> Result<String, Fault> {
+    if text.len() > JobOption::MAX_DOCUMENT_BYTES {
+        let message = format!(
+            "it has {} bytes, and the limit is {}",
+            text.len(),
+            JobOption::MAX_DOCUMENT_BYTES
+        );
+        return Err(Fault::invalid(message)
+            .hint("shorten it; in a mask, [users] stands for that table in every schema"));
+    }
+    if text.contains('\0') {
+        return Err(Fault::invalid("it is not text").hint("save it as UTF-8"));
+    }
+    Ok(text.to_owned())
 }
 
 fn line(text: &str) -> Result<String, Fault> {

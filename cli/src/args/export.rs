@@ -6,6 +6,7 @@ use super::choice::CollectionChoice;
 use super::customer::CustomerArgs;
 use super::member::RawAddress;
 use super::times::{self, RestoreTime};
+use crate::text_file::read_mask;
 
 /// Selects a state of one database.
 #[derive(Debug, Args)]
@@ -44,8 +45,14 @@ pub struct TableChoice {
     /// Leave out the schemas that match a pattern; may be repeated
     #[arg(long, short = 'N', value_name = "PATTERN")]
     pub exclude_schema: Vec<String>,
+    /// Leave out the rows of the tables that match a pattern; may be repeated
+    #[arg(long, value_name = "PATTERN")]
+    pub exclude_table_data: Vec<String>,
     #[command(flatten)]
     pub customer: CustomerArgs,
+    /// Mask the rows by these rules; each column needs one, and an empty file gives a draft
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = read_mask)]
+    pub mask: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

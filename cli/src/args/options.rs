@@ -1,11 +1,12 @@
 //! Flags of job options, built from [`JobOption::ALL`].
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueHint, value_parser};
 use holdfast_client::v1;
 use holdfast_types::{Fault, JobKind, JobOption, JobOptions, ValueKind};
 
 use super::help::LEFT_OUT;
+use crate::text_file::{read_document, read_mask};
 
 /// The job options of a backup or of a new schedule.
 pub(crate) type BackupOptionArgs = OptionArgs<false, false>;
@@ -38,7 +39,7 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
         Ok(())
     }
 
-    fn flag(option: &JobOption) -> Arg {
+    fn flag(option: &'static JobOption) -> Arg {
         let flag = Arg::new(option.name)
             .long(option.flag)
             .short_alias(option.short)
@@ -55,6 +56,14 @@ impl<const RESTORE: bool, const ALTER: bool> OptionArgs<RESTORE, ALTER> {
                 flag.value_name(option.value_name())
                     .action(ArgAction::Append)
             }
+            ValueKind::Text if option.is_document() => flag
+                .value_name(option.value_name())
+                .value_hint(ValueHint::FilePath)
+                .value_parser(move |path: &str| match path {
+                    "" if ALTER => Ok(String::new()),
+                    _ if option.name.ends_with("mask") => read_mask(path),
+                    _ => read_document(path),
+                }),
             ValueKind::Duration | ValueKind::Text => flag.value_name(option.value_name()),
         };
         if ALTER && !matches!(option.kind(), ValueKind::Bool { .. }) {

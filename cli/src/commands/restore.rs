@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{announce, follow_to_end, print_job_notes, report};
 use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
+use crate::mask_draft;
 use crate::one_shot::{LOCAL_SOURCE, OneShot};
 use crate::requests::members::{kind_of, member_net, read_members};
 use crate::requests::restore::destination::TargetServer;
@@ -38,6 +39,7 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
             .await
             .map_err(without_cluster);
     }
+    Box::pin(mask_draft::check_restore(context, &api, &request)).await?;
     let submitted = api.submit_restore(request).await.map_err(without_cluster)?;
     let job = submitted.job;
     announce(context, submitted, detach);
@@ -54,6 +56,7 @@ async fn show_dry_run(
     api: &dyn ControlApi,
     request: v1::SubmitRestoreRequest,
 ) -> Result<Exit, Fault> {
+    Box::pin(mask_draft::check_restore(context, api, &request)).await?;
     let (view, fault) = DryRunView::new(api.check_restore(request).await?);
     context.output.result(&view, || view.text());
     match fault {
@@ -107,7 +110,9 @@ async fn restore(
             .resolve_choices(context, cluster.api(), &database)
             .await?;
         request.offer_later_log(context, cluster.api()).await;
-        let submitted = cluster.api().submit_restore(request.onto(source)?).await?;
+        let request = request.onto(source)?;
+        Box::pin(mask_draft::check_restore(context, cluster.api(), &request)).await?;
+        let submitted = cluster.api().submit_restore(request).await?;
         let job = submitted.job;
         announce(context, submitted, false);
         Ok(job)

@@ -99,7 +99,11 @@ async fn plan_and_submit(
         output.result(&plan, || undo_plan_text(&plan));
     }
     // Half a customer is no success. Other plans with problems keep the exit code of earlier releases.
-    let planned = if request.customer.is_some() && !plan.problems.is_empty() { Exit::Problems } else { Exit::Ok };
+    let planned = if request.customer.is_some() && !plan.problems.is_empty() {
+        Exit::Problems
+    } else {
+        Exit::Ok
+    };
     if let Some(path) = &arguments.sql {
         write_script(context, path, std::mem::take(&mut plan.script)).await?;
         return Ok(Progress::Ended(planned));

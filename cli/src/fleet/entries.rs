@@ -82,6 +82,7 @@ pub(super) struct ScheduleEntry {
     pub(super) shed: Option<bool>,
     pub(super) prove: Option<String>,
     pub(super) prove_into: Option<String>,
+    pub(super) refresh: Option<RefreshEntry>,
     pub(super) revision_history: Option<bool>,
     pub(super) execution_locality: Option<String>,
     pub(super) on_execution_failure: Option<String>,
@@ -90,6 +91,15 @@ pub(super) struct ScheduleEntry {
     pub(super) copy: Option<CopyEntry>,
     /// The options of each backup, by their names in SQL.
     pub(super) options: Option<toml::Table>,
+}
+
+/// The masked copy that a schedule's restore tests refresh. `mask` and `sql` name files.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RefreshEntry {
+    pub(super) database: Option<String>,
+    pub(super) mask: Option<String>,
+    pub(super) sql: Option<String>,
 }
 
 /// A schedule's second collection.

@@ -331,6 +331,8 @@ fn describe_schedule(
             &OnPrevious::default().to_string(),
         ),
         ignore_existing_backups: None,
+        // The cluster knows the files only by their contents, which are among the options.
+        refresh: None,
         copy: full
             .copy
             .as_ref()

@@ -113,12 +113,17 @@ impl<'a> SecretReader<'a> {
         }
     }
 
-    async fn read_file(&self, path: &str, form: SecretForm) -> Result<String, Fault> {
+    /// Returns the path of a file that the fleet file names.
+    pub(super) fn locate(&self, path: &str) -> String {
         let path = match path.strip_prefix("~/").zip(std::env::home_dir()) {
             Some((rest, home)) => home.join(rest),
             None => self.directory.join(path),
         };
-        let path = path.to_string_lossy();
+        path.to_string_lossy().into_owned()
+    }
+
+    async fn read_file(&self, path: &str, form: SecretForm) -> Result<String, Fault> {
+        let path = self.locate(path);
         match form {
             SecretForm::Line => read_line(self.env, &path, "secret").await,
             SecretForm::Passphrase => read_passphrase(self.env, &path, true).await,

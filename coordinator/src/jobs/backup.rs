@@ -105,6 +105,10 @@ fn take_schedule_options(parsed: &mut BackupRequest) -> Result<(), Fault> {
             Fault::invalid("prove_limit_mib is an option of schedules").hint("leave it out")
         );
     }
+    if !parsed.job_options.refresh.is_empty() {
+        return Err(Fault::invalid("refresh is an option of schedules")
+            .hint("for one masked copy, use `holdfast restore --mask`"));
+    }
     let no_chain = std::mem::take(&mut parsed.job_options.no_chain);
     if no_chain {
         if parsed.start_chain == Some(true) {

@@ -14,6 +14,7 @@ mod shortfalls;
 
 use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
+use holdfast_types::mask::MaskSecret;
 use holdfast_types::{
     ChainKey, Fault, JobOptions, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
 };
@@ -182,7 +183,12 @@ fn resolve_in(
         call::check_restore_into(into)?;
         core.replica.read(|ledger| identify(ledger, into))?.1
     };
-    let spec = spec_of(parsed, plan, newest, source, part_size(core))?;
+    let mut spec = spec_of(parsed, plan, newest, source, part_size(core))?;
+    if let Some(mask) = &mut spec.job_options.mask {
+        core.env
+            .entropy
+            .fill(&mut mask.secret.insert(MaskSecret([0; 32])).0);
+    }
     Ok(RestoreSpec {
         encryption,
         access: parsed.collection.access(&core.config.cluster_key),

@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod recorder;
 mod records;
+pub(crate) mod refresh;
 mod sample;
 
 use holdfast_client::Cron;

@@ -18,6 +18,7 @@ use crate::encryption::for_schedule;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::record_retention;
 use crate::jobs::restore_test::RestoreTestOptions;
+use crate::jobs::restore_test::refresh::check_refresh;
 use crate::submit;
 
 /// Changes a schedule, including the settings that it shares with its pair.
@@ -125,6 +126,16 @@ pub(crate) async fn alter(
         let source = &full.template.source;
         core.replica
             .read(|ledger| submit::check_options_of(ledger, source, &options))?;
+        if options.refresh != full.template.job_options.refresh {
+            core.replica.read(|ledger| {
+                check_refresh(
+                    &options.refresh,
+                    &full.template,
+                    ledger.restore_test(full.id),
+                    test.as_ref(),
+                )
+            })?;
+        }
         change.job_options = Some(options);
     }
     // Refuse before the first change, not between two.

@@ -5,6 +5,7 @@ use holdfast_ledger::ScheduleRecord;
 use holdfast_proto::v1;
 use holdfast_proto::v1::submit_backup_request::Layer;
 use holdfast_types::Fault;
+use holdfast_types::mask::Refresh;
 
 use crate::core::Core;
 use crate::jobs::backup::Additions;
@@ -26,6 +27,7 @@ pub(crate) fn make_request(
     let mut options = template.job_options.clone();
     options.compact = false;
     options.prove_limit_mib = None;
+    options.refresh = Refresh::default();
     options.no_chain = record.keeps_no_hold();
     Ok(v1::SubmitBackupRequest {
         request_key,

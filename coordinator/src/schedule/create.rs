@@ -14,6 +14,7 @@ use crate::core::Core;
 use crate::jobs::copy::settings;
 use crate::jobs::expiry::take_up;
 use crate::jobs::restore_test::RestoreTestOptions;
+use crate::jobs::restore_test::refresh::check_refresh;
 use crate::replica::wrong_outcome;
 use crate::submit;
 
@@ -108,6 +109,12 @@ pub(crate) async fn create(
     let test = core
         .replica
         .read(|ledger| test.change(ledger, &template.source, None, now))?;
+    check_refresh(
+        &template.job_options.refresh,
+        &template,
+        None,
+        test.as_ref(),
+    )?;
     if dry_run {
         return Ok(v1::CreateScheduleResponse {
             schedules: planned(&label, &pace, first, test),

@@ -56,6 +56,9 @@ const SETTINGS: &[Setting] = &[
     Setting("options.alert_rows", Options, OneOption, Follower),
     Setting("options.compact", Options, OneOption, AtOnce),
     Setting("options.prove_limit_mib", Options, OneOption, Next(RestoreTest)),
+    Setting("options.refresh", Options, OneOption, Next(RestoreTest)),
+    Setting("options.refresh_mask", Options, OneOption, Next(RestoreTest)),
+    Setting("options.refresh_sql", Options, OneOption, Next(RestoreTest)),
     Setting("options.exclude_databases", Options, OneOption, Next(FullBackup)),
     Setting("options.exclude_schemas", Options, OneOption, Next(FullBackup)),
     Setting("options.exclude_tables", Options, OneOption, Next(FullBackup)),
@@ -153,7 +156,10 @@ impl ScheduleSettings<'_> {
             .values()
         {
             let name = format!("options.{}", option.name);
-            values.push((name, SettingValue::Plain(given.join(", "))));
+            values.push((
+                name,
+                SettingValue::Plain(option.show_value(&given.join(", "))),
+            ));
         }
         Ok(values)
     }

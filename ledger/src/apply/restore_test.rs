@@ -143,7 +143,7 @@ impl Apply<'_> {
         request: Option<&RequestKey>,
     ) -> Result<(), Fault> {
         match request.and_then(RequestKey::schedule) {
-            Some(full) if spec.is_restore_test() => self.check_no_restore_test_runs(full),
+            Some(full) if spec.counts_as_restore_test() => self.check_no_restore_test_runs(full),
             _ => Ok(()),
         }
     }

@@ -22,8 +22,9 @@ use holdfast_types::Timestamp;
 
 use self::commands::{
     commands, commands_with_options, cutover_commands, held_commands, history_commands,
-    later_commands, later_table_commands, moving_commands, placing_commands, replacement_commands,
-    replica_commands, resealing_commands, sample_commands, shortfall_commands, waiting_commands,
+    later_commands, later_table_commands, mask_commands, moving_commands, placing_commands,
+    replacement_commands, replica_commands, resealing_commands, sample_commands,
+    shortfall_commands, waiting_commands,
 };
 
 fn directory() -> PathBuf {
@@ -183,6 +184,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("comparisons", crate::comparisons::commands(), 2),
         ("undos", crate::undos::commands(), 2),
         ("customer", crate::undos::customer_commands(), 2),
+        ("mask", mask_commands(), 2),
         ("replacement", replacement_commands(), 2),
         ("cutover", cutover_commands(), 2),
         ("replica", replica_commands(), 2),

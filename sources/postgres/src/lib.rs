@@ -13,7 +13,7 @@ pub mod factory;
 
 pub use {
     holdfast_postgres_backup as backup, holdfast_postgres_export as export,
-    holdfast_postgres_layer as layer, holdfast_postgres_log as log,
+    holdfast_postgres_layer as layer, holdfast_postgres_log as log, holdfast_postgres_mask as mask,
     holdfast_postgres_restore as restore, holdfast_postgres_schema as schema,
     holdfast_postgres_server as server, holdfast_postgres_standby as standby,
     holdfast_postgres_undo as undo,

@@ -116,7 +116,8 @@ async fn a_database_can_be_copied_and_dropped_while_its_slot_waits_for_a_transac
     let stays_open = "BEGIN; SELECT pg_current_xact_id();
         DO $$ BEGIN WHILE EXISTS (SELECT FROM pg_database WHERE datname = 'ci')
             AND clock_timestamp() < now() + interval '60 s' LOOP PERFORM pg_sleep(0.05); END LOOP; END $$";
-    let waiting_slots = "SELECT count(*) FROM pg_replication_slots s JOIN pg_locks l ON l.pid = s.active_pid
+    let waiting_slots =
+        "SELECT count(*) FROM pg_replication_slots s JOIN pg_locks l ON l.pid = s.active_pid
         WHERE s.database = 'ci' AND NOT l.granted";
     std::thread::scope(|threads| {
         let holding = threads.spawn(|| shop.sql(stays_open));

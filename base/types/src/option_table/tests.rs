@@ -38,6 +38,13 @@ fn every_option_is_set_stored_and_reset_by_itself() {
             JobOptions::from(Vec::<StoredOption>::from(options.clone())),
             options
         );
+        if option.name == "mask" {
+            options
+                .set(option.name, &[reset.to_owned()])
+                .expect("legal");
+            assert!(options.mask.is_some());
+            continue;
+        }
         if ["where", "for", "links"].contains(&option.name) {
             // An unset variable of the shell must not select every row.
             assert!(options.set(option.name, &[reset.to_owned()]).is_err());

@@ -7,8 +7,9 @@ use toml::Value;
 
 use super::{Declaration, read_store_uri, require};
 use crate::fleet::declared_schedule::{DeclaredSchedule, list_default_databases};
-use crate::fleet::entries::{CopyEntry, List, ScheduleEntry};
+use crate::fleet::entries::{CopyEntry, List, RefreshEntry, ScheduleEntry};
 use crate::fleet::secrets::{SecretForm, SecretReader, refuse_secret_parameters};
+use crate::text_file::{read_document, read_mask};
 
 impl Declaration {
     pub(super) async fn declare_schedule(
@@ -26,6 +27,9 @@ impl Declaration {
         for (name, value) in entry.options.unwrap_or_default() {
             let values = list_option_values(value);
             options.given.push(v1::JobOption { name, values });
+        }
+        if let Some(refresh) = entry.refresh {
+            options.given.extend(read_refresh(refresh, secrets)?);
         }
         let request = v1::CreateScheduleRequest {
             label: label.to_owned(),
@@ -139,6 +143,26 @@ fn complete_calendar(calendar: v1::Calendar) -> v1::Calendar {
         yearly,
         shed: Some(calendar.shed() && counts != [0; 4]),
     }
+}
+
+/// Reads the files of a refresh into its options.
+fn read_refresh(
+    entry: RefreshEntry,
+    files: &SecretReader<'_>,
+) -> Result<Vec<v1::JobOption>, Fault> {
+    let mask = files.locate(&require(entry.mask, "refresh.mask")?);
+    let mut values = vec![
+        ("refresh", require(entry.database, "refresh.database")?),
+        ("refresh_mask", read_mask(&mask)?),
+    ];
+    if let Some(sql) = entry.sql {
+        values.push(("refresh_sql", read_document(&files.locate(&sql))?));
+    }
+    let make_option = |(name, value): (&str, String)| v1::JobOption {
+        name: name.to_owned(),
+        values: vec![value],
+    };
+    Ok(values.into_iter().map(make_option).collect())
 }
 
 fn list_option_values(value: Value) -> Vec<String> {

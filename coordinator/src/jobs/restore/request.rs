@@ -119,7 +119,19 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
     let is_of_tables = matches!(parsed.target, Target::Tables(_));
     parsed.job_options.customer.check()?;
     let has_customer = !parsed.job_options.customer.is_empty();
+    let has_mask = parsed.job_options.mask.is_some();
+    let has_first_tables = !parsed.job_options.first_tables.is_empty();
     let refused = [
+        (
+            has_mask && (has_first_tables || !parsed.job_options.condition.is_empty()),
+            "cannot use \"mask\" with \"where\" or first tables",
+            "leave one of them out; --for selects the rows of a masked copy",
+        ),
+        (
+            !parsed.job_options.run_sql.is_empty() && (is_of_tables || has_first_tables),
+            "cannot use \"run_sql\" with named tables or first tables: it runs before a whole database takes its name",
+            "leave one of them out",
+        ),
         (
             has_customer && is_of_tables,
             "cannot use \"for\" with named tables: a customer's rows are found through the whole database",
@@ -128,13 +140,13 @@ fn check_options(parsed: &RestoreRequest) -> Result<(), Fault> {
         (
             has_customer
                 && (options.schema_only
-                    || !parsed.job_options.first_tables.is_empty()
+                    || has_first_tables
                     || parsed.job_options.globals == Globals::Only),
             "cannot use \"for\" with schema_only, globals_only or first tables",
             "leave one of them out",
         ),
         (
-            has_customer && parsed.job_options.replace,
+            has_customer && parsed.job_options.replace && !has_mask,
             "cannot use \"for\" with \"replace\": that would drop the rows of all other customers",
             "bring a customer back in place with `holdfast undo --for`, or restore into a new database",
         ),

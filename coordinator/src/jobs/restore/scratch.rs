@@ -1,7 +1,8 @@
-//! The submission of a restore test's job: a restore of one backup into scratch databases.
+//! The submission of a restore test's job: a restore of one backup into scratch databases, or a refresh.
 
 use holdfast_format::RestorePlan;
 use holdfast_proto::v1;
+use holdfast_types::mask::Refresh;
 use holdfast_types::{
     AsOf, BackupTemplate, ExclusionPatterns, Fault, Hlc, JobSpec, RequestKey, RestoreSpec,
     ScheduleId, ScratchMark, SourceName, Target, TestSample,
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use super::fallback::find_fallback;
 use super::members::check_missing;
 use super::read_chain::find_chain;
-use super::request::read;
+use super::request::{RestoreRequest, read};
 use super::{newest_layer, resolve_in};
 use crate::core::Core;
 use crate::location::Collection;
@@ -61,6 +62,10 @@ pub(crate) async fn submit_scratch_restore(
     parsed.as_of = Some(AsOf::Exact(test.end));
     parsed.reads_log = false;
     parsed.job_options.give_up_after = template.job_options.give_up_after;
+    let refresh = &template.job_options.refresh;
+    if !refresh.is_empty() {
+        make_refresh(&mut parsed, refresh, (&template.source, test.into))?;
+    }
     let now = core.env.clock.now();
     let found = find_chain(core, &parsed, now).await?;
     let (plan, _) = found.plan(&parsed)?;
@@ -77,11 +82,41 @@ pub(crate) async fn submit_scratch_restore(
     let mut spec = resolve_in(core, &parsed, &found.chain, plan, found.encryption)?;
     spec.job_options.log_point = log_point;
     spec.job_options.fallback = fallback;
-    spec.job_options.sample = test.sample;
-    let mark = ScratchMark::new(core.env.entropy.next_u64());
-    make_scratch(&mut spec, databases, mark);
+    if refresh.is_empty() {
+        spec.job_options.sample = test.sample;
+        make_scratch(
+            &mut spec,
+            databases,
+            ScratchMark::new(core.env.entropy.next_u64()),
+        );
+    } else {
+        spec.job_options
+            .refresh
+            .database
+            .clone_from(&refresh.database);
+    }
     propose(core, JobSpec::Restore(spec), Some(test.request), now).await?;
     Ok(())
+}
+
+/// Turns the request of a restore test into one that replaces a database with a masked copy.
+fn make_refresh(
+    parsed: &mut RestoreRequest,
+    refresh: &Refresh,
+    (source, into): (&SourceName, &SourceName),
+) -> Result<(), Fault> {
+    if source == into {
+        let message = "the refresh has lost its scratch source";
+        return Err(Fault::precondition(message).hint("name one with --prove-into"));
+    }
+    parsed.names.database = Some(refresh.database.clone());
+    parsed.names.check(&parsed.target)?;
+    // The other server keeps its own logins.
+    parsed.options.skip_missing_roles = true;
+    let options = &mut parsed.job_options;
+    options.replace = true;
+    options.run_sql.clone_from(&refresh.sql);
+    options.set("mask", std::slice::from_ref(&refresh.mask))
 }
 
 fn databases_of(plan: &RestorePlan) -> BTreeSet<String> {

@@ -225,6 +225,7 @@ fn add_differences(
             // `protect` only sets the recovery point, and switches.
             (Some(_), true) | (None, false) => {}
             (None, true) => words.add(known.flag, false),
+            (Some(_), false) if known.is_document() => words.add(known.flag, known.value_name()),
             (Some(option), false) if option.values.is_empty() => words.add(known.flag, true),
             (Some(option), false) => {
                 for value in &option.values {

@@ -13,7 +13,17 @@ pub(super) fn report(schedule: &v1::Schedule, found: &mut Problems) {
     let id = schedule.id;
     let label = &schedule.label;
     let source = &schedule.source;
-    let name = format!("schedule {id} ({label}): the restore test of source {source}");
+    let mut options = schedule.options.iter().flat_map(|options| &options.given);
+    let name = match options.find(|option| option.name == "refresh") {
+        Some(refresh) => {
+            let database = refresh.values.concat();
+            format!(
+                "schedule {id} ({label}): the refresh of database {database} on source {}",
+                test.into_source
+            )
+        }
+        None => format!("schedule {id} ({label}): the restore test of source {source}"),
+    };
     if !test.overdue_since.is_empty() {
         let remedy = match test.running {
             0 => "see `holdfast status`".to_owned(),

@@ -272,7 +272,13 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
             @for uri in &keys.kms { div { (uri) } }
         } @else { "None" }
     };
-    let options = full.options.iter().flat_map(|options| &options.given);
+    let options = full
+        .options
+        .clone()
+        .unwrap_or_default()
+        .read()
+        .unwrap_or_default()
+        .values();
     ui::facts([
         (
             "Collection",
@@ -307,7 +313,7 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
         (
             "Options",
             html! {
-                @for option in options { div { (option.name) " = " (option.values.join(", ")) } }
+                @for (option, values) in options { div { (option.name) " = " (option.show_value(&values.join(", "))) } }
             },
         ),
         (

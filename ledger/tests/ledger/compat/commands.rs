@@ -288,6 +288,24 @@ pub(super) fn sample_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns a job with each option of masked copies.
+pub(super) fn mask_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 5 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        let options = &mut restore.job_options;
+        for name in ["mask", "run_sql", "refresh", "refresh_mask", "refresh_sql"] {
+            options.set(name, &[format!("of {name}")]).expect(name);
+        }
+        options.mask.as_mut().expect("a mask").secret =
+            Some(holdfast_types::mask::MaskSecret([7; 32]));
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 5);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns one command of each kind, in an order that builds a useful state.
 pub(super) fn commands() -> Vec<Command> {
     let mut world = World::new();

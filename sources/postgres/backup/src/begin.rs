@@ -116,7 +116,10 @@ async fn plan(
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
-    for database in chosen.iter().filter(|database| report.obstacle(&database.name).is_some()) {
+    for database in chosen
+        .iter()
+        .filter(|database| report.obstacle(&database.name).is_some())
+    {
         check_still_there(session, backup, database).await?;
     }
     let (chosen, closed) = omissions::keep_readable(backup, chosen, &report)?;
@@ -206,12 +209,23 @@ async fn plan(
 }
 
 /// Has a backup of the whole source planned again, if one of its databases has just been dropped. That is no problem.
-async fn check_still_there(session: &Session, backup: &LoggedBackup, database: &Database) -> Result<(), Fault> {
-    if backup.target != Target::Source || databases(session).await?.iter().any(|own| own.oid == database.oid) {
+async fn check_still_there(
+    session: &Session,
+    backup: &LoggedBackup,
+    database: &Database,
+) -> Result<(), Fault> {
+    if backup.target != Target::Source
+        || databases(session)
+            .await?
+            .iter()
+            .any(|own| own.oid == database.oid)
+    {
         return Ok(());
     }
     let name = database.name.escape_debug();
-    Err(Fault::unavailable(format!("database {name} was dropped while the backup was planned")))
+    Err(Fault::unavailable(format!(
+        "database {name} was dropped while the backup was planned"
+    )))
 }
 
 /// Returns the backup with its chain's exclusions.

@@ -81,7 +81,12 @@ impl LinkDoubts {
     }
 
     /// Counts a deleted row of another customer, if it is in the root and refers to a named row.
-    pub fn note_deleted_child(&mut self, graph: &OwnerGraph, binding: &mut TableBinding, row: &RowValues<'_>) {
+    pub fn note_deleted_child(
+        &mut self,
+        graph: &OwnerGraph,
+        binding: &mut TableBinding,
+        row: &RowValues<'_>,
+    ) {
         let map = &graph.map;
         let root = map.root_table();
         if binding.table != root {
@@ -89,7 +94,8 @@ impl LinkDoubts {
         }
         for (id, key) in binding.list_references(row, true) {
             let link = &map.links[id];
-            let is_tree = map.find_parent(link) == Some(root) && link.origin != LinkOrigin::StoppedKey;
+            let is_tree =
+                map.find_parent(link) == Some(root) && link.origin != LinkOrigin::StoppedKey;
             if is_tree && graph.find_owner(&key) == Owner::Customer {
                 *self.subtrees.entry(id).or_default() += 1;
             }
@@ -148,7 +154,10 @@ impl LinkDoubts {
                 map.show_columns(link)
             );
             let taken = map.spell_link(link).unwrap_or_default();
-            let remedy = format!("{taken} includes such rows, and {} says that they are not meant", map.spell_stop(link));
+            let remedy = format!(
+                "{taken} includes such rows, and {} says that they are not meant",
+                map.spell_stop(link)
+            );
             problems.push(map.make_problem(link.table, what, remedy));
         }
         for (link, values) in &self.unknown_types {
@@ -197,12 +206,17 @@ impl OwnerGraph {
         let named = self.rows.keys().filter(|row| row.is_named);
         let rows = named.map(|row| &row.keys).collect::<BTreeSet<_>>().len();
         // A user who links tables to such a column means all of its rows.
-        let is_meant = map.links.iter().any(|link| link.parent == LinkParent::Target(map.root));
+        let is_meant = map
+            .links
+            .iter()
+            .any(|link| link.parent == LinkParent::Target(map.root));
         if root.is_unique || is_meant || rows <= map.root_keys.len() {
             return Ok(());
         }
         let name = map.tables.spell(root.table, &root.columns);
-        let message = format!("{name} is not unique: {rows} rows have such a value, and may be different customers");
+        let message = format!(
+            "{name} is not unique: {rows} rows have such a value, and may be different customers"
+        );
         Err(Fault::invalid(message).hint("name the rows by their primary keys, or by several columns: 'events(org_id,slug)=(7,fair)'"))
     }
 
@@ -262,7 +276,9 @@ impl LinkMap {
         let link = &self.links[id];
         let child = self.tables.spell(link.table, &link.columns);
         match link.origin {
-            LinkOrigin::Guess => format!("{child} (a guess, which {} forgets)", self.spell_stop(link)),
+            LinkOrigin::Guess => {
+                format!("{child} (a guess, which {} forgets)", self.spell_stop(link))
+            }
             _ => child,
         }
     }
@@ -449,15 +465,22 @@ impl LinkMap {
         let link = pointer
             .filter(|_| suspect.is_none())
             .and_then(|link| self.spell_link(link));
-        let pair = suspect.and_then(|(column, _)| Some([self.find_content_type(table, column)?, column]));
+        let pair =
+            suspect.and_then(|(column, _)| Some([self.find_content_type(table, column)?, column]));
         let value = match pair {
             Some(pair) => format!("{}:CONTENT_TYPE_ID=PARENT", self.tables.spell(table, &pair)),
             None => format!("{child}={parent}"),
         };
         let denial = if suspect.is_some() && self.has_path(table) {
-            format!("it is none with {}", spell_option("link", &format!("{child}=")))
+            format!(
+                "it is none with {}",
+                spell_option("link", &format!("{child}="))
+            )
         } else {
-            format!("the table is no customer's with {}", spell_option("link", &format!("{name}=")))
+            format!(
+                "the table is no customer's with {}",
+                spell_option("link", &format!("{name}="))
+            )
         };
         let link = link.unwrap_or_else(|| spell_option("link", &value));
         format!("add a link with {link}, or say that {denial}")
@@ -513,7 +536,9 @@ impl LinkMap {
     fn find_content_type(&self, table: TableId, column: usize) -> Option<usize> {
         let own = &self.tables.all[table];
         let name = &own.columns[column].name;
-        let prefix = name.strip_suffix("object_id").or(name.strip_suffix("object_pk"))?;
+        let prefix = name
+            .strip_suffix("object_id")
+            .or(name.strip_suffix("object_pk"))?;
         own.find_column(&format!("{prefix}content_type_id"))
     }
 
@@ -538,13 +563,22 @@ impl LinkMap {
     pub fn list_loose_columns(&self, table: TableId) -> Vec<String> {
         let own = &self.tables.all[table];
         let is_loose = |column: &usize| {
-            let TableColumn { name, form, not_null } = &own.columns[*column];
-            let is_linked = self.list_links(table).any(|(_, link)| link.columns.contains(column));
-            let is_explained = is_linked || self.roles[table].settled.contains(column) || own.key == [*column];
+            let TableColumn {
+                name,
+                form,
+                not_null,
+            } = &own.columns[*column];
+            let is_linked = self
+                .list_links(table)
+                .any(|(_, link)| link.columns.contains(column));
+            let is_explained =
+                is_linked || self.roles[table].settled.contains(column) || own.key == [*column];
             *not_null && !form.is_text() && has_reference_ending(name) && !is_explained
         };
         let loose = (0..own.columns.len()).filter(is_loose);
-        loose.map(|column| self.tables.spell(table, &[column])).collect()
+        loose
+            .map(|column| self.tables.spell(table, &[column]))
+            .collect()
     }
 
     /// Returns a problem if a table numbers the rows of all customers as one tree.

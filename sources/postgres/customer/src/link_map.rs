@@ -381,7 +381,10 @@ impl LinkMap {
         for (_, link) in (0..self.roles.len()).flat_map(|table| self.list_links(table)) {
             if let Some(parent) = self.find_parent(link) {
                 neighbours.entry(link.table).or_default().push(parent);
-                neighbours.entry(parent).or_default().extend((!self.is_shared(link.table)).then_some(link.table));
+                neighbours
+                    .entry(parent)
+                    .or_default()
+                    .extend((!self.is_shared(link.table)).then_some(link.table));
             }
         }
         let mut pending: Vec<TableId> = self.list_with_path().collect();

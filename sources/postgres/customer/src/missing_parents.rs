@@ -56,12 +56,25 @@ impl<T> MissingParents<T> {
         let keys = binding.list_keys(row);
         let parents = list_parents(binding, row);
         for key in &keys {
-            self.by_key.entry(key.clone()).or_default().push(self.deleted.len());
+            self.by_key
+                .entry(key.clone())
+                .or_default()
+                .push(self.deleted.len());
         }
-        for key in parents.iter().filter(|_| !binding.map.is_shared(binding.table)) {
-            self.by_parent.entry(key.clone()).or_default().push(self.deleted.len());
+        for key in parents
+            .iter()
+            .filter(|_| !binding.map.is_shared(binding.table))
+        {
+            self.by_parent
+                .entry(key.clone())
+                .or_default()
+                .push(self.deleted.len());
         }
-        self.deleted.push(Some(DeletedRow { name, keys, parents }));
+        self.deleted.push(Some(DeletedRow {
+            name,
+            keys,
+            parents,
+        }));
     }
 
     /// Returns the deleted rows that must come back.
@@ -69,12 +82,25 @@ impl<T> MissingParents<T> {
     pub fn finish(mut self) -> Vec<T> {
         let mut names = Vec::new();
         let needed = self.needed.iter();
-        let mut pending: Vec<usize> = needed.filter_map(|key| self.by_key.remove(key)).flatten().collect();
+        let mut pending: Vec<usize> = needed
+            .filter_map(|key| self.by_key.remove(key))
+            .flatten()
+            .collect();
         while let Some(place) = pending.pop() {
             if let Some(row) = self.deleted[place].take() {
                 names.push(row.name);
-                pending.extend(row.parents.iter().filter_map(|key| self.by_key.remove(key)).flatten());
-                pending.extend(row.keys.iter().filter_map(|key| self.by_parent.remove(key)).flatten());
+                pending.extend(
+                    row.parents
+                        .iter()
+                        .filter_map(|key| self.by_key.remove(key))
+                        .flatten(),
+                );
+                pending.extend(
+                    row.keys
+                        .iter()
+                        .filter_map(|key| self.by_parent.remove(key))
+                        .flatten(),
+                );
             }
         }
         names

@@ -98,7 +98,11 @@ pub(crate) fn has_reference_ending(column: &str) -> bool {
 /// Returns the words of a column up to the noun that it may refer to: `default issue query` of `default_issue_query_id`.
 pub(crate) fn strip_endings(column: &str) -> Vec<String> {
     let mut words = split_words(column);
-    let is_ending = |word: &str| [&KEY_WORDS[..], &REFERENCE_WORDS, &END_WORDS].concat().contains(&word);
+    let is_ending = |word: &str| {
+        [&KEY_WORDS[..], &REFERENCE_WORDS, &END_WORDS]
+            .concat()
+            .contains(&word)
+    };
     while words.len() > 1 && words.pop_if(|word| is_ending(word)).is_some() {}
     words
 }

@@ -221,7 +221,9 @@ impl CustomerRows {
             rows: self,
             found: BTreeMap::new(),
         };
-        for table in (0..map.roles.len()).filter(|table| map.list_links(*table).any(|(_, link)| link.attaches())) {
+        for table in (0..map.roles.len())
+            .filter(|table| map.list_links(*table).any(|(_, link)| link.attaches()))
+        {
             for relation in source.list_parts(&map, table) {
                 if let Some(binding) = TableBinding::of(&map, &relation.layout) {
                     search = source.visit(relation, binding, None, search).await?;
@@ -244,7 +246,11 @@ impl CustomerRows {
     }
 
     fn has_facts(&self, row: &RowFacts) -> bool {
-        let is_attached = || row.references.iter().any(|(link, id)| self.attaches(*link, Some(*id)));
+        let is_attached = || {
+            row.references
+                .iter()
+                .any(|(link, id)| self.attaches(*link, Some(*id)))
+        };
         let owner = self.graph.judge_facts(row);
         self.graph.map.tables.all[row.table].scope == TableScope::Whole
             || row.keys.iter().any(|id| self.needed.contains_key(id))
@@ -255,7 +261,10 @@ impl CustomerRows {
     /// Describes the links that have brought rows of other customers into the copy.
     #[must_use]
     pub fn list_foreign_links(&self) -> Vec<String> {
-        self.foreign_links.iter().map(|link| self.map().describe_need(*link)).collect()
+        self.foreign_links
+            .iter()
+            .map(|link| self.map().describe_need(*link))
+            .collect()
     }
 
     /// Asks for the parents of the rows that the copy has so far. Returns whether all were known. Blocking.
@@ -276,7 +285,9 @@ impl CustomerRows {
         let mut added = Vec::new();
         while let Some(row) = pending.pop() {
             for (link, id) in &row.references {
-                if graph.map.targets[graph.key(*id).target].is_unique && !self.needed.contains_key(id) {
+                if graph.map.targets[graph.key(*id).target].is_unique
+                    && !self.needed.contains_key(id)
+                {
                     self.needed.insert(*id, *link);
                     added.push(*id);
                     pending.extend(by_key.remove(id).unwrap_or_default());
@@ -317,7 +328,8 @@ impl CustomerRows {
                 Owner::Nobody => counts.shared += copies,
                 Owner::Another | Owner::Disputed => {
                     counts.foreign += copies;
-                    self.foreign_links.extend(row.keys.iter().filter_map(|id| self.needed.get(id)));
+                    self.foreign_links
+                        .extend(row.keys.iter().filter_map(|id| self.needed.get(id)));
                 }
             }
         }
@@ -349,7 +361,10 @@ impl CustomerRows {
             return Ok(block);
         }
         let has_parents = counts.shared + counts.foreign > 0;
-        let is_attached = self.map().list_links(binding.table).any(|(_, link)| link.attaches());
+        let is_attached = self
+            .map()
+            .list_links(binding.table)
+            .any(|(_, link)| link.attaches());
         let mut bytes = BytesMut::new();
         let mut rows = 0;
         for row in rows_of(&block.bytes, layout.columns.len()) {

@@ -267,14 +267,20 @@ fn names_that_mislead_are_not_taken_for_links() {
         sessions: login_key; clients: org_id? client_id client_type; ties: issue_from_id issue_to_id; \
         tags: org_id? content_type_id object_id";
     let map = map_links(schema, "orgs=7 ties.issue_from_id=issues").expect("a map");
-    let find = |name| map.find_named(&QualifiedName::new("public", name)).expect(name);
+    let find = |name| {
+        map.find_named(&QualifiedName::new("public", name))
+            .expect(name)
+    };
     assert!(map.list_guesses(find("devices")).is_empty());
     assert_eq!(map.list_guesses(find("clients")), ["clients.org_id → orgs"]);
     assert_eq!(map.find_forgotten_link(find("sessions")), None);
     for (table, offer) in [
         ("flows", "flows.new_status_id=PARENT"),
         ("ties", "ties.issue_to_id=issues"),
-        ("tags", "tags(content_type_id,object_id):CONTENT_TYPE_ID=PARENT"),
+        (
+            "tags",
+            "tags(content_type_id,object_id):CONTENT_TYPE_ID=PARENT",
+        ),
     ] {
         let problem = map.find_forgotten_link(find(table)).expect(table);
         assert!(problem.remedy.contains(offer), "{problem}");

@@ -161,12 +161,15 @@ impl PostgresExporter {
         contents: &Contents,
     ) -> Result<Bytes, Fault> {
         let newest = database.newest()?;
-        let globals: Globals = from_json(
+        let mut globals: Globals = from_json(
             &self
                 .layer_reader
                 .blob(newest.layer, &newest.catalog.globals)
                 .await?,
         )?;
+        if database.mask.is_some() {
+            globals.remove_secrets();
+        }
         let restriction = Restriction::new(&self.env, &contents.archive.dump_version);
         let mut script = format!(
             "-- Roles, memberships and tablespaces. Run this with psql; those that exist give errors.\n\

@@ -31,10 +31,12 @@ pub(crate) fn read<'a, T: Send + 'static>(
             scratch_dirs: &exporter.scratch_dirs,
             layer_reader,
         };
+        // The caller knows only the masked keys.
+        let keys = keys.filter(|_| database.mask.is_none());
         let reader = lookup
             .open_keys(StateTable { state, relation }, keys)
             .await?;
-        let filter = RowFilter::of(database, &relation.layout);
+        let filter = RowFilter::of(database, &relation.layout)?;
         let pack = move |block| match &filter {
             Some(filter) => pack(filter.apply(block)?),
             None => pack(block),

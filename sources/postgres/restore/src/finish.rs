@@ -8,6 +8,7 @@ pub(crate) mod duplicates;
 pub(crate) mod indexes;
 mod lost_rows;
 pub mod matviews;
+mod own_sql;
 pub mod publish;
 mod related_objects;
 mod statistics;

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use crate::destination::in_place::read_claim;
 use crate::destination::prepared::PreparedDatabase;
 use crate::plan::OWN_DATABASES;
+use crate::plan::needed_roles::is_original;
 use crate::provider_share::{ProviderShare, change_owner};
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{RestoreName, RestoreServer, TargetFacts};
@@ -149,11 +150,17 @@ async fn decide_placement(
             }
             if let Some(replaced) = read_facts(server, &database.name).await? {
                 check_owner_stays(restore, &replaced, &target)?;
-                if !restore.options.grants {
+                if !restore.options.grants || database.mask.is_some() {
                     facts.grants = replaced.grants;
                 }
                 if replaced.locale.encoding == facts.locale.encoding {
                     facts.locale = replaced.locale;
+                }
+                if database.mask.is_some() {
+                    refuse_original(session, database).await?;
+                    facts.owner = replaced.owner;
+                    facts.settings = replaced.settings;
+                    facts.connection_limit = replaced.connection_limit;
                 }
             }
         }
@@ -212,6 +219,18 @@ async fn choose_site(
         return Ok(BuildPlace::Beside);
     }
     Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
+}
+
+/// Refuses to replace the database that was backed up with a masked copy.
+async fn refuse_original(session: &Session, database: &SelectedDatabase) -> Result<(), Fault> {
+    if !is_original(session, &database.newest()?.catalog, &database.name).await? {
+        return Ok(());
+    }
+    let name = database.name.escape_debug();
+    let message = format!(
+        "database {name} is the one that was backed up, so a masked copy must not replace it"
+    );
+    Err(Fault::precondition(message).hint("restore to another server, or under another name"))
 }
 
 /// Reads the properties of a database, if the role can enter it.

@@ -44,7 +44,7 @@ use crate::{DatabaseDestination, DatabaseRestore, RestoreServer, TableRestore};
 
 pub use database::RestoredDatabase;
 pub use finding::{Finding, PlanLevel};
-pub(crate) use finding::{MISSING_ROLE, join_names, merge_findings};
+pub(crate) use finding::{MISSING_ROLE, join_names, list_in_notes, merge_findings};
 pub(crate) use globals::GlobalsPlan;
 pub use missing_roles::spare_missing_roles;
 pub use rights::{keep_rights, limit_rights};
@@ -410,8 +410,9 @@ async fn of_large_objects(
 ) -> Result<Vec<Finding>, Fault> {
     let options = &restore.options;
     let count = selected.newest()?.catalog.large_objects.count;
-    let is_whole =
-        matches!(selected.into, TargetDatabase::New(None)) && selected.customer.is_none();
+    let is_whole = matches!(selected.into, TargetDatabase::New(None))
+        && selected.customer.is_none()
+        && selected.mask.is_none();
     if !is_whole || options.schema_only || count == 0 {
         return Ok(Vec::new());
     }

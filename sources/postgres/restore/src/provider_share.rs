@@ -105,6 +105,9 @@ impl SourceServer {
         if let Some(latest) = databases.iter().rev().max_by_key(time_of) {
             source.globals = read_globals(restore, latest, layer_reader).await?;
         }
+        if restore.job_options.mask.is_some() {
+            source.globals.remove_secrets();
+        }
         let mut signs = BTreeSet::new();
         for role in &source.globals.roles {
             // Heroku's role is no superuser, and its name is its only sign.

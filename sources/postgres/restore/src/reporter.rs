@@ -17,6 +17,7 @@ pub struct RestoreReporter {
     /// The problems reported so far, to avoid duplicates. They are all repeated at the end, in case
     /// another worker resumed the restore.
     problems: Mutex<BTreeSet<String>>,
+    is_masked: bool,
 }
 
 impl RestoreReporter {
@@ -26,6 +27,7 @@ impl RestoreReporter {
             steps: restore.steps.clone(),
             database: database.to_owned(),
             problems: Mutex::default(),
+            is_masked: restore.job_options.mask.is_some(),
         }
     }
 }
@@ -65,6 +67,10 @@ impl RestoreProgress for RestoreReporter {
         let database = self.database.escape_debug();
         self.notes
             .problem(format!("database {database}: {what}"), remedy)
+    }
+
+    fn is_masked(&self) -> bool {
+        self.is_masked
     }
 
     fn difference(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault> {

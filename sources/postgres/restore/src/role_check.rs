@@ -37,9 +37,12 @@ pub use self::report::RoleProblem;
 /// The number of direct grants in one transaction.
 const GRANTS_AT_ONCE: usize = 500;
 
-/// The user who gives up owners or privileges expects the roles to differ.
+/// The user who gives up owners or privileges expects the roles to differ. A masked copy's server has its own.
 fn is_checked(restore: &LoggedRestore, database: &SelectedDatabase) -> bool {
-    restore.options.owners && restore.options.grants && !database.source.globals.roles.is_empty()
+    database.mask.is_none()
+        && restore.options.owners
+        && restore.options.grants
+        && !database.source.globals.roles.is_empty()
 }
 
 /// Checks the session's database, and reports what differs.

@@ -7,6 +7,7 @@ mod earlier_state;
 mod end_times;
 mod log;
 mod log_gaps;
+pub(crate) mod mask;
 mod point;
 mod revised_tables;
 mod sample;
@@ -21,6 +22,7 @@ use holdfast_postgres_customer::CustomerRows;
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_layer::lineage::read_all;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
+use holdfast_postgres_mask::MaskPlan;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::DatabaseState;
 use holdfast_postgres_state::increment::KnownState;
@@ -36,6 +38,7 @@ use self::choice::choose;
 use self::customer::narrow_to_customer;
 use self::end_times::note_end_times;
 use self::log::LogRestore;
+use self::mask::plan_masks;
 use self::sample::{DatabaseSample, narrow_to_sample};
 use self::skipped_objects::SkippedObjects;
 use self::unknown_objects::UnknownObjects;
@@ -91,6 +94,8 @@ pub struct SelectedDatabase {
     pub condition: Option<String>,
     /// The only rows to restore, if they are one customer's.
     pub customer: Option<Arc<CustomerRows>>,
+    /// The masks of the rows, if the restore is a masked copy.
+    pub mask: Option<Arc<MaskPlan>>,
     pub without: SkippedObjects,
     pub(crate) sample: DatabaseSample,
     /// The tables of pg_cron, if the database is a standby. Its state then lacks them.
@@ -117,6 +122,7 @@ impl SelectedDatabase {
             stage: SelectionStage::Only,
             condition: None,
             customer: None,
+            mask: None,
             without: SkippedObjects::default(),
             sample: DatabaseSample::default(),
             job_tables: Vec::new(),
@@ -138,7 +144,7 @@ impl SelectedDatabase {
 
     /// Whether the restore has the database's large objects, if it has all of its tables.
     pub fn has_large_objects(&self) -> bool {
-        !self.sample.skips_large_objects && self.customer.is_none()
+        !self.sample.skips_large_objects && self.customer.is_none() && self.mask.is_none()
     }
 
     pub(crate) fn is_rest(&self) -> bool {
@@ -254,6 +260,7 @@ impl Selection {
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }
+        Box::pin(plan_masks(restore, &mut databases, layer_reader)).await?;
         Box::pin(narrow_to_customer(
             restore,
             &mut databases,

@@ -119,6 +119,18 @@ pub struct Globals {
     pub passwords: bool,
 }
 
+impl Globals {
+    /// Removes the hashes of passwords, and the settings of applications and extensions.
+    pub fn remove_secrets(&mut self) {
+        for role in &mut self.roles {
+            role.password = None;
+            role.settings.retain(|setting| !setting.is_custom());
+        }
+        // No role has a password that is unknown, and would be missed.
+        self.passwords = true;
+    }
+}
+
 /// A statement that creates one global object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GlobalStatement {

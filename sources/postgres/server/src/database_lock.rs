@@ -104,9 +104,14 @@ impl Session {
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
         let mut work = Box::pin(work);
-        match self.unless_database_wanted(async { Ok((&mut work).await) }).await {
+        match self
+            .unless_database_wanted(async { Ok((&mut work).await) })
+            .await
+        {
             Ok(done) => done,
-            Err(fault) => tokio::time::timeout(SLOT_GRACE, work).await.unwrap_or(Err(fault)),
+            Err(fault) => tokio::time::timeout(SLOT_GRACE, work)
+                .await
+                .unwrap_or(Err(fault)),
         }
     }
 

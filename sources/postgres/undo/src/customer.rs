@@ -242,7 +242,8 @@ impl Narrowing {
             let before = judge_in(Side::Before, Side::Before).unwrap_or_default();
             let after = judge_in(Side::After, Side::After).or_else(|| {
                 // The parent of a deleted row may have gone to another customer.
-                judge_in(Side::After, Side::Before).filter(|owner| before == Owner::Customer && *owner == Owner::Another)
+                judge_in(Side::After, Side::Before)
+                    .filter(|owner| before == Owner::Customer && *owner == Owner::Another)
             });
             [before, after.unwrap_or_default()]
         };
@@ -282,7 +283,11 @@ impl Narrowing {
                     (Owner::Customer, _) => own.kept.extend([pair.number]),
                     (Owner::Another, _) => {
                         if let [Some(row), None] = Side::BOTH.map(|side| pair.row(side)) {
-                            self.doubts.note_deleted_child(&graphs[0], &mut own.binding, &RowValues::of(row));
+                            self.doubts.note_deleted_child(
+                                &graphs[0],
+                                &mut own.binding,
+                                &RowValues::of(row),
+                            );
                         }
                     }
                     (Owner::Nobody, _) => {
@@ -393,12 +398,21 @@ impl Narrowing {
             plan.notes.push(GOOD_WRITES.to_owned());
         }
         let mut doubtful = BTreeSet::new();
-        for own in self.tables.iter().filter(|own| map.has_path(own.binding.table())) {
+        for own in self
+            .tables
+            .iter()
+            .filter(|own| map.has_path(own.binding.table()))
+        {
             let table = own.binding.table();
             let counts = own.table.difference.counts;
             let has_reshaped = !own.kept.is_empty() && counts.deleted + counts.inserted > 0;
             let nested = map.find_nested_set(table).filter(|_| has_reshaped);
-            doubtful.extend(nested.into_iter().chain(map.find_forgotten_link(table)).map(|problem| problem.to_string()));
+            doubtful.extend(
+                nested
+                    .into_iter()
+                    .chain(map.find_forgotten_link(table))
+                    .map(|problem| problem.to_string()),
+            );
         }
         plan.problems.extend(doubtful);
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {

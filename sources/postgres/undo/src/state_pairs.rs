@@ -457,7 +457,11 @@ impl<'a> UndoneChanges<'a> {
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
         if !widened.is_empty() {
-            let whose = if self.links.is_some() { "the customer's changes in them" } else { "their changes" };
+            let whose = if self.links.is_some() {
+                "the customer's changes in them"
+            } else {
+                "their changes"
+            };
             self.notes.push(format!("the log lacks the rows of {widened}, so all {whose} from {start} to {end} are undone, also the good ones"));
         }
         Ok(())

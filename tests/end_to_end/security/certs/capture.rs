@@ -3,57 +3,14 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_tests::eventually;
-use parking_lot::Mutex;
-use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 
 use super::machine::{Machine, address, client, logs};
+use crate::relay::Relay;
 
 const ROW: &str = "canary-row-of-a-customer";
 const PASSWORD: &str = "canary-password-of-a-source";
 
-/// The bytes of each direction of each connection.
-type Streams = Arc<Mutex<Vec<Vec<u8>>>>;
-
-/// A relay in front of a server, which records all that passes.
-struct Relay {
-    address: String,
-    /// Where the server listens.
-    behind: String,
-    streams: Streams,
-}
-
 impl Relay {
-    async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let relay = Self {
-            address: listener.local_addr().expect("an address").to_string(),
-            behind: address(),
-            streams: Streams::default(),
-        };
-        let behind = relay.behind.clone();
-        let streams = Arc::clone(&relay.streams);
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                let Ok(server) = TcpStream::connect(&behind).await else {
-                    continue;
-                };
-                let client = client.into_split();
-                let server = server.into_split();
-                tokio::spawn(record(client.0, server.1, Arc::clone(&streams)));
-                tokio::spawn(record(server.0, client.1, Arc::clone(&streams)));
-            }
-        });
-        relay
-    }
-
-    fn saw(&self, text: &str) -> bool {
-        let streams = self.streams.lock();
-        (streams.iter()).any(|bytes| memchr::memmem::find(bytes, text.as_bytes()).is_some())
-    }
-
     fn assert_only_tls(&self) {
         assert!(!self.saw(ROW) && !self.saw(PASSWORD));
         let streams = self.streams.lock();
@@ -63,28 +20,13 @@ impl Relay {
     }
 }
 
-async fn record(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, streams: Streams) {
-    let index = {
-        let mut streams = streams.lock();
-        streams.push(Vec::new());
-        streams.len() - 1
-    };
-    let mut buffer = vec![0; 16 << 10];
-    while let Ok(length @ 1..) = from.read(&mut buffer).await {
-        streams.lock()[index].extend(&buffer[..length]);
-        if to.write_all(&buffer[..length]).await.is_err() {
-            return;
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_capture_of_a_backup_has_no_row_and_no_password() {
     let machine = Machine::new();
     let key = "--key-file ./cluster.key";
-    let relays = [Relay::start().await, Relay::start().await];
-    let member = Relay::start().await;
-    let keyless = Relay::start().await;
+    let relays = [Relay::start(address()).await, Relay::start(address()).await];
+    let member = Relay::start(address()).await;
+    let keyless = Relay::start(address()).await;
     let mut processes = Vec::new();
     for (node, relay) in (1..).zip(&relays) {
         let arguments = format!(

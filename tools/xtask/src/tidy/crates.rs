@@ -96,13 +96,14 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 31] = [
 
 /// The parts of the PostgreSQL source, and last the crate that joins them. Each may depend on those
 /// before it, and on [`BELOW_POSTGRES`].
-const POSTGRES: [&str; 13] = [
+const POSTGRES: [&str; 14] = [
     "postgres-server",
     "postgres-schema",
     "postgres-log",
     "postgres-layer",
     "postgres-state",
     "postgres-customer",
+    "postgres-mask",
     "postgres-restore",
     "postgres-standby",
     "postgres-history",

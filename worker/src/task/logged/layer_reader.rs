@@ -450,9 +450,10 @@ impl LayerReader for JobLayerReader {
     }
 }
 
-/// Returns the sink for a job's problems. They are reported, or fail the job if it is strict.
+/// Returns the sink for a job's problems. They are reported, or fail the job if it is strict. A refresh with a
+/// problem fails too, and so leaves the last good copy in place.
 fn notes_of(options: &JobOptions) -> Notes {
-    if options.strict {
+    if options.strict || !options.refresh.is_empty() {
         Notes::strict()
     } else {
         Notes::default()

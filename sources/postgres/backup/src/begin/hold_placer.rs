@@ -99,7 +99,10 @@ impl HoldPlacer<'_> {
             deadline,
             show,
         );
-        let placed = session.unless_database_stays_wanted(placing).await.map_err(make_retryable)?;
+        let placed = session
+            .unless_database_stays_wanted(placing)
+            .await
+            .map_err(make_retryable)?;
         for relation in stamps.relations.values_mut() {
             relation.is_recent = false;
         }

@@ -499,6 +499,9 @@ fn report(
     what: &str,
     remedy: Option<&str>,
 ) -> Result<(), Fault> {
+    if progress.is_masked() && (mark.starts_with(AS_IT_WAS) || mark.starts_with(LESS)) {
+        return progress.problem(what, Some("give its columns rules whose values it accepts"));
+    }
     if mark.starts_with(AS_IT_WAS) {
         progress.warning(&match remedy {
             Some(remedy) => format!("{what}; to fix it: {remedy}"),

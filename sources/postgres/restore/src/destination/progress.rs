@@ -31,6 +31,11 @@ pub trait RestoreProgress: Debug + Send + Sync {
     /// The problem itself, if the restore is strict.
     fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault>;
 
+    /// Whether the rows are masked. Then the source is no excuse for a violated constraint.
+    fn is_masked(&self) -> bool {
+        false
+    }
+
     /// Reports an object that exists but is incomplete, such as a constraint that is not validated
     /// for existing rows.
     ///

@@ -249,6 +249,9 @@ impl<'a> DatabaseFinisher<'a> {
                 reporter.warning(&note);
             }
         }
+        new.run_own_sql(&self.restore.job_options.run_sql, &reporter)
+            .boxed()
+            .await?;
         check_no_crash(session).await?;
         new.finish(&steps, &reporter).await?;
         Ok(sum)

@@ -2,6 +2,7 @@
 
 use holdfast_postgres_customer::CustomerRows;
 use holdfast_postgres_layer::fingerprint::{RowForms, SumBuffers, TableSum};
+use holdfast_postgres_mask::TableMask;
 use holdfast_postgres_server::copy::rows_of;
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_state::RowBlock;
@@ -11,10 +12,11 @@ use std::sync::Arc;
 
 use crate::select::SelectedDatabase;
 
-/// Chooses the rows of one relation.
+/// Chooses the rows of one relation, and masks them.
 #[derive(Debug)]
 pub struct RowFilter {
-    customer: Arc<CustomerRows>,
+    customer: Option<Arc<CustomerRows>>,
+    mask: Option<TableMask>,
     layout: Layout,
 }
 
@@ -37,10 +39,20 @@ impl PartSums {
 
 impl RowFilter {
     /// Returns `None` if all rows are sent as they are.
-    pub fn of(database: &SelectedDatabase, layout: &Layout) -> Option<Arc<Self>> {
-        Some(Arc::new(Self {
-            customer: Arc::clone(database.customer.as_ref()?),
-            layout: layout.clone(),
+    ///
+    /// # Errors
+    /// `Internal` if a masked copy has no plan for the relation.
+    pub fn of(database: &SelectedDatabase, layout: &Layout) -> Result<Option<Arc<Self>>, Fault> {
+        let mask = database.mask.as_ref().map(|plan| plan.find_mask(layout));
+        let mask = mask.transpose()?.flatten();
+        let customer = database.customer.clone();
+        Ok((mask.is_some() || customer.is_some()).then(|| {
+            let layout = layout.clone();
+            Arc::new(Self {
+                customer,
+                mask,
+                layout,
+            })
         }))
     }
 
@@ -48,8 +60,15 @@ impl RowFilter {
     ///
     /// # Errors
     /// `Corrupted` if the block is malformed.
-    pub fn apply(&self, block: RowBlock) -> Result<RowBlock, Fault> {
-        self.customer.filter(&self.layout, block)
+    pub fn apply(&self, mut block: RowBlock) -> Result<RowBlock, Fault> {
+        if let Some(customer) = &self.customer {
+            block = customer.filter(&self.layout, block)?;
+        }
+        let Some(mask) = &self.mask else {
+            return Ok(block);
+        };
+        let name = || format!("table {}", self.layout.display_name().escape_debug());
+        mask.apply(&block).map_err(|fault| fault.context(name()))
     }
 
     /// Like [`Self::apply`], and adds those rows to `sum`.

@@ -156,6 +156,21 @@ pub(crate) fn merge_findings(
     }
 }
 
+/// The length after which a list goes on in another note, in bytes.
+const LIST_BYTES: usize = 380;
+
+/// Makes as many notes as a list needs.
+pub(crate) fn list_in_notes(object: &str, items: impl Iterator<Item = String>) -> Vec<Finding> {
+    let mut notes: Vec<Finding> = Vec::new();
+    for item in items {
+        match notes.last_mut().filter(|note| note.what.len() < LIST_BYTES) {
+            Some(note) => note.what += &format!(", {item}"),
+            None => notes.push(Finding::changed(object, item)),
+        }
+    }
+    notes
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

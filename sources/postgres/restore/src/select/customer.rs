@@ -12,11 +12,8 @@ use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
 
 use super::SelectedDatabase;
-use crate::plan::join_names;
+use crate::plan::{join_names, list_in_notes};
 use crate::{Finding, PlanLevel};
-
-/// The length after which a list goes on in another note, in bytes.
-const LIST_BYTES: usize = 380;
 
 /// Keeps the only database that has the customer's table, and selects its rows.
 pub(super) async fn narrow_to_customer(
@@ -54,7 +51,7 @@ pub(super) async fn narrow_to_customer(
     let rows = Box::pin(CustomerRows::select(&map, source)).await?;
     restore.steps.clear();
     database.findings.extend(describe_rows(&rows));
-    if large_objects > 0 {
+    if large_objects > 0 && database.mask.is_none() {
         let why = "no link says which are the customer's";
         let omitted = Finding::missing(
             format!("the data of {}", count_of(large_objects, "large object")),
@@ -97,18 +94,6 @@ fn choose_database<'a>(
     }
 }
 
-/// Makes as many notes as a list needs.
-fn list_in_notes(object: &str, items: impl Iterator<Item = String>) -> Vec<Finding> {
-    let mut notes: Vec<Finding> = Vec::new();
-    for item in items {
-        match notes.last_mut().filter(|note| note.what.len() < LIST_BYTES) {
-            Some(note) => note.what += &format!(", {item}"),
-            None => notes.push(Finding::changed(object, item)),
-        }
-    }
-    notes
-}
-
 fn describe_counts(counts: TableCounts) -> String {
     if counts.is_whole {
         return "all rows".to_owned();
@@ -147,9 +132,14 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
             .then(|| format!("{} of {}", describe_counts(counts), map.show_table(table)))
     }));
     let is_used = |table: &&TableId| map.has_path(**table) || !rows.counts[**table].is_empty();
-    let guesses = tables.iter().filter(is_used).flat_map(|table| map.list_guesses(*table));
+    let guesses = tables
+        .iter()
+        .filter(is_used)
+        .flat_map(|table| map.list_guesses(*table));
     findings.extend(list_in_notes("guessed links", guesses));
-    let filled = tables.iter().filter(|table| !rows.counts[**table].is_empty());
+    let filled = tables
+        .iter()
+        .filter(|table| !rows.counts[**table].is_empty());
     findings.extend(list_in_notes(
         "required columns that are no links, so the copy may lack their parents (`--link TABLE.COLUMN=PARENT` adds them)",
         filled.flat_map(|table| map.list_loose_columns(*table)),
@@ -172,7 +162,10 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
             (foreign > 0).then(|| format!("{foreign} of {}", map.show_table(table)))
         },
     );
-    let help = format!("look at them before you give the copy away; they come by {}", rows.list_foreign_links().join(", "));
+    let help = format!(
+        "look at them before you give the copy away; they come by {}",
+        rows.list_foreign_links().join(", ")
+    );
     findings.extend(foreign.into_iter().map(|finding| Finding {
         level: PlanLevel::Flawed,
         ..finding.help(&help)

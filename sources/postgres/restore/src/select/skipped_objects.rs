@@ -59,7 +59,8 @@ impl SkippedObjects {
             .backup_patterns
             .clone_from(&left_out.exclude.table_data);
         let mut extensions = newest.catalog.facts.extensions.iter();
-        without.skips_cron = restore.job_options.purpose().is_test()
+        without.skips_cron = (restore.job_options.purpose().is_test()
+            || restore.job_options.mask.is_some())
             && *into == TargetDatabase::New(None)
             && extensions.any(|extension| extension.name == PG_CRON);
         if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
@@ -196,7 +197,7 @@ impl SkippedObjects {
     /// Returns a finding for each object that is skipped although it was not excluded.
     pub fn findings(&self) -> impl Iterator<Item = Finding> {
         let missing = self.missing.iter();
-        let how = "a restore test leaves it out, with its jobs and whatever depends on it";
+        let how = "a restore test or a masked copy leaves it out, with its jobs and whatever depends on it";
         let cron = self
             .skips_cron
             .then(|| Finding::changed(format!("extension {PG_CRON}"), how));

@@ -23,6 +23,37 @@ impl Entry {
         Some(split_at_words(&self.definition, " WITH SCHEMA ")?.1)
     }
 
+    /// Returns the clause after `PARTITION BY`, if the entry is a partitioned table.
+    #[must_use]
+    pub fn find_partition_key(&self) -> Option<&str> {
+        let (_, rest) = split_at_words(&self.definition, "PARTITION BY ")?;
+        Some(split_at_words(rest, ";").map_or(rest, |(key, _)| key))
+    }
+
+    /// Removes all options of a foreign server, if one of them seems to be a secret. Returns whether it did.
+    pub fn remove_secret_options(&mut self) -> bool {
+        let split =
+            split_at_words(&self.definition, " OPTIONS (").filter(|_| self.label == "SERVER");
+        let Some((server, options)) = split else {
+            return false;
+        };
+        let options = options.to_lowercase();
+        let words = [
+            "credential",
+            "key",
+            "password",
+            "pwd",
+            "secret",
+            "token",
+            "://",
+        ];
+        let has_secret = words.iter().any(|word| options.contains(word));
+        if has_secret {
+            self.definition = format!("{server};\n");
+        }
+        has_secret
+    }
+
     /// Whether the definition alters only the table with this quoted name.
     #[must_use]
     pub fn alters_table(&self, table: &str) -> bool {

@@ -25,6 +25,13 @@ pub struct DumpedConstraint {
     pub definition: String,
 }
 
+impl DumpedConstraint {
+    /// Whether it compares a value with a list, as `state IN ('new', 'paid')` does.
+    pub fn has_list(&self) -> bool {
+        self.definition.contains(" = ANY (")
+    }
+}
+
 /// The parts of a table's definition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableItems {

@@ -61,6 +61,13 @@ fn yes() -> bool {
     true
 }
 
+impl StoredSetting {
+    /// Whether it is an application's or an extension's.
+    pub(super) fn is_custom(&self) -> bool {
+        self.name.contains('.')
+    }
+}
+
 /// The properties of a database, excluding its contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseFacts {
@@ -102,6 +109,20 @@ pub struct DatabaseFacts {
 }
 
 impl DatabaseFacts {
+    /// Removes the settings of applications and extensions, which may be secrets. Returns the names of the database's.
+    pub fn remove_custom_settings(&mut self) -> Vec<String> {
+        if let Some(results) = &mut self.result_settings {
+            let of_owners = results.owners.iter_mut().map(|owner| &mut owner.settings);
+            for settings in of_owners.chain([&mut results.common]) {
+                settings.retain(|setting| !setting.is_custom());
+            }
+        }
+        let removed = self
+            .settings
+            .extract_if(.., |(_, setting)| setting.is_custom());
+        removed.map(|(_, setting)| setting.name).collect()
+    }
+
     /// Returns the settings that affect results, as far as the backup has them.
     pub fn result_settings(&self) -> ResultSettings {
         self.result_settings.clone().unwrap_or_else(|| {

@@ -1,0 +1,90 @@
+//! Prints the lines that a mask lacks. A worker refuses such a mask too, but its error has no room for a whole schema.
+
+use holdfast_client::{ControlApi, v1};
+use holdfast_postgres_local::{Contents, MaskRules, MaskedTables, MissingRules};
+use holdfast_source::Notes;
+use holdfast_types::Fault;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::context::Context;
+use crate::export::RemoteExport;
+use crate::output::StepDisplay;
+
+/// The options that decide which tables have rows, and so need rules.
+const EXCLUSIONS: [&str; 4] = [
+    "exclude_databases",
+    "exclude_schemas",
+    "exclude_tables",
+    "exclude_table_data",
+];
+
+/// Like [`check_export`], for a restore.
+pub(crate) async fn check_restore(
+    context: &Context,
+    api: &dyn ControlApi,
+    restore: &v1::SubmitRestoreRequest,
+) -> Result<(), Fault> {
+    let export = v1::OpenExportRequest {
+        from: restore.from.clone(),
+        more_from: restore.more_from.clone(),
+        subdir: restore.subdir.clone(),
+        target: restore.target.clone(),
+        as_of: restore.as_of.clone(),
+        encryption: restore.encryption.clone(),
+        options: restore.options.clone(),
+        member: String::new(),
+    };
+    check_export(context, api, export).await
+}
+
+/// Prints a draft and fails, if the request has a mask that lacks rules.
+pub(crate) async fn check_export(
+    context: &Context,
+    api: &dyn ControlApi,
+    mut request: v1::OpenExportRequest,
+) -> Result<(), Fault> {
+    let options = request.options.get_or_insert_default();
+    let Some(mask) = options.clone().read()?.mask else {
+        return Ok(());
+    };
+    let rules = MaskRules::parse(&mask.rules)?;
+    options
+        .given
+        .retain(|option| EXCLUSIONS.contains(&option.name.as_str()));
+    // The request itself reports why its backup cannot be read.
+    let Ok(contents) = Box::pin(read_contents(context, api, request)).await else {
+        return Ok(());
+    };
+    let tables = MaskedTables::read(
+        contents.tables.iter().map(|table| &table.layout),
+        &contents.archive,
+    );
+    let Some(missing) = MissingRules::find(&rules, &tables) else {
+        return Ok(());
+    };
+    let view = json!({ "missing_rules": missing.draft });
+    context
+        .output
+        .result(&view, || missing.draft.trim_end().to_owned());
+    let hint = "add the printed lines to the mask; they are guesses from names and types, so read each `keep`";
+    Err(missing.refuse().hint(hint))
+}
+
+async fn read_contents(
+    context: &Context,
+    api: &dyn ControlApi,
+    request: v1::OpenExportRequest,
+) -> Result<Contents, Fault> {
+    let export = RemoteExport {
+        api,
+        id: api.open_export(request).await?.export,
+        notes: Notes::default(),
+        progress: StepDisplay::new(context.output, "checking the mask"),
+        data_time: Mutex::default(),
+    };
+    let contents = Contents::fetch(&export).await;
+    export.progress.finish();
+    export.close().await;
+    contents
+}

@@ -1,0 +1,149 @@
+//! Masks the rows of one relation.
+
+use bytes::{Buf, BufMut};
+use holdfast_postgres_server::copy::rows_of;
+use holdfast_postgres_server::tuple::{Field, fields_of};
+use holdfast_postgres_state::RowBlock;
+use holdfast_types::Fault;
+use holdfast_types::mask::MaskSecret;
+
+use crate::column_type::{ColumnType, ValueType};
+use crate::permutation::Scrambler;
+use crate::values::{ADDRESS_LENGTH, scramble_value, write_address};
+
+/// The length of a null.
+const NULL: i32 = -1;
+
+/// What becomes of a column's values. A null stays null.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ColumnMask {
+    Keep,
+    Null,
+    Set(Vec<u8>),
+    EmptyArray,
+    Scramble(ColumnType),
+    Email(ColumnType),
+}
+
+/// The masks of a relation's columns.
+#[derive(Debug)]
+pub struct TableMask {
+    pub(crate) columns: Vec<ColumnMask>,
+    pub(crate) secret: MaskSecret,
+    pub(crate) is_utf8: bool,
+}
+
+impl TableMask {
+    /// Returns the masked rows. Blocking.
+    ///
+    /// # Errors
+    /// `Corrupted` if a value does not have its type's format.
+    pub fn apply(&self, block: &RowBlock) -> Result<RowBlock, Fault> {
+        let mut writer = RowWriter {
+            scrambler: Scrambler::new(self.secret),
+            is_utf8: self.is_utf8,
+            out: Vec::with_capacity(block.bytes.len()),
+        };
+        for row in rows_of(&block.bytes, self.columns.len()) {
+            let written = writer.write_row(&self.columns, row?);
+            written.ok_or_else(|| {
+                Fault::corrupted("cannot mask a value, because it lacks the format of its type")
+            })?;
+        }
+        Ok(RowBlock {
+            bytes: writer.out.into(),
+            rows: block.rows,
+        })
+    }
+}
+
+/// Each method returns `None` if its input is malformed.
+struct RowWriter {
+    scrambler: Scrambler,
+    is_utf8: bool,
+    out: Vec<u8>,
+}
+
+impl RowWriter {
+    fn write_row(&mut self, masks: &[ColumnMask], row: &[u8]) -> Option<()> {
+        self.out.put_i16(masks.len().try_into().ok()?);
+        for (field, mask) in fields_of(row).zip(masks) {
+            match (field, mask) {
+                (Field::Null, _) | (_, ColumnMask::Null) => self.out.put_i32(NULL),
+                (Field::Value(value), _) => {
+                    self.write_with_length(|own| own.write_value(mask, value))?
+                }
+                (Field::Unchanged, _) => return None,
+            }
+        }
+        Some(())
+    }
+
+    fn write_with_length(&mut self, write: impl FnOnce(&mut Self) -> Option<()>) -> Option<()> {
+        let start = self.out.len();
+        self.out.put_i32(0);
+        write(self)?;
+        let length = i32::try_from(self.out.len() - start - 4).ok()?;
+        self.out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+        Some(())
+    }
+
+    fn write_value(&mut self, mask: &ColumnMask, value: &[u8]) -> Option<()> {
+        match mask {
+            ColumnMask::Scramble(own) | ColumnMask::Email(own) if own.is_array => {
+                self.write_array(mask, value)
+            }
+            _ => self.write_element(mask, value),
+        }
+    }
+
+    /// An array has its number of dimensions, a flag, the type of its elements, and two numbers for each dimension.
+    fn write_array(&mut self, mask: &ColumnMask, value: &[u8]) -> Option<()> {
+        let dimensions = usize::try_from(value.get(..4)?.get_i32()).ok()?;
+        let (header, mut elements) = value.split_at_checked(12 + 8 * dimensions)?;
+        self.out.extend(header);
+        while !elements.is_empty() {
+            let Ok(length) = usize::try_from(elements.try_get_i32().ok()?) else {
+                self.out.put_i32(NULL);
+                continue;
+            };
+            let element = elements.split_off(..length)?;
+            self.write_with_length(|own| own.write_element(mask, element))?;
+        }
+        Some(())
+    }
+
+    fn write_element(&mut self, mask: &ColumnMask, value: &[u8]) -> Option<()> {
+        let out = &mut self.out;
+        match mask {
+            ColumnMask::Keep => out.extend(value),
+            ColumnMask::Null => return None,
+            ColumnMask::Set(constant) => out.extend(constant),
+            ColumnMask::EmptyArray => {
+                out.put_u64(0);
+                out.extend(value.get(8..12)?);
+            }
+            ColumnMask::Scramble(own) => {
+                scramble_value(&mut self.scrambler, (&own.value, self.is_utf8), value, out)?
+            }
+            ColumnMask::Email(own) => {
+                let is_padded = own.value == ValueType::PaddedText;
+                let address = if is_padded {
+                    value.trim_ascii_end()
+                } else {
+                    value
+                };
+                write_address(&self.scrambler, (address, self.is_utf8), out);
+                own.pad(
+                    if address.is_empty() {
+                        0
+                    } else {
+                        ADDRESS_LENGTH
+                    },
+                    out,
+                );
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,358 @@
+//! Reads a file of rules.
+//!
+//! The file is TOML, except that a table may have several sections. So missing lines can simply be appended.
+
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use holdfast_types::{Fault, printable};
+use std::collections::BTreeMap;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+const EXAMPLE: &str = "below a line such as [public.users], write keep, null, scramble or email = [\"column\"], or \
+    set = { column = \"value\" }";
+
+/// What becomes of a column's values.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rule {
+    Keep,
+    Scramble,
+    Email,
+    Null,
+    /// The constant, as PostgreSQL would print it.
+    Set(String),
+}
+
+impl Rule {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Keep => "keep",
+            Self::Scramble => "scramble",
+            Self::Email => "email",
+            Self::Null => "null",
+            Self::Set(_) => "set",
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct WrittenRule {
+    pub(crate) rule: Rule,
+    pub(crate) line: usize,
+}
+
+/// The rules below all headers of one name.
+#[derive(Debug, Default)]
+pub(crate) struct TableRules {
+    pub(crate) line: usize,
+    pub(crate) columns: BTreeMap<String, WrittenRule>,
+}
+
+/// A table's name in a header. Without a schema, it stands for that table in every schema.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TableHeader {
+    pub(crate) schema: Option<String>,
+    pub(crate) name: String,
+}
+
+/// The content of a file of rules.
+#[derive(Debug, Default)]
+pub struct MaskRules {
+    pub(crate) tables: BTreeMap<TableHeader, TableRules>,
+    /// Whether columns without a rule are masked, and stop nothing.
+    pub(crate) scrambles_others: bool,
+}
+
+/// Some lines of the file: a header and its rules, or what precedes the first header.
+struct Section<'a> {
+    text: &'a str,
+    first_line: usize,
+}
+
+pub(crate) fn refuse_line(line: usize, what: &str) -> Fault {
+    Fault::invalid(format!("line {line} of the mask: {}", printable(what)))
+}
+
+impl MaskRules {
+    /// Parses the text of a file.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, with the line of the first mistake.
+    pub fn parse(text: &str) -> Result<Self, Fault> {
+        let mut rules = Self::default();
+        for section in split_sections(text.trim_start_matches('\u{feff}')) {
+            let document = section.parse()?;
+            rules.add_level(&section, document.get_ref(), &[])?;
+        }
+        Ok(rules)
+    }
+
+    /// Returns the rule that the file has for a column. A header with a schema goes first.
+    pub(crate) fn find(&self, table: &QualifiedName, column: &str) -> Option<&WrittenRule> {
+        let schemas = [Some(table.schema.clone()), None].into_iter();
+        let mut headers = schemas.map(|schema| TableHeader {
+            schema,
+            name: table.name.clone(),
+        });
+        headers.find_map(|header| self.tables.get(&header)?.columns.get(column))
+    }
+
+    /// Reads the keys below `path`, which has the names of a header so far.
+    fn add_level(
+        &mut self,
+        section: &Section<'_>,
+        keys: &DeTable<'_>,
+        path: &[&str],
+    ) -> Result<(), Fault> {
+        for (key, value) in keys {
+            let line = section.find_line(key.span().start);
+            let key: &str = key.get_ref();
+            match (value.get_ref(), path) {
+                (DeValue::Table(inner), _) if path.len() < 2 && !is_set(key, inner, path) => {
+                    self.add_level(section, inner, &[path, &[key]].concat())?;
+                }
+                (DeValue::String(rule), []) if key == "otherwise" && rule == "scramble" => {
+                    self.scrambles_others = true;
+                }
+                _ if key == "otherwise" => {
+                    let hint = "write otherwise = \"scramble\" above the first table";
+                    return Err(
+                        refuse_line(line, "otherwise has another value or place").hint(hint)
+                    );
+                }
+                (_, []) => {
+                    return Err(
+                        refuse_line(line, &format!("{key} is not below a table")).hint(EXAMPLE)
+                    );
+                }
+                (value, _) => {
+                    let columns = read_columns(section, key, value, line)?;
+                    self.add_rules(read_header(path), section.first_line, columns)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_rules(
+        &mut self,
+        header: TableHeader,
+        line: usize,
+        columns: Vec<(String, WrittenRule)>,
+    ) -> Result<(), Fault> {
+        let table = self.tables.entry(header).or_insert(TableRules {
+            line,
+            columns: BTreeMap::new(),
+        });
+        for (column, new) in columns {
+            if let Some(old) = table
+                .columns
+                .get(&column)
+                .filter(|old| old.rule != new.rule)
+            {
+                let what = format!(
+                    "column {column} has another rule in line {}",
+                    old.line.min(new.line)
+                );
+                return Err(
+                    refuse_line(old.line.max(new.line), &what).hint("remove one of the two")
+                );
+            }
+            table.columns.insert(column, new);
+        }
+        Ok(())
+    }
+}
+
+/// Tells the rule `set` of `[users]` from the table `[public.set]`, which has lists.
+fn is_set(key: &str, inner: &DeTable<'_>, path: &[&str]) -> bool {
+    let is_list = |value: &Spanned<DeValue<'_>>| {
+        value
+            .get_ref()
+            .as_array()
+            .is_some_and(|list| !list.is_empty())
+    };
+    key == "set" && !path.is_empty() && !inner.values().any(is_list)
+}
+
+fn read_header(path: &[&str]) -> TableHeader {
+    let (schema, name) = match path {
+        [schema, name] => (Some(*schema), *name),
+        _ => {
+            let only = path.first().copied().unwrap_or_default();
+            only.split_once('.')
+                .map_or((None, only), |(schema, name)| (Some(schema), name))
+        }
+    };
+    TableHeader {
+        schema: schema.map(str::to_owned),
+        name: name.to_owned(),
+    }
+}
+
+/// Reads one line of rules, such as `keep = ["id", "name"]`.
+fn read_columns(
+    section: &Section<'_>,
+    key: &str,
+    value: &DeValue<'_>,
+    line: usize,
+) -> Result<Vec<(String, WrittenRule)>, Fault> {
+    let refuse = |what: String| refuse_line(line, &what).hint(EXAMPLE);
+    let mut columns = Vec::new();
+    let mut add =
+        |column: &str, rule, line| columns.push((column.to_owned(), WrittenRule { rule, line }));
+    let listed = [Rule::Keep, Rule::Scramble, Rule::Email, Rule::Null];
+    match (listed.into_iter().find(|rule| rule.name() == key), value) {
+        (Some(rule), DeValue::String(column)) => add(column, rule, line),
+        (Some(rule), DeValue::Array(list)) => {
+            for item in list {
+                let column = item.get_ref().as_str();
+                let column =
+                    column.ok_or_else(|| refuse(format!("{key} takes names in quotes")))?;
+                add(column, rule.clone(), section.find_line(item.span().start));
+            }
+        }
+        (None, DeValue::Table(constants)) if key == "set" => {
+            for (column, constant) in constants {
+                let name: &str = column.get_ref();
+                let constant = read_constant(constant.get_ref());
+                let constant = constant
+                    .ok_or_else(|| refuse(format!("the value of {name} is not one constant")))?;
+                add(
+                    name,
+                    Rule::Set(constant),
+                    section.find_line(column.span().start),
+                );
+            }
+        }
+        (Some(_), _) => return Err(refuse(format!("{key} takes a list of columns"))),
+        (None, _) if key == "set" => {
+            return Err(refuse("set takes columns with values".to_owned()));
+        }
+        (None, _) => return Err(refuse(format!("there is no rule {key}"))),
+    }
+    Ok(columns)
+}
+
+fn read_constant(value: &DeValue<'_>) -> Option<String> {
+    Some(match value {
+        DeValue::String(text) => text.to_string(),
+        DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
+            .ok()?
+            .to_string(),
+        DeValue::Float(number) => number.as_str().to_owned(),
+        DeValue::Boolean(truth) => truth.to_string(),
+        DeValue::Datetime(time) => time.to_string(),
+        DeValue::Array(list) if list.is_empty() => "[]".to_owned(),
+        DeValue::Table(keys) if keys.is_empty() => "{}".to_owned(),
+        DeValue::Array(_) | DeValue::Table(_) => return None,
+    })
+}
+
+fn split_sections(text: &str) -> Vec<Section<'_>> {
+    let mut sections = Vec::new();
+    let (mut start, mut end, mut first_line) = (0, 0, 1);
+    let mut is_in_long_string = false;
+    for (line, number) in text.split_inclusive('\n').zip(1..) {
+        if line.trim_start().starts_with('[') && !is_in_long_string {
+            sections.push(Section {
+                text: &text[start..end],
+                first_line,
+            });
+            (start, first_line) = (end, number);
+        }
+        let quotes = line.matches("\"\"\"").count() + line.matches("'''").count();
+        is_in_long_string ^= quotes % 2 == 1 && !line.trim_start().starts_with('#');
+        end += line.len();
+    }
+    sections.push(Section {
+        text: &text[start..],
+        first_line,
+    });
+    sections
+}
+
+impl<'a> Section<'a> {
+    fn find_line(&self, offset: usize) -> usize {
+        let before = self.text.bytes().take(offset);
+        self.first_line + before.filter(|byte| *byte == b'\n').count()
+    }
+
+    fn parse(&self) -> Result<Spanned<DeTable<'a>>, Fault> {
+        DeTable::parse(self.text).map_err(|error| {
+            let line = self.find_line(error.span().map_or(0, |span| span.start));
+            let text = self
+                .text
+                .lines()
+                .nth(line - self.first_line)
+                .unwrap_or_default();
+            let hint = if text.contains(['“', '”', '„', '‘', '’']) {
+                "replace its typographic quotation marks with \""
+            } else if text.contains(['\u{a0}', '\u{200b}', '\u{feff}']) {
+                "it has an invisible character, such as a no-break space; type the line again"
+            } else {
+                EXAMPLE
+            };
+            refuse_line(line, error.message()).hint(hint)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_table_may_have_several_sections_and_spellings() {
+        let text = "\u{feff}otherwise = 'scramble'\r\n[users]\r\nkeep = 'id'\r\nset = { age = 0x10, tags = [] }\r\n\
+            [public.users] # new\r\nnull = [\r\n  'id',\r\n]\r\n[\"public.users\"]\r\nemail = ['mail']\r\n\
+            [public.users.set]\r\nborn = 1990-01-01";
+        let rules = MaskRules::parse(text).expect("rules");
+        let find = |schema, column| {
+            let found = rules.find(&QualifiedName::new(schema, "users"), column)?;
+            Some((found.rule.clone(), found.line))
+        };
+        assert!(rules.scrambles_others);
+        assert_eq!(find("public", "id"), Some((Rule::Null, 7)));
+        assert_eq!(find("tenant", "id"), Some((Rule::Keep, 3)));
+        assert_eq!(find("public", "age"), Some((Rule::Set("16".to_owned()), 4)));
+        assert_eq!(find("public", "mail"), Some((Rule::Email, 10)));
+        assert_eq!(
+            find("public", "born"),
+            Some((Rule::Set("1990-01-01".to_owned()), 12))
+        );
+        assert_eq!(find("tenant", "mail"), None);
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_line() {
+        for (text, line, words) in [
+            ("[a]\nkeep = ['x']\n[b]\nhash = ['y']", 4, "no rule hash"),
+            (
+                "[a]\nkeep = ['x']\n[a]\nnull = ['x']",
+                4,
+                "another rule in line 2",
+            ),
+            ("\nkeep = ['x']", 2, "not below a table"),
+            ("[a]\notherwise = 'scramble'", 2, "above the first table"),
+            ("otherwise = 'keep'", 1, "above the first table"),
+            ("[a]\n\n[b]\nkeep = [“x”]", 4, "typographic"),
+            ("[a]\nkeep = [1]", 2, "names in quotes"),
+            ("[a]\nset = ['x']", 2, "columns with values"),
+        ] {
+            let fault = MaskRules::parse(text).expect_err(text);
+            let all = format!("{} {}", fault.message, fault.hint.unwrap_or_default());
+            assert!(
+                all.starts_with(&format!("line {line} ")) && all.contains(words),
+                "{all}"
+            );
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in r#"(\[|\]|\.|=|"|'''|\n|\{|\}|set|keep|é| ){0,30}"#) {
+            drop(MaskRules::parse(&text));
+        }
+    }
+}

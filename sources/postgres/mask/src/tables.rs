@@ -1,0 +1,188 @@
+//! The tables of a database as rules see them: a partitioned table is one, with the rows of all its partitions.
+
+use holdfast_postgres_log::summary::is_orm_record;
+use holdfast_postgres_schema::definition::table_items::{TableItems, has_name};
+use holdfast_postgres_schema::{Archive, Entry, Kind};
+use holdfast_postgres_server::identifier::{qualified, quote};
+use holdfast_postgres_server::layout::{Column, Handling, Layout, WholeReason};
+use holdfast_postgres_server::qualified_name::QualifiedName;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::column_type::{ColumnType, DefinedTypes};
+
+#[derive(Debug)]
+pub(crate) struct MaskedColumn {
+    pub(crate) name: String,
+    pub(crate) type_name: String,
+    pub(crate) column_type: ColumnType,
+    pub(crate) not_null: bool,
+    pub(crate) purpose: ColumnPurpose,
+    /// The columns to which its foreign keys refer.
+    pub(crate) parents: Vec<(QualifiedName, String)>,
+}
+
+/// What a definition needs a column's values for. The first that applies counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ColumnPurpose {
+    PartitionKey,
+    /// A sequence gives it values.
+    Counter,
+    /// It is the whole primary key.
+    Key,
+    /// A check constraint compares it with a list.
+    Listed,
+    Other,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct MaskedTable {
+    pub(crate) columns: Vec<MaskedColumn>,
+    pub(crate) generated: Vec<String>,
+    /// Whether it is an ORM's record of migrations, or an extension's.
+    pub(crate) is_of_tool: bool,
+}
+
+/// The tables whose rows a copy has.
+#[derive(Debug)]
+pub struct MaskedTables {
+    pub(crate) by_name: BTreeMap<QualifiedName, MaskedTable>,
+    /// The partitioned table of each partition.
+    parents: BTreeMap<QualifiedName, QualifiedName>,
+}
+
+impl MaskedTables {
+    /// `layouts` are the relations with rows.
+    pub fn read<'a>(layouts: impl Iterator<Item = &'a Layout>, archive: &Archive) -> Self {
+        let entries = || archive.entries.iter();
+        let attachments = entries().filter_map(Entry::read_attachment);
+        let mut tables = Self {
+            by_name: BTreeMap::new(),
+            parents: attachments
+                .map(|(parent, partition)| (partition, parent))
+                .collect(),
+        };
+        let definitions = Definitions::read(archive, &tables);
+        for layout in layouts {
+            let name = tables.find_top(layout.qualified_name());
+            let table = tables.by_name.entry(name);
+            table.or_insert_with_key(|name| definitions.describe_table(name, layout));
+        }
+        for key in entries().filter_map(Entry::read_foreign_key) {
+            let parent = tables.find_top(key.parent);
+            let Some(table) = tables.by_name.get_mut(&tables.find_top(key.table)) else {
+                continue;
+            };
+            for (own, theirs) in key.columns.iter().zip(key.parent_columns) {
+                let column = table.columns.iter_mut().find(|column| column.name == *own);
+                if let Some(column) = column {
+                    column.parents.push((parent.clone(), theirs));
+                }
+            }
+        }
+        tables
+    }
+
+    /// Returns the table whose rules a partition takes. Any other table is its own.
+    pub(crate) fn find_top(&self, name: QualifiedName) -> QualifiedName {
+        let ancestors =
+            std::iter::successors(self.parents.get(&name), |name| self.parents.get(name));
+        ancestors.last().cloned().unwrap_or(name)
+    }
+
+    pub(crate) fn find_column(&self, table: &QualifiedName, column: &str) -> Option<&MaskedColumn> {
+        let mut columns = self.by_name.get(table)?.columns.iter();
+        columns.find(|own| own.name == column)
+    }
+
+    pub(crate) fn list_columns(&self) -> impl Iterator<Item = (&QualifiedName, &MaskedColumn)> {
+        let tables = self.by_name.iter();
+        tables.flat_map(|(name, table)| table.columns.iter().map(move |column| (name, column)))
+    }
+}
+
+/// What pg_dump's text says about columns.
+struct Definitions<'a> {
+    types: DefinedTypes<'a>,
+    tables: BTreeMap<QualifiedName, &'a Entry>,
+    /// The partition keys of each table, on all levels.
+    partition_keys: BTreeMap<QualifiedName, String>,
+    /// The quoted tables and columns that own a sequence.
+    counters: BTreeSet<(&'a str, &'a str)>,
+    keys: BTreeMap<QualifiedName, Vec<String>>,
+}
+
+impl<'a> Definitions<'a> {
+    fn read(archive: &'a Archive, masked: &MaskedTables) -> Self {
+        let entries = || archive.entries.iter();
+        let name = |entry: &Entry| {
+            QualifiedName::new(entry.schema.as_deref().unwrap_or_default(), &entry.name)
+        };
+        let tables = entries().filter(|entry| entry.kind() == Kind::Table);
+        let tables: BTreeMap<_, _> = tables.map(|entry| (name(entry), entry)).collect();
+        let mut partition_keys: BTreeMap<_, String> = BTreeMap::new();
+        for (name, entry) in &tables {
+            if let Some(key) = entry.find_partition_key() {
+                *partition_keys
+                    .entry(masked.find_top(name.clone()))
+                    .or_default() += key;
+            }
+        }
+        Self {
+            types: DefinedTypes::new(archive),
+            tables,
+            partition_keys,
+            counters: entries().filter_map(Entry::read_owning_column).collect(),
+            keys: entries().filter_map(Entry::read_primary_key).collect(),
+        }
+    }
+
+    fn describe_table(&self, name: &QualifiedName, layout: &Layout) -> MaskedTable {
+        let items = self
+            .tables
+            .get(name)
+            .map(|entry| TableItems::parse(&entry.definition));
+        let items = items.unwrap_or_default();
+        let describe = |column: &Column| MaskedColumn {
+            name: column.name.clone(),
+            type_name: column.type_name.clone(),
+            column_type: self.types.find_type(column),
+            not_null: column.not_null,
+            purpose: self.find_purpose(name, &items, &column.name),
+            parents: Vec::new(),
+        };
+        MaskedTable {
+            columns: layout.columns.iter().map(describe).collect(),
+            generated: layout.generated.clone(),
+            is_of_tool: is_orm_record(&name.name)
+                || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration),
+        }
+    }
+
+    fn find_purpose(
+        &self,
+        table: &QualifiedName,
+        items: &TableItems,
+        column: &str,
+    ) -> ColumnPurpose {
+        let quoted = (qualified(&table.schema, &table.name), quote(column));
+        let mut checks = items.constraints.iter();
+        if self
+            .partition_keys
+            .get(table)
+            .is_some_and(|key| has_name(key, column))
+        {
+            ColumnPurpose::PartitionKey
+        } else if self
+            .counters
+            .contains(&(quoted.0.as_str(), quoted.1.as_str()))
+        {
+            ColumnPurpose::Counter
+        } else if self.keys.get(table).is_some_and(|key| *key == [column]) {
+            ColumnPurpose::Key
+        } else if checks.any(|check| check.has_list() && has_name(&check.definition, column)) {
+            ColumnPurpose::Listed
+        } else {
+            ColumnPurpose::Other
+        }
+    }
+}

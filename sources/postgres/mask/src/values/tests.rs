@@ -1,0 +1,121 @@
+//! What a scramble keeps, and what it hides.
+
+use holdfast_types::mask::MaskSecret;
+use proptest::prelude::*;
+use std::collections::BTreeSet;
+
+use super::*;
+
+fn mask_with(secret: u8, value_type: &ValueType, value: &[u8]) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    let mut scrambler = Scrambler::new(MaskSecret([secret; 32]));
+    scramble_value(&mut scrambler, (value_type, true), value, &mut out).map(|()| out)
+}
+
+fn mask(value_type: &ValueType, value: &[u8]) -> Vec<u8> {
+    mask_with(1, value_type, value).expect("a value")
+}
+
+fn mask_text(value_type: &ValueType, text: &str) -> String {
+    String::from_utf8(mask(value_type, text.as_bytes())).expect("text")
+}
+
+fn encode_numeric(text: &str) -> Vec<u8> {
+    let mut out = Vec::new();
+    Decimal::parse(text)
+        .and_then(|number| number.encode(&mut out))
+        .expect(text);
+    out
+}
+
+#[test]
+fn short_codes_small_integers_and_days_stay_apart() {
+    let codes = (0..10_000).map(|code| mask_text(&ValueType::Text, &format!("{code:04}")));
+    assert_eq!(codes.collect::<BTreeSet<_>>().len(), 10_000);
+    let integers =
+        (i16::MIN..=i16::MAX).map(|number| mask(&ValueType::Integer(2), &number.to_be_bytes()));
+    assert_eq!(integers.collect::<BTreeSet<_>>().len(), 65_536);
+    let days = (-800_i32..800).map(|day| mask(&ValueType::Date, &day.to_be_bytes()));
+    assert_eq!(days.collect::<BTreeSet<_>>().len(), 1600);
+}
+
+#[test]
+fn another_secret_gives_other_masks() {
+    for text in [
+        "Ada Lovelace",
+        "a long text that has more than thirty-two letters",
+    ] {
+        let [first, second] =
+            [1, 2].map(|secret| mask_with(secret, &ValueType::Text, text.as_bytes()));
+        assert_ne!(first, second);
+        assert_ne!(first.as_deref(), Some(text.as_bytes()));
+    }
+}
+
+#[test]
+fn json_keeps_its_keys_and_masks_as_columns_do() {
+    let json = r#"{"name" : "Ada", "notes": ["a\n\"b\": \u00e9", -12345, 1.50, 2e9, true, null], "x": "\ud800"}"#;
+    let masked: serde_json::Value =
+        serde_json::from_str(&mask_text(&ValueType::Json, json)).expect("JSON");
+    assert_eq!(masked["name"], mask_text(&ValueType::Text, "Ada"));
+    assert_eq!(
+        masked["notes"][0],
+        mask_text(&ValueType::Text, "a\n\"b\": é")
+    );
+    let number = masked["notes"][1].as_i64().expect("a number");
+    assert_eq!(
+        mask(&ValueType::Integer(8), &(-12_345_i64).to_be_bytes()),
+        number.to_be_bytes()
+    );
+    assert_eq!(masked["notes"][4], true);
+}
+
+#[test]
+fn addresses_differ_in_case_as_their_originals_do() {
+    let [lower, upper, other] = ["ada@x.org", "Ada@x.org", "bob@x.org"].map(|text| {
+        let mut out = Vec::new();
+        write_address(
+            &Scrambler::new(MaskSecret([1; 32])),
+            (text.as_bytes(), true),
+            &mut out,
+        );
+        String::from_utf8(out).expect("text")
+    });
+    assert!(lower != upper && lower == upper.to_lowercase() && lower != other);
+    assert_eq!(lower.len(), ADDRESS_LENGTH);
+}
+
+proptest! {
+    #[test]
+    fn text_keeps_its_length_its_signs_and_its_case(text in "[ -~éÖøłŁжЖβΣ漢한😀\n]{0,60}") {
+        let masked = mask_text(&ValueType::Text, &text);
+        prop_assert_eq!(masked.chars().count(), text.chars().count());
+        for (old, new) in text.chars().zip(masked.chars()) {
+            prop_assert_eq!((old.is_ascii_digit(), old.is_uppercase()), (new.is_ascii_digit(), new.is_uppercase()));
+            prop_assert!(old == new || !old.is_ascii_punctuation());
+        }
+        let fold = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+        prop_assert_eq!(fold(&masked), mask_text(&ValueType::Text, &fold(&text)));
+    }
+
+    #[test]
+    fn an_integer_has_the_same_mask_in_every_type(number: i32) {
+        let narrow = i32::from_be_bytes(mask(&ValueType::Integer(4), &number.to_be_bytes()).try_into().expect("4 bytes"));
+        prop_assert_eq!(narrow.to_string().len(), number.to_string().len());
+        prop_assert_eq!(mask(&ValueType::Integer(8), &i64::from(number).to_be_bytes()), i64::from(narrow).to_be_bytes());
+        prop_assert_eq!(
+            mask(&ValueType::Numeric, &encode_numeric(&format!("{number}.00"))),
+            encode_numeric(&format!("{narrow}.00"))
+        );
+    }
+
+    #[test]
+    fn no_value_panics(value: Vec<u8>) {
+        use ValueType::{Address, Date, Double, Integer, Json, Jsonb, Numeric, Real, Text, Time, Timestamp, Uuid};
+        for value_type in [Address, Date, Double, Integer(8), Json, Jsonb, Numeric, Real, Text, Time, Timestamp, Uuid] {
+            for length in [4, 8, 16, value.len()] {
+                mask_with(1, &value_type, &value[..length.min(value.len())]);
+            }
+        }
+    }
+}
