@@ -288,6 +288,10 @@ impl Feed {
         server: &FollowedServer,
         control: &Session,
     ) -> Result<(), Fault> {
+        // A stream may have begun to send a transaction after the last window.
+        if let Some(decoder) = &mut self.decoder {
+            decoder.forget_lines();
+        }
         let closing = async {
             self.transport = FeedConnection::Visiting(Box::new(server.clone()));
             wait_until_free(control, &self.names.slot).await

@@ -118,6 +118,11 @@ impl Signatures {
         Ok(())
     }
 
+    /// Makes every signature new again.
+    pub(super) fn forget(&mut self) {
+        self.known.clear();
+    }
+
     /// Returns the signature of a change, and whether the signature is new. A new signature may
     /// reuse the number of an earlier signature.
     pub(super) async fn find(

@@ -140,6 +140,15 @@ impl TextDecoder {
         self.line_bytes >= BATCH_BYTES
     }
 
+    /// Forgets the lines whose messages were not taken. Call it when their connection ends, because the next one
+    /// sends them again.
+    pub fn forget_lines(&mut self) {
+        self.lines.clear();
+        self.line_bytes = 0;
+        self.queue.clear();
+        self.signatures.forget();
+    }
+
     /// Returns the next message of the transactions whose commits were converted.
     pub async fn pop(&mut self) -> Result<Option<Bytes>, Fault> {
         self.queue.pop().await

@@ -52,6 +52,11 @@ impl TransactionQueue {
         }
     }
 
+    /// Drops all messages.
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(Arc::clone(&self.scratch_dirs));
+    }
+
     /// Adds a message to the open transaction.
     pub(super) fn push(&mut self, message: &[u8]) {
         frame(message, &mut self.open);

@@ -1,6 +1,11 @@
 //! The values that `test_decoding` prints become exactly the bytes that the server sends.
 
+use holdfast_env::Env;
 use holdfast_postgres::layer::catalog::Content;
+use holdfast_postgres::log::changes::TextDecoder;
+use holdfast_postgres::log::scratch_dirs::ScratchDirs;
+use holdfast_postgres::server::layout::WalPosition;
+use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres_testing::{Options, Server};
 use holdfast_source::LoggedSource;
 
@@ -208,4 +213,36 @@ async fn a_value_too_large_as_text_is_copied_and_the_next_chain_has_a_publicatio
         server.psql(&database, "SELECT count(*) FROM pg_publication_rel"),
         "1"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_a_closed_stream_had_begun_to_send_counts_once() {
+    let server = Server::start(Options::default());
+    let dsn = server.dsn("postgres").parse().expect("an address");
+    let env = Env::system();
+    let session = Session::connect(&env, &dsn, Purpose::Control)
+        .await
+        .expect("a session");
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut decoder = TextDecoder::new(
+        "slot",
+        &ScratchDirs::new(env, directory.path().display().to_string()),
+    );
+    let lines = [
+        "BEGIN 7",
+        "table public.t: INSERT: id[integer]:1",
+        "COMMIT 7 (at 2027-01-04 21:29:16.383252+00)",
+    ];
+    for sent in [&lines[..2], &lines] {
+        decoder.forget_lines();
+        for line in sent {
+            decoder.push(WalPosition(100), (*line).into());
+        }
+        decoder.convert(&session).await.expect("lines");
+    }
+    let mut kinds = Vec::new();
+    while let Some(message) = decoder.pop().await.expect("a message") {
+        kinds.push(message[0]);
+    }
+    assert_eq!(kinds, b"BRIC");
 }
