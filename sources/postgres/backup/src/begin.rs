@@ -116,13 +116,18 @@ async fn plan(
     let (report, tool) = join(report, tool).await;
     let report = report?;
     tool?;
-    for database in chosen
-        .iter()
-        .filter(|database| report.obstacle(&database.name).is_some())
-    {
-        check_still_there(session, backup, database).await?;
+    let mut remaining = Vec::new();
+    for database in chosen {
+        if report.obstacle(&database.name).is_none()
+            || !is_dropped(session, backup, &database).await?
+        {
+            remaining.push(database);
+        }
     }
-    let (chosen, closed) = omissions::keep_readable(backup, chosen, &report)?;
+    if remaining.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (chosen, closed) = omissions::keep_readable(backup, remaining, &report)?;
     // The parent layer also omits these databases, so nothing needs the WAL that their slots
     // retain.
     for database in closed
@@ -192,7 +197,9 @@ async fn plan(
             }
             Err(fault) if Plugin::refused_by(&fault).is_some() => return Err(fault),
             Err(fault) if omissions::affects_only_one_database(&fault) => {
-                check_still_there(session, backup, database).await?;
+                if is_dropped(session, backup, database).await? {
+                    continue;
+                }
                 relations.push(unreadable(backup, database, &fault.message)?);
                 failures.push((database.name.as_str(), fault));
             }
@@ -208,24 +215,25 @@ async fn plan(
     Ok(relations)
 }
 
-/// Has a backup of the whole source planned again, if one of its databases has just been dropped. That is no problem.
-async fn check_still_there(
+/// Whether a database has just been dropped from a source that is backed up whole. That gets a note, and is no problem.
+async fn is_dropped(
     session: &Session,
     backup: &LoggedBackup,
     database: &Database,
-) -> Result<(), Fault> {
+) -> Result<bool, Fault> {
     if backup.target != Target::Source
         || databases(session)
             .await?
             .iter()
             .any(|own| own.oid == database.oid)
     {
-        return Ok(());
+        return Ok(false);
     }
     let name = database.name.escape_debug();
-    Err(Fault::unavailable(format!(
-        "database {name} was dropped while the backup was planned"
-    )))
+    backup.notes.add(format!(
+        "database {name} is not in the backup: it was dropped while the backup was under way"
+    ));
+    Ok(true)
 }
 
 /// Returns the backup with its chain's exclusions.
