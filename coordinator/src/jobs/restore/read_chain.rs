@@ -215,9 +215,11 @@ impl ChainFinder<'_> {
             if found.surely_covers() {
                 return Ok(found.instead_of_newest(position, &summary.full));
             }
+            // All older chains ended before the position, unless this is a full beside a followed chain.
+            let has_log = found.runs.iter().any(|run| !run.segments.is_empty());
+            let is_last = has_log && !ends_after(summary, position);
             read.push(found);
-            // All older chains ended before the position.
-            if !ends_after(summary, position) {
+            if is_last {
                 break;
             }
         }
