@@ -5,8 +5,6 @@
 source "$(dirname "$0")/measure.sh"
 rows=${2:-4000000}
 
-drop_slots() { run_sql 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots' >/dev/null; }
-
 # Deletes rows, waits until the follower has stored the deletion, and measures the undo.
 measure_undo() {
   local transaction
@@ -63,4 +61,6 @@ measure_undo 10000
 run_sql "$update"
 "$holdfast" point add updated stored/followed >/dev/null 2>&1
 measure 'changes' "$holdfast" changes stored/followed
+stop_follower
+measure_restore 'restore with nothing in the log' stored/followed --as-of started
 measure_restore 'restore with 5% updated in the log' stored/followed --as-of updated

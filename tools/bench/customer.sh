@@ -24,8 +24,6 @@ echo "tables of $(run_sql "SELECT pg_size_pretty(pg_table_size('tasks') + pg_tab
 echo "| command | time | own CPU | server CPU | memory | stored |"
 
 start_follower
-measure_restore 'restore' stored/followed --as-of started
-measure_restore 'copy of one customer' stored/followed --as-of started --for organizations=42
 
 # Other customers write in the same period.
 since=$(date -u +%FT%T.%NZ)
@@ -33,3 +31,7 @@ run_sql "DELETE FROM organizations WHERE id = 42; UPDATE tasks SET title = 'done
 "$holdfast" point add deleted stored/followed >/dev/null 2>&1
 measure 'undo of one customer' "$holdfast" undo stored/followed --for organizations=42 --since "$since" --to $shop --yes
 [ "$(run_sql 'SELECT count(*) FROM comments')" = $((2 * tasks)) ]
+
+stop_follower
+measure_restore 'restore' stored/followed --as-of started
+measure_restore 'copy of one customer' stored/followed --as-of started --for organizations=42

@@ -51,10 +51,21 @@ measure_restore() {
 # Backs the database up, and goes on collecting its changes.
 start_follower() {
   "$holdfast" backup $shop INTO stored/followed --recovery-point 2s --state-dir follower >follower.log 2>&1 & disown
+  follower=$!
   until "$holdfast" point add started stored/followed >/dev/null 2>&1; do
-    kill -0 $! || { cat follower.log >&2; exit 1; }
+    kill -0 $follower || { cat follower.log >&2; exit 1; }
     sleep 1
   done
+}
+
+drop_slots() { run_sql 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots' >/dev/null; }
+
+# A follower would decode the WAL of a restore on the same server.
+stop_follower() {
+  kill -9 $follower
+  while [ "$(run_sql 'SELECT count(*) FROM pg_replication_slots WHERE active')" != 0 ]; do sleep 0.2; done
+  drop_slots
+  run_sql CHECKPOINT
 }
 
 install -d -o nobody data
