@@ -49,6 +49,14 @@ pub(crate) async fn check_export(
         return Ok(());
     };
     let rules = MaskRules::parse(&mask.rules)?;
+    // The contents of single tables do not say whose partitions they are.
+    if request
+        .target
+        .as_ref()
+        .is_some_and(|target| !target.tables.is_empty())
+    {
+        return Ok(());
+    }
     options
         .given
         .retain(|option| EXCLUSIONS.contains(&option.name.as_str()));

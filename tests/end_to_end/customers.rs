@@ -479,3 +479,32 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
     assert_ends(&skipped, 8, "public.notes: 1 row not undone");
     assert_eq!(list("shop", "notes"), "1");
 }
+
+#[tokio::test]
+async fn a_join_table_without_a_key_and_a_changed_owner_are_named() {
+    let teams = Teams::begin(&format!(
+        "{TRACKER}; CREATE TABLE labels (project_id int NOT NULL, name text); INSERT INTO labels VALUES (3, 'a');
+        ALTER TABLE users ADD name text, ADD active_project_id int REFERENCES projects"
+    ))
+    .await;
+    let period = teams.commit("DELETE FROM labels\nUPDATE users SET name = 'erased'");
+    let undone = teams.undo(&format!("--for projects=3 {period}"));
+    for words in [
+        "the log lacks the rows of public.labels",
+        "`--link users.active_project_id=projects`",
+    ] {
+        assert_ends(&undone, 8, words);
+    }
+
+    // Fulls beside the followed chain do not hide its log.
+    let shop = &teams.shop;
+    let full = "holdfast backup $SERVER/shop INTO ./c";
+    shop.types(&format!("{full} && {full}")).assert_ok();
+    let time = shop.now();
+    teams.commit("DELETE FROM notes");
+    shop.types(&format!(
+        "holdfast restore ./c --as-of {time} --to $SERVER/then"
+    ))
+    .assert_ok();
+    assert_eq!(shop.server.psql("then", "SELECT count(*) FROM notes"), "3");
+}

@@ -103,7 +103,7 @@ async fn no_marker_reaches_the_target_even_after_a_kill() {
 
 const SHOP: &str = "
 CREATE TABLE users (id serial PRIMARY KEY, email text UNIQUE, state text CHECK (state IN ('new', 'old')), home point);
-CREATE TABLE orders (id int PRIMARY KEY, email text REFERENCES users (email), note text NOT NULL);
+CREATE TABLE orders (id int PRIMARY KEY, email text REFERENCES users (email), note text NOT NULL CHECK (note LIKE 'for %'));
 INSERT INTO users VALUES (1, 'ada@x.org', 'new'), (2, 'bob@x.org', 'old');
 INSERT INTO orders VALUES (1, 'ada@x.org', 'for Ada'), (2, 'bob@x.org', 'for Bob')";
 
@@ -119,12 +119,12 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
     };
     for (rules, words) in [
         (
-            "[user]\nkeep = ['id']",
-            "line 2 of the mask: the backup has no table user",
+            "[users]\nscramble = ['state']",
+            "line 3 of the mask: cannot use scramble for public.users.state",
         ),
         (
-            "[users]\nnull = ['mail']",
-            "line 3 of the mask: table public.users has no column mail",
+            "[users]\nset = { email = 'x' }",
+            "its values must be unique",
         ),
         ("[users]\nscramble = ['home']", "type point has no scramble"),
         ("[users]\nscramble = ['id']", "its sequence"),
@@ -133,7 +133,7 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
             "[orders]\nkeep = ['email']",
             "it refers to public.users.email, which has email",
         ),
-        ("[orders]\nset = { id = 1 }", "it is the primary key"),
+        ("[orders]\nset = { id = 1 }", "its values must be unique"),
     ] {
         assert_ends(&restore(rules, "--to $SERVER/staging --dry-run"), 4, words);
     }
@@ -147,6 +147,29 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
         1,
         "is the one that was backed up",
     );
+    assert_ends(
+        &restore("", "--to $SERVER/shop --table orders"),
+        1,
+        "is the one that was backed up",
+    );
+    for (rules, words) in [
+        (
+            "[user]\nkeep = 'id'",
+            "line 1 of the mask: the backup has no table user",
+        ),
+        (
+            "[users]\nkeep = 'mail'",
+            "line 2 of the mask: table public.users has no column mail",
+        ),
+    ] {
+        std::fs::write(shop.directory.path("strict.toml"), rules).expect("a file");
+        let export = "holdfast export ./c --mask strict.toml -o x.dump";
+        assert_ends(
+            &shop.types(&format!("{export} >>strict.toml; {export}")),
+            2,
+            words,
+        );
+    }
     let violating = restore("", "--to $SERVER/staging");
     for words in [
         "public.orders.note (scramble)",
@@ -159,7 +182,7 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
     let refresh = |sql: &str| {
         std::fs::write(shop.directory.path("own.sql"), sql).expect("a file");
         restore(
-            "[users]\nkeep = 'state'",
+            "[orders]\nkeep = ['note', 'dropped']",
             "--to $SERVER/staging --replace --for users=2 --run-sql own.sql",
         )
     };

@@ -399,12 +399,6 @@ impl JobOptions {
             .unwrap_or(RestorePurpose::Restore)
     }
 
-    /// Returns whether a schedule has submitted a restore with these options, as its test or its refresh.
-    #[must_use]
-    pub fn is_of_restore_test(&self) -> bool {
-        self.purpose().is_test() || !self.refresh.is_empty()
-    }
-
     /// Parses [`Self::first_tables`].
     ///
     /// # Errors
@@ -435,7 +429,8 @@ impl JobSpec {
     /// Returns whether the job's result is that of a restore test. Unlike a test, a refresh keeps its database.
     #[must_use]
     pub fn counts_as_restore_test(&self) -> bool {
-        matches!(self, Self::Restore(spec) if spec.job_options.is_of_restore_test())
+        self.is_restore_test()
+            || matches!(self, Self::Restore(spec) if !spec.job_options.refresh.is_empty())
     }
 }
 

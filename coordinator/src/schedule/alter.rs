@@ -126,17 +126,22 @@ pub(crate) async fn alter(
         let source = &full.template.source;
         core.replica
             .read(|ledger| submit::check_options_of(ledger, source, &options))?;
-        if options.refresh != full.template.job_options.refresh {
-            core.replica.read(|ledger| {
-                check_refresh(
-                    &options.refresh,
-                    &full.template,
-                    ledger.restore_test(full.id),
-                    test.as_ref(),
-                )
-            })?;
-        }
         change.job_options = Some(options);
+    }
+    let old_refresh = &full.template.job_options.refresh;
+    let refresh = change
+        .job_options
+        .as_ref()
+        .map_or(old_refresh, |options| &options.refresh);
+    if refresh != old_refresh || matches!(test, Some(RestoreTestChange::Set { .. })) {
+        core.replica.read(|ledger| {
+            check_refresh(
+                refresh,
+                &full.template,
+                ledger.restore_test(full.id),
+                test.as_ref(),
+            )
+        })?;
     }
     // Refuse before the first change, not between two.
     if (test.is_some() || request.keep_calendar.is_some()) && !core.replica.all_decode() {

@@ -17,6 +17,7 @@ async fn refresh_until(fleet: &Fleet, command: &str, words: &str) {
 async fn staging_is_refreshed_by_the_restore_test_and_a_failure_leaves_it() {
     let (fleet, server, shop) = start_shop();
     server.psql("shop", "CREATE TABLE users (id int PRIMARY KEY, name text); INSERT INTO users VALUES (1, 'Ada Lovelace')");
+    server.psql("shop", "CREATE ROLE app; ALTER TABLE users OWNER TO app; ALTER TABLE t OWNER TO app; ALTER DATABASE shop OWNER TO app");
     let staging = Server::start(Options::default());
     staging.psql("postgres", "CREATE ROLE tester LOGIN CREATEDB");
     staging.psql("postgres", "CREATE DATABASE nightly OWNER tester");
@@ -45,6 +46,11 @@ async fn staging_is_refreshed_by_the_restore_test_and_a_failure_leaves_it() {
     let names = "SELECT string_agg(length(name) || ' ' || (name ~ 'Lovelace'), ', ' ORDER BY id) FROM users";
     assert_eq!(staging.psql("nightly", names), "12 false, 6 false");
 
+    assert_ends(
+        &fleet.types("holdfast schedule update shop --prove-into ''"),
+        2,
+        "on another source",
+    );
     fleet.write("mask.toml", rules);
     assert_ends(&fleet.apply(&entries, "--yes"), 0, "refresh_mask");
     refresh_until(
@@ -55,7 +61,7 @@ async fn staging_is_refreshed_by_the_restore_test_and_a_failure_leaves_it() {
     .await;
     assert_ends(
         &fleet.types("holdfast health"),
-        9,
+        8,
         "no rule for 1 column: public.users.name",
     );
     assert_eq!(staging.psql("nightly", names), "12 false, 6 false");

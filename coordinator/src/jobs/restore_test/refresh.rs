@@ -25,8 +25,8 @@ pub(crate) fn check_refresh(
     }
     if refresh.mask.is_empty() {
         return refuse(
-            "the refresh has no mask",
-            "name a file of rules with --refresh-mask",
+            "the refresh has no rules",
+            "name their file with --refresh-mask; `holdfast export --mask` prints a draft for an empty one",
         );
     }
     if !matches!(&template.target, Target::Databases(names) if names.len() == 1) {

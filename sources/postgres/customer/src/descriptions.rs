@@ -515,7 +515,9 @@ impl LinkMap {
             let is_reference = has_reference_ending(name) || has_customer_word(name);
             let is_suspect = match self.suggest_parent(table, column) {
                 Some(parent) if self.has_path(parent) => {
+                    // A column `version` counts the updates of its row.
                     let is_only_noun = split_words(name).len() == 1
+                        && name != "version"
                         && self.list_forms(parent).all(|key| form.is_like(key));
                     return (is_reference || is_only_noun).then_some((column, Some(parent)));
                 }
@@ -556,6 +558,17 @@ impl LinkMap {
             format!("it has no path to the customer, but its column {column} looks like a link")
         };
         Some(self.make_problem(table, what, self.offer_link(table, Some(suspect))))
+    }
+
+    /// Returns a problem if a table has no path only because its link remembers a choice.
+    #[must_use]
+    pub fn find_pointer(&self, table: TableId) -> Option<LinkProblem> {
+        let mut pointers = self.pointers.iter().map(|id| &self.links[*id]);
+        let columns = self.show_columns(pointers.find(|link| link.table == table)?);
+        let what = format!(
+            "it has changed, and has no path to the customer, because {columns} only remembers a choice"
+        );
+        Some(self.make_problem(table, what, self.offer_link(table, None)))
     }
 
     /// Lists the `NOT NULL` columns of a table that are named like links, and are none.

@@ -16,44 +16,12 @@ const MAX_PARENTS: usize = 16;
 const NAMED_COLUMNS: usize = 5;
 
 /// The last words of the names of texts that an application compares with constants.
-const CODE_WORDS: [&str; 16] = [
-    "type",
-    "state",
-    "status",
-    "kind",
-    "role",
-    "locale",
-    "language",
-    "currency",
-    "zone",
-    "timezone",
-    "format",
-    "version",
-    "model",
-    "app_label",
-    "codename",
-    "visibility",
-];
+const CODE_WORDS: &str = "app_label backend codename currency format kind language locale model provider role state status timezone type version \
+    visibility zone";
 
-/// Words in the names of numbers and dates that are often personal.
-const PERSONAL_WORDS: [&str; 16] = [
-    "birth",
-    "birthday",
-    "birthdate",
-    "born",
-    "dob",
-    "iban",
-    "lat",
-    "latitude",
-    "lng",
-    "lon",
-    "longitude",
-    "phone",
-    "pin",
-    "salary",
-    "ssn",
-    "zip",
-];
+/// Words in the names of columns that are often personal, whatever they end in.
+const PERSONAL_WORDS: &str = "birth birthdate birthday blood born card credential dob health iban lat latitude licence license lng lon \
+    longitude marital mobile national passport phone pin salary session social ssn tax vat zip";
 
 /// Who relies on a guess.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +57,19 @@ impl MissingRules {
                     missing.push((column, guess(column, Guess::Draft)));
                 }
             }
-            sections.extend((!missing.is_empty()).then(|| write_section(name, missing)));
+            if !missing.is_empty() {
+                sections.push(write_section(name, missing));
+                let is_unknown = |column: &&String| {
+                    tables.find_column(name, column).is_none() && !table.generated.contains(column)
+                };
+                let unknown = rules.list_columns(name).filter(is_unknown);
+                sections.extend(unknown.map(|column| {
+                    format!(
+                        "# Remove the rule for {}, which is no column.\n",
+                        write_string(column)
+                    )
+                }));
+            }
         }
         let draft = sections.concat();
         (!columns.is_empty()).then_some(Self { columns, draft })
@@ -166,20 +146,23 @@ pub(crate) fn guess_rule<'a>(
 fn is_harmless(column: &MaskedColumn) -> bool {
     let is_uuid_key =
         column.purpose == ColumnPurpose::Key && column.column_type.value == ValueType::Uuid;
-    column.column_type.is_choice() || column.purpose == ColumnPurpose::Counter || is_uuid_key
+    column.column_type.is_choice()
+        || matches!(
+            column.purpose,
+            ColumnPurpose::Counter | ColumnPurpose::Listed
+        )
+        || is_uuid_key
 }
 
 fn looks_harmless(column: &MaskedColumn) -> bool {
     let words = split_words(&column.name);
     let last = words.last().map_or("", String::as_str);
     let is_id = ["id", "ids", "uuid"].contains(&last);
-    let is_personal = words
-        .iter()
-        .any(|word| PERSONAL_WORDS.contains(&word.as_str()));
+    let has = |list: &str, word: &str| list.split(' ').any(|own| own == word);
+    let is_personal = words.iter().any(|word| has(PERSONAL_WORDS, word));
     match column.column_type.value {
-        _ if column.purpose == ColumnPurpose::Listed => true,
         ValueType::Text | ValueType::PaddedText => {
-            is_id || CODE_WORDS.contains(&last) || CODE_WORDS.contains(&column.name.as_str())
+            !is_personal && (is_id || has(CODE_WORDS, last) || has(CODE_WORDS, &column.name))
         }
         ValueType::Uuid => {
             is_id

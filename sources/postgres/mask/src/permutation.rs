@@ -5,8 +5,8 @@
 
 use holdfast_types::mask::MaskSecret;
 
-/// The longest sequence that is permuted. One hash has two bytes for each symbol of a half.
-const MAX_PERMUTED: usize = 32;
+/// The longest sequence that is permuted. A longer one has over 80 bits, even if it is all digits.
+const MAX_PERMUTED: usize = 24;
 
 const ROUNDS: u8 = 3;
 
@@ -105,11 +105,12 @@ impl Scrambler {
         self.input
             .extend([round, self.symbols.len().to_le_bytes()[0]]);
         self.input.extend(context.to_le_bytes());
-        self.input.extend(
-            self.symbols[range]
-                .iter()
-                .flat_map(|symbol| symbol.value.to_le_bytes()),
-        );
+        let start = self.input.len();
+        self.input.resize(start + 2 * range.len(), 0);
+        let pairs = self.input[start..].as_chunks_mut().0;
+        for (pair, symbol) in pairs.iter_mut().zip(&self.symbols[range]) {
+            *pair = symbol.value.to_le_bytes();
+        }
         self.hash(&self.input)
     }
 }

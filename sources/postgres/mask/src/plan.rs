@@ -39,7 +39,10 @@ impl MaskPlan {
         known: &[QualifiedName],
         (secret, encoding): (MaskSecret, &str),
     ) -> Result<Self, Fault> {
-        check_names(rules, &tables, known)?;
+        // With `otherwise`, a mistyped name leaks nothing, and a dropped column must not stop the copy.
+        if !rules.scrambles_others {
+            check_names(rules, &tables, known)?;
+        }
         if let Some(missing) = MissingRules::find(rules, &tables) {
             return Err(missing
                 .refuse()
@@ -234,8 +237,11 @@ pub(crate) fn make_mask(column: &MaskedColumn, rule: &Rule) -> Result<ColumnMask
             "its sequence would hand out the same numbers again",
             "keep it",
         ),
-        (Rule::Set(_), ColumnPurpose::Key) => refuse(
-            "it is the primary key",
+        (Rule::Scramble | Rule::Email, ColumnPurpose::Listed) => {
+            refuse("a check constraint lists its values", "use keep or set")
+        }
+        (Rule::Set(_), ColumnPurpose::Key | ColumnPurpose::Unique) => refuse(
+            "its values must be unique",
             "use scramble, which keeps values apart",
         ),
         (Rule::Null, _) if column.not_null => refuse("it is NOT NULL", "use set or scramble"),

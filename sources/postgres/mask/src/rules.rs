@@ -88,12 +88,24 @@ impl MaskRules {
 
     /// Returns the rule that the file has for a column. A header with a schema goes first.
     pub(crate) fn find(&self, table: &QualifiedName, column: &str) -> Option<&WrittenRule> {
-        let schemas = [Some(table.schema.clone()), None].into_iter();
-        let mut headers = schemas.map(|schema| TableHeader {
+        self.list_sections(table)
+            .find_map(|section| section.columns.get(column))
+    }
+
+    /// Lists the columns that the file names for a table.
+    pub(crate) fn list_columns(&self, table: &QualifiedName) -> impl Iterator<Item = &String> {
+        self.list_sections(table)
+            .flat_map(|section| section.columns.keys())
+    }
+
+    fn list_sections(&self, table: &QualifiedName) -> impl Iterator<Item = &TableRules> + use<'_> {
+        let headers = [Some(table.schema.clone()), None].map(|schema| TableHeader {
             schema,
             name: table.name.clone(),
         });
-        headers.find_map(|header| self.tables.get(&header)?.columns.get(column))
+        headers
+            .into_iter()
+            .filter_map(|header| self.tables.get(&header))
     }
 
     /// Reads the keys below `path`, which has the names of a header so far.

@@ -29,8 +29,9 @@ pub(crate) enum ColumnPurpose {
     Counter,
     /// It is the whole primary key.
     Key,
-    /// A check constraint compares it with a list.
+    /// A check constraint lists its values.
     Listed,
+    Unique,
     Other,
 }
 
@@ -109,6 +110,7 @@ struct Definitions<'a> {
     /// The quoted tables and columns that own a sequence.
     counters: BTreeSet<(&'a str, &'a str)>,
     keys: BTreeMap<QualifiedName, Vec<String>>,
+    unique_keys: BTreeSet<(QualifiedName, Vec<String>)>,
 }
 
 impl<'a> Definitions<'a> {
@@ -133,6 +135,7 @@ impl<'a> Definitions<'a> {
             partition_keys,
             counters: entries().filter_map(Entry::read_owning_column).collect(),
             keys: entries().filter_map(Entry::read_primary_key).collect(),
+            unique_keys: entries().filter_map(Entry::read_unique_key).collect(),
         }
     }
 
@@ -179,8 +182,13 @@ impl<'a> Definitions<'a> {
             ColumnPurpose::Counter
         } else if self.keys.get(table).is_some_and(|key| *key == [column]) {
             ColumnPurpose::Key
-        } else if checks.any(|check| check.has_list() && has_name(&check.definition, column)) {
+        } else if checks.any(|check| check.lists_values_of(&quoted.1)) {
             ColumnPurpose::Listed
+        } else if self
+            .unique_keys
+            .contains(&(table.clone(), vec![column.to_owned()]))
+        {
+            ColumnPurpose::Unique
         } else {
             ColumnPurpose::Other
         }

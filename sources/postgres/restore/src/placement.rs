@@ -127,6 +127,9 @@ async fn decide_placement(
     share.remove_from_database(&mut facts, &target);
     let is_new = matches!(database.into, TargetDatabase::New(_))
         && restore.job_options.purpose() == RestorePurpose::Restore;
+    if database.mask.is_some() && (restore.job_options.replace || !is_new) {
+        refuse_original(session, database).await?;
+    }
     let mut site = BuildPlace::Beside;
     if is_new {
         site = choose_site(server, restore, database, &facts, &target, session).await?;
@@ -157,7 +160,6 @@ async fn decide_placement(
                     facts.locale = replaced.locale;
                 }
                 if database.mask.is_some() {
-                    refuse_original(session, database).await?;
                     facts.owner = replaced.owner;
                     facts.settings = replaced.settings;
                     facts.connection_limit = replaced.connection_limit;
@@ -221,15 +223,14 @@ async fn choose_site(
     Ok(BuildPlace::InPlace(Some(Arc::new(prepared))))
 }
 
-/// Refuses to replace the database that was backed up with a masked copy.
+/// Keeps masked rows out of the database that was backed up.
 async fn refuse_original(session: &Session, database: &SelectedDatabase) -> Result<(), Fault> {
     if !is_original(session, &database.newest()?.catalog, &database.name).await? {
         return Ok(());
     }
     let name = database.name.escape_debug();
-    let message = format!(
-        "database {name} is the one that was backed up, so a masked copy must not replace it"
-    );
+    let message =
+        format!("database {name} is the one that was backed up, so masked rows must not go there");
     Err(Fault::precondition(message).hint("restore to another server, or under another name"))
 }
 

@@ -17,7 +17,7 @@ pub(crate) async fn fit_to_role(
     selection: &Selection,
     layer_reader: &dyn LayerReader,
 ) -> Result<Option<Box<LoggedRestore>>, Fault> {
-    if !restore.job_options.is_of_restore_test() {
+    if !restore.job_options.purpose().is_test() {
         return Ok(None);
     }
     let ask = async || {

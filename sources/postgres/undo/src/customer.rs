@@ -126,6 +126,7 @@ pub(crate) async fn narrow_to_customer(
         .map(|own| own.to_string())
         .collect();
     plan.problems.extend(unread);
+    plan.problems.extend_from_slice(&changes.customer_problems);
     work = env
         .blocking(move || work.judge_pairs([before, after]))
         .await?;

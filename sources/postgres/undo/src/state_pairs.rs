@@ -453,16 +453,25 @@ impl<'a> UndoneChanges<'a> {
         }
         self.around = None;
         let pairs = self.pair_whole(histories, [&before, &after]).await?;
-        let widened = list(pairs.iter().map(|pair| &pair.name));
+        let has_path = |name: &&QualifiedName| {
+            let links = self.links.as_ref();
+            links.is_none_or(|map| {
+                map.find_named(name)
+                    .is_some_and(|table| map.has_path(table))
+            })
+        };
+        let widened = list(pairs.iter().map(|pair| &pair.name).filter(has_path));
         self.tables
             .extend(pairs.into_iter().map(TableChanges::States));
-        if !widened.is_empty() {
-            let whose = if self.links.is_some() {
-                "the customer's changes in them"
-            } else {
-                "their changes"
-            };
-            self.notes.push(format!("the log lacks the rows of {widened}, so all {whose} from {start} to {end} are undone, also the good ones"));
+        if widened.is_empty() {
+            return Ok(());
+        }
+        if self.links.is_some() {
+            self.customer_problems.push(format!(
+                "the log lacks the rows of {widened}, so the customer's rows there go back from {end} to {start}, and not exactly over the period; REPLICA IDENTITY FULL prevents that next time"
+            ));
+        } else {
+            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone, also the good ones"));
         }
         Ok(())
     }

@@ -87,6 +87,8 @@ pub(crate) struct UndoneChanges<'a> {
     /// The same for the rows that two states of a table cannot give, because other transactions changed them too.
     pub(crate) shared_rows: BTreeMap<QualifiedName, String>,
     pub(crate) notes: Vec<String>,
+    /// Why a customer may not come back whole.
+    pub(crate) customer_problems: Vec<String>,
     pub(crate) included: TablePatterns,
     pub(crate) excluded: TablePatterns,
     /// All tables that were or may have been changed.
@@ -127,6 +129,7 @@ impl<'a> UndoneChanges<'a> {
             lacks: Vec::new(),
             shared_rows: BTreeMap::new(),
             notes: Vec::new(),
+            customer_problems: Vec::new(),
             included: TablePatterns::new(&history, &undo.scope.tables)?,
             excluded: TablePatterns::new(&history, &undo.exclude_tables)?,
             changed: BTreeSet::new(),

@@ -99,6 +99,12 @@ proptest! {
     }
 
     #[test]
+    fn ascii_has_the_same_mask_beside_other_characters(text in "[ -~]{0,60}") {
+        let beside = mask_text(&ValueType::Text, &format!("{text}\u{a0}"));
+        prop_assert_eq!(beside, mask_text(&ValueType::Text, &text) + "\u{a0}");
+    }
+
+    #[test]
     fn an_integer_has_the_same_mask_in_every_type(number: i32) {
         let narrow = i32::from_be_bytes(mask(&ValueType::Integer(4), &number.to_be_bytes()).try_into().expect("4 bytes"));
         prop_assert_eq!(narrow.to_string().len(), number.to_string().len());

@@ -100,7 +100,36 @@ pub(super) fn encode(text: &str, is_utf8: bool, out: &mut Vec<u8>) {
     }
 }
 
+/// Returns the first character and the size of an ASCII character's alphabet, without a branch. The size is 0 if it has
+/// none.
+fn find_ascii_alphabet(byte: u8) -> (u8, u8) {
+    let is_digit = u8::from(byte.is_ascii_digit());
+    let is_letter = u8::from(byte.is_ascii_alphabetic());
+    let first_letter = b'A' | (byte & 0x20);
+    (
+        is_digit * b'0' + is_letter * first_letter,
+        is_digit * 10 + is_letter * 26,
+    )
+}
+
+/// Gives the same result as the general way, in a fraction of the time.
+fn scramble_ascii(scrambler: &mut Scrambler, text: &[u8], out: &mut Vec<u8>) {
+    scrambler.load(text.iter().filter_map(|byte| {
+        let (first, size) = find_ascii_alphabet(*byte);
+        (size > 0).then(|| Symbol::new(byte - first, size.into()))
+    }));
+    scrambler.scramble(0);
+    let mut symbols = scrambler.symbols.iter();
+    out.extend(text.iter().map(|byte| match find_ascii_alphabet(*byte) {
+        (_, 0) => *byte,
+        (first, _) => first + symbols.next().map_or(0, |symbol| symbol.to_byte()),
+    }));
+}
+
 pub(super) fn scramble(scrambler: &mut Scrambler, text: &str, out: &mut Vec<u8>) {
+    if text.is_ascii() {
+        return scramble_ascii(scrambler, text.as_bytes(), out);
+    }
     let places = text.chars().filter_map(find_place);
     scrambler.load(places.map(|(alphabet, place)| Symbol::new(place, alphabet.size)));
     scrambler.scramble(0);

@@ -33,6 +33,9 @@ const AS_IT_WAS: &str = "problem/as it was/";
 /// The prefix for objects that a restore test may lack.
 const UNTESTED: &str = "problem/untested/";
 
+/// What helps if masked rows violate a constraint.
+const MASK_REMEDY: &str = "give its columns rules whose values it accepts";
+
 /// The separator between a problem and its remedy.
 const SEPARATOR: char = '\u{1f}';
 
@@ -367,7 +370,12 @@ impl WorkDatabase {
             };
         }
         let keys = count_shared_keys(session, &context, index).await?;
-        let (what, remedy) = if is_unique {
+        let (what, remedy) = if progress.is_masked() {
+            (
+                format!("{}: {keys} keys are in more than one masked row", step.name),
+                MASK_REMEDY.to_owned(),
+            )
+        } else if is_unique {
             (
                 format!(
                     "{}: {keys} keys are in more than one row, as at the source; it is restored as it was, and refuses new duplicates only",
@@ -500,7 +508,7 @@ fn report(
     remedy: Option<&str>,
 ) -> Result<(), Fault> {
     if progress.is_masked() && (mark.starts_with(AS_IT_WAS) || mark.starts_with(LESS)) {
-        return progress.problem(what, Some("give its columns rules whose values it accepts"));
+        return progress.problem(what, Some(MASK_REMEDY));
     }
     if mark.starts_with(AS_IT_WAS) {
         progress.warning(&match remedy {

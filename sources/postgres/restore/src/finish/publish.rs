@@ -273,7 +273,13 @@ impl DatabaseRestore {
                 "a property of the database is missing: {}",
                 reason("", &fault)
             );
-            progress.problem(&what, Some(without_secrets(&remedy)))?;
+            let statement = without_secrets(&remedy);
+            if progress.is_masked() {
+                let remedy = "give the restoring role the right to set it, or set it for a role in all databases";
+                progress.problem(&format!("{what}: {statement}"), Some(remedy))?;
+            } else {
+                progress.problem(&what, Some(statement))?;
+            }
         }
         Ok(())
     }

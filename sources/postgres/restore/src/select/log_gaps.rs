@@ -128,7 +128,9 @@ impl<'a> GapFinder<'a> {
             for name in self.new_matches(now)? {
                 found.entry(name).or_insert_with(|| NEW.to_owned());
             }
-            if self.chosen.is_none() && (now.has_large_objects || base.large_objects.count > 0) {
+            let needs_large_objects =
+                self.chosen.is_none() && self.restore.job_options.mask.is_none();
+            if needs_large_objects && (now.has_large_objects || base.large_objects.count > 0) {
                 found.insert("large objects".to_owned(), NOT_LOGGED.to_owned());
             }
         }

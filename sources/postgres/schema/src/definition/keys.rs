@@ -33,6 +33,26 @@ impl Entry {
         Some((table, parser.columns()?))
     }
 
+    /// Returns the table and the columns, if the entry is a unique constraint, or such an index of all rows.
+    #[must_use]
+    pub fn read_unique_key(&self) -> Option<(QualifiedName, Vec<String>)> {
+        if self.kind() == Kind::Constraint {
+            let (table, mut parser) = self.begin_constraint()?;
+            parser.words("UNIQUE").then_some(())?;
+            return Some((table, parser.columns()?));
+        }
+        let mut parser = PrefixParser::new(&self.definition);
+        parser.words("CREATE UNIQUE INDEX").then_some(())?;
+        parser.identifier()?;
+        parser.words("ON").then_some(())?;
+        parser.words("ONLY");
+        let table = parser.qualified_name()?;
+        parser.words("USING").then_some(())?;
+        parser.identifier()?;
+        let columns = parser.columns()?;
+        (!parser.words("WHERE")).then_some((table, columns))
+    }
+
     /// Returns `None` if the entry is no foreign key.
     #[must_use]
     pub fn read_foreign_key(&self) -> Option<DumpedForeignKey> {

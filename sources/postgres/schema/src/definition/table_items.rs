@@ -26,9 +26,15 @@ pub struct DumpedConstraint {
 }
 
 impl DumpedConstraint {
-    /// Whether it compares a value with a list, as `state IN ('new', 'paid')` does.
-    pub fn has_list(&self) -> bool {
-        self.definition.contains(" = ANY (")
+    /// Whether it allows a column only the values of a list, as `state IN ('new', 'paid')` does.
+    pub fn lists_values_of(&self, quoted_column: &str) -> bool {
+        let has = |cast| {
+            self.definition
+                .contains(&format!("{quoted_column}{cast} = ANY ("))
+        };
+        (has("") || has(")::\"text\""))
+            && !self.definition.contains(" OR ")
+            && !self.definition.contains("NOT (")
     }
 }
 

@@ -59,9 +59,17 @@ pub(super) async fn describe(
             tally.counts.weight() == tally.counts.deleted && tally.counts.deleted <= put_back
         };
         let name = map.show_table(table);
-        match (tallies.remove(&table).filter(|tally| !is_explained(tally)), map.find_forgotten_link(table)) {
+        let doubt = map
+            .find_forgotten_link(table)
+            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0));
+        let undone = if put_back == 0 {
+            "undone"
+        } else {
+            "wholly undone"
+        };
+        match (tallies.remove(&table).filter(|tally| !is_explained(tally)), doubt) {
             (Some(tally), _) => plan.problems.push(format!(
-                "{name} is not undone, because it has no path to the customer, but {} changed it together with this customer alone; {}",
+                "{name} is not {undone}, because it has no path to the customer, but {} changed it together with this customer alone; {}",
                 count_of(tally.transactions, "transaction"),
                 map.offer_path(table)
             )),
