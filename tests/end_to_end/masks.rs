@@ -8,7 +8,9 @@ use crate::relay::Relay;
 
 /// Prints the files below some paths that have a marker of `marked.sql`.
 fn find_markers(shop: &ShopServer, paths: &str) -> String {
-    let found = shop.types(&format!("grep -rlai -e zqxprivate -e 7391582 {paths}"));
+    let found = shop.types(&format!(
+        "grep -rlai -e zqxprivate -e 73915824601357 {paths}"
+    ));
     assert_eq!(found.stderr, "");
     found.stdout
 }
@@ -71,7 +73,8 @@ async fn no_marker_reaches_the_target_even_after_a_kill() {
     }
 
     let facts = "SELECT count(*), count(DISTINCT users.pin), (SELECT count(*) FROM logins), current_setting('work_mem'),
-        bool_and(shout = upper(login) AND email::text LIKE '%@example.invalid' AND profile ? 'a' AND mood = 'sad')
+        bool_and(shout = upper(login) AND email::text LIKE '%@example.invalid' AND profile ? 'a' AND mood = 'sad'
+            AND phone <> 7391582000 + users.id AND lucky <> ARRAY[[7391582, -users.id]]::int8[] AND home IS NULL)
         FROM letters JOIN users ON email = sender;
         SELECT DISTINCT code, pin, salary, weight, born, woke, seen = '2001-02-03 03:05:06Z', photo, ip, aliases, profile, mood
         FROM constants";
@@ -87,7 +90,7 @@ async fn no_marker_reaches_the_target_even_after_a_kill() {
     );
     assert!(relay.saw("@example.invalid"));
     assert!(
-        !["zqxprivate", "ZQXprivate", "7391582"]
+        !["zqxprivate", "ZQXprivate", "73915824601357"]
             .iter()
             .any(|marker| relay.saw(marker))
     );

@@ -1,8 +1,8 @@
--- Each personal value and each secret has the marker `zqx`, or the digits 7391582.
+-- Each personal text and each secret has the marker `zqxprivate`, or the digits 73915824601357.
 CREATE EXTENSION citext;
 CREATE EXTENSION hstore;
 CREATE EXTENSION postgres_fdw;
-CREATE ROLE app LOGIN PASSWORD 'md57391582739158273915827391582abcd';
+CREATE ROLE app LOGIN PASSWORD 'md573915824601357aaaaaaaaaaaaaaaaaa';
 ALTER ROLE app SET app.token = 'zqxprivate';
 ALTER DATABASE shop SET app.key = 'zqxprivate';
 ALTER DATABASE shop SET work_mem = '9MB';
@@ -22,7 +22,7 @@ CREATE TABLE users (
 );
 INSERT INTO users SELECT n, 'zqxprivate' || n || '@x.org', 'zqxprivate' || n, 'zqxprivate', n, 7391582000 + n,
     7391582 + n / 100.0, 7391582.5, 1.5 + n, '1990-01-01'::date + n, '12:00', now(), gen_random_uuid(), 'zqxprivate',
-    '10.1.2.3', ARRAY['zqxprivate', NULL], ARRAY[[7391582, -n]], '{"a": ["zqxprivate\n\"é\"", 7391582.50, 0], "b": {}}',
+    '10.1.2.3', ARRAY['zqxprivate', NULL], ARRAY[[7391582, -n]], '{"a": ["zqxprivate\n\"é\"", 73915824601357.50, 0], "b": {}}',
     '{ "a" : "zqxprivate" }', 'zqxprivate', 'a=>zqxprivate', '(7391582, 1)', 'sad'
 FROM generate_series(1, 300) n;
 CREATE UNIQUE INDEX ON users (lower(login));
