@@ -2,7 +2,7 @@
 
 use holdfast_types::customer::TablePath;
 use holdfast_types::{Fault, count_of, printable};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use crate::binding::{RowValues, TableBinding};
@@ -514,6 +514,7 @@ impl LinkMap {
             }
             let is_reference = has_reference_ending(name) || has_customer_word(name);
             let is_suspect = match self.suggest_parent(table, column) {
+                Some(parent) if parent == table && own.key == [column] => false,
                 Some(parent) if self.has_path(parent) => {
                     // A column `version` counts the updates of its row.
                     let is_only_noun = split_words(name).len() == 1
@@ -558,6 +559,25 @@ impl LinkMap {
             format!("it has no path to the customer, but its column {column} looks like a link")
         };
         Some(self.make_problem(table, what, self.offer_link(table, Some(suspect))))
+    }
+
+    /// Returns the forgotten link of a table without a path, or else of the nearest such table above it.
+    #[must_use]
+    pub fn find_forgotten_path(&self, table: TableId) -> Option<LinkProblem> {
+        let mut seen = BTreeSet::from([table]);
+        let mut waiting = VecDeque::from([table]);
+        while let Some(table) = waiting.pop_front() {
+            if let Some(problem) = self.find_forgotten_link(table) {
+                return Some(problem);
+            }
+            let links = self.list_links(table).map(|(_, link)| link);
+            let links = links.filter(|link| link.origin != LinkOrigin::StoppedKey);
+            let parents = links.filter_map(|link| self.find_parent(link));
+            let parents =
+                parents.filter(|parent| !self.has_path(*parent) && !self.is_shared(*parent));
+            waiting.extend(parents.filter(|parent| seen.insert(*parent)));
+        }
+        None
     }
 
     /// Returns a problem if a table has no path only because its link remembers a choice.

@@ -288,6 +288,18 @@ fn names_that_mislead_are_not_taken_for_links() {
 }
 
 #[test]
+fn a_forgotten_link_is_found_from_the_tables_below_it() {
+    let schema = "orgs: name; boards: above_ref; cards: board_id>boards parent_id?>cards";
+    for (options, expected) in [("orgs=7", Some("public.boards")), ("orgs=7 boards=", None)] {
+        let map = map_links(schema, options).expect("a map");
+        let cards = map.find_named(&QualifiedName::new("public", "cards"));
+        let problem = map.find_forgotten_path(cards.expect("the cards"));
+        let table = problem.map(|problem| problem.table);
+        assert_eq!(table.as_deref(), expected, "{options}");
+    }
+}
+
+#[test]
 fn a_mistyped_option_names_the_way_out() {
     for (options, expected) in [
         ("org=7", "perhaps you mean public.orgs"),

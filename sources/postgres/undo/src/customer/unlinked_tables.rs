@@ -60,8 +60,9 @@ pub(super) async fn describe(
         };
         let name = map.show_table(table);
         let doubt = map
-            .find_forgotten_link(table)
-            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0));
+            .find_forgotten_path(table)
+            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0))
+            .map(|problem| problem.to_string());
         let undone = if put_back == 0 {
             "undone"
         } else {
@@ -73,7 +74,8 @@ pub(super) async fn describe(
                 count_of(tally.transactions, "transaction"),
                 map.offer_path(table)
             )),
-            (None, Some(problem)) => plan.problems.push(problem.to_string()),
+            (None, Some(problem)) if plan.problems.contains(&problem) => {}
+            (None, Some(problem)) => plan.problems.push(problem),
             (None, None) if put_back == 0 => others.push(name),
             (None, None) => {}
         }
