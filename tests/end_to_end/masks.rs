@@ -223,3 +223,37 @@ fn the_application_works_on_a_copy_that_a_draft_has_masked() {
     assert_eq!(server.psql("staging", addresses), "49");
     application.assert_works(&server, "staging", &application.acknowledged());
 }
+
+const TEAMS: &str = "CREATE TABLE teams (id serial PRIMARY KEY, national_id bigint UNIQUE);
+CREATE TABLE reset_tokens (token uuid PRIMARY KEY, team_id int REFERENCES teams);
+CREATE TABLE ar_internal_metadata (key text PRIMARY KEY, value text);
+CREATE TABLE notes (id serial PRIMARY KEY, team_ref int);
+INSERT INTO teams VALUES (1, 12345678);
+INSERT INTO reset_tokens VALUES ('deadbeef-dead-4eef-8ead-beefdeadbeef', 1);
+INSERT INTO ar_internal_metadata VALUES ('environment', 'production');
+INSERT INTO notes VALUES (1, 1)";
+
+#[test]
+fn secret_keys_are_masked_and_a_copy_with_a_problem_keeps_the_old_one() {
+    let shop = ShopServer::new(TEAMS);
+    shop.sql("CREATE DATABASE staging");
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let restore = "holdfast restore ./c --mask mask.toml --to $SERVER/staging --replace";
+    let draft = shop.types(&format!("touch mask.toml; {restore} --dry-run"));
+    for words in [
+        r#"scramble = ["token"]"#,
+        r#"scramble = ["national_id"]"#,
+        r#"keep = ["key", "value"]"#,
+    ] {
+        assert_ends(&draft, 4, words);
+    }
+
+    std::fs::write(shop.directory.path("mask.toml"), "otherwise = 'scramble'").expect("a file");
+    let flawed = shop.types(&format!("{restore} --for teams=1"));
+    assert_ends(&flawed, 8, "kept as staging_before_restore");
+    shop.types(&format!("{restore} --for teams=1 --link notes="))
+        .assert_ok();
+    let facts = "SELECT count(*), bool_or(token::text LIKE 'deadbeef%'), (SELECT count(*) FROM ar_internal_metadata) FROM reset_tokens";
+    assert_eq!(shop.server.psql("staging", facts), "1|f|1");
+}

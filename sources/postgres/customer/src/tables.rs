@@ -1,6 +1,6 @@
 //! The tables of a database as links see them: a partitioned table is one, with the rows of all its partitions.
 
-use holdfast_postgres_log::summary::is_orm_record;
+use holdfast_postgres_log::summary::is_orm_table;
 use holdfast_postgres_schema::{Archive, Entry};
 use holdfast_postgres_server::layout::{Handling, Layout, Oid, WholeReason};
 use holdfast_postgres_server::qualified_name::QualifiedName;
@@ -251,7 +251,7 @@ fn describe_table(
         form: types.find_form(column),
         not_null: column.not_null,
     });
-    let is_whole = is_orm_record(&name.to_string())
+    let is_whole = is_orm_table(&name.to_string())
         || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration);
     let mut table = LinkedTable {
         is_partitioned: name != layout.qualified_name(),

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 pub use counter::TransactionCounter;
-pub use migrations::{Migration, has_orm_record, is_orm_record};
+pub use migrations::{Migration, has_orm_record, is_orm_record, is_orm_table};
 
 /// The number of transactions that a summary names.
 const MAX_NAMED: usize = 24;

@@ -23,6 +23,9 @@ const CODE_WORDS: &str = "app_label backend codename currency format kind langua
 const PERSONAL_WORDS: &str = "birth birthdate birthday blood born card credential dob health iban lat latitude licence license lng lon \
     longitude marital mobile national passport phone pin salary session social ssn tax vat zip";
 
+/// The last words of the names of tables and primary keys that hold secrets.
+const SECRET_WORDS: [&str; 3] = ["secret", "session", "token"];
+
 /// Who relies on a guess.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guess {
@@ -121,7 +124,9 @@ pub(crate) fn guess_rule<'a>(
         .by_name
         .get(table)
         .is_some_and(|table| table.is_of_tool);
-    if is_harmless(column) || guess == Guess::Draft && (is_of_tool || looks_harmless(column)) {
+    let is_kept =
+        is_harmless(column) || guess == Guess::Draft && (is_of_tool || looks_harmless(column));
+    if is_kept && !is_secret_key(table, column) {
         return Some(Rule::Keep);
     }
     let is_address = matches!(
@@ -154,6 +159,17 @@ fn is_harmless(column: &MaskedColumn) -> bool {
         || is_uuid_key
 }
 
+/// Whether a primary key may let its holder in, as that of a session or an invitation does.
+fn is_secret_key(table: &QualifiedName, column: &MaskedColumn) -> bool {
+    let is_secret = |name: &str| {
+        let last = split_words(name).pop().unwrap_or_default();
+        SECRET_WORDS.contains(&last.trim_end_matches('s'))
+    };
+    column.purpose == ColumnPurpose::Key
+        && matches!(column.column_type.value, ValueType::Uuid | ValueType::Text)
+        && (is_secret(&column.name) || is_secret(&table.name))
+}
+
 fn looks_harmless(column: &MaskedColumn) -> bool {
     let words = split_words(&column.name);
     let last = words.last().map_or("", String::as_str);
@@ -171,7 +187,7 @@ fn looks_harmless(column: &MaskedColumn) -> bool {
                     .any(|word| ["token", "secret", "key"].contains(&word.as_str()))
         }
         ValueType::Integer(_) | ValueType::Numeric | ValueType::Real | ValueType::Double => {
-            is_id || !is_personal
+            !is_personal || is_id && column.purpose != ColumnPurpose::Unique
         }
         ValueType::Date | ValueType::Time | ValueType::Timestamp => !is_personal,
         _ => ["interval", "time with time zone"].contains(&column.type_name.as_str()),

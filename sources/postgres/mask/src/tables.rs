@@ -1,6 +1,6 @@
 //! The tables of a database as rules see them: a partitioned table is one, with the rows of all its partitions.
 
-use holdfast_postgres_log::summary::is_orm_record;
+use holdfast_postgres_log::summary::is_orm_table;
 use holdfast_postgres_schema::definition::table_items::{TableItems, has_name};
 use holdfast_postgres_schema::{Archive, Entry, Kind};
 use holdfast_postgres_server::identifier::{qualified, quote};
@@ -156,7 +156,7 @@ impl<'a> Definitions<'a> {
         MaskedTable {
             columns: layout.columns.iter().map(describe).collect(),
             generated: layout.generated.clone(),
-            is_of_tool: is_orm_record(&name.name)
+            is_of_tool: is_orm_table(&name.name)
                 || layout.handling == Handling::Whole(WholeReason::ExtensionConfiguration),
         }
     }

@@ -45,6 +45,11 @@ pub fn is_orm_record(table: &str) -> bool {
     records.any(|record| record.eq_ignore_ascii_case(name))
 }
 
+/// Whether a table belongs to an ORM and not to the application, so that a copy needs it as it is.
+pub fn is_orm_table(table: &str) -> bool {
+    is_orm_record(table) || table.rsplit('.').next() == Some("ar_internal_metadata")
+}
+
 /// Whether a transaction changed an ORM's record of its migrations.
 pub fn has_orm_record(transaction: &TransactionSummary) -> bool {
     transaction.tables.keys().any(|table| is_orm_record(table))

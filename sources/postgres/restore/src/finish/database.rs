@@ -118,7 +118,7 @@ impl<'a> DatabaseFinisher<'a> {
                 .iter()
                 .cloned()
                 .chain(self.database.without.findings())
-                .any(|finding| finding.level == PlanLevel::Missing);
+                .any(|finding| matches!(finding.level, PlanLevel::Missing | PlanLevel::Flawed));
         let reason_to_keep = if is_incomplete {
             Some("the restore has problems")
         } else if is_original(&session, catalog, &new.replaced()).await? {
