@@ -14,6 +14,14 @@ wait_for() {
     "$@"
 }
 
+# Fails unless the field $2 of the object $1 is $3.
+expect() {
+    local found
+    found=$(kubectl get "$1" -o "jsonpath={$2}")
+    [ "$found" = "$3" ] || { echo "$1: $2 is '$found', and not '$3'" >&2; return 1; }
+}
+pod=.spec.template.spec
+
 token=$(openssl rand -hex 16)
 echo "$token,admin,1,system:masters" >tokens.csv
 openssl genrsa -out accounts.key 2>/dev/null
@@ -33,7 +41,7 @@ kubectl config set-context test --cluster test --user admin --namespace backups
 kubectl config use-context test
 wait_for kubectl get --raw /readyz
 kube-controller-manager --kubeconfig config --secure-port 0 --leader-elect=false \
-    --controllers statefulset,job,serviceaccount >controllers.log 2>&1 &
+    --controllers statefulset,job,serviceaccount,garbagecollector >controllers.log 2>&1 &
 kubectl create namespace backups
 kubectl label namespace backups pod-security.kubernetes.io/enforce=restricted
 wait_for kubectl get serviceaccount default
@@ -49,5 +57,73 @@ helm upgrade holdfast "$chart" "${values[@]}" --set prune=true \
     --set-json 'workers=[{"name": "eu", "replicas": 1, "locality": "region=eu", "nodeSelector": {"region": "eu"}}]'
 wait_for kubectl get pod holdfast-eu-0
 kubectl wait job/holdfast-apply-2 --for 'jsonpath={.status.active}=1'
-helm uninstall holdfast
+expect statefulset/holdfast-eu "$pod.securityContext.fsGroup" 7420
+expect statefulset/holdfast-eu "$pod.volumes[?(@.name=='fleet-secrets')].secret.secretName" secrets
+
+# The Prometheus Operator's definition, or else one that accepts any fields.
+kubectl create --filename "${SERVICE_MONITOR_CRD:--}" <<END
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: servicemonitors.monitoring.coreos.com}
+spec:
+  group: monitoring.coreos.com
+  scope: Namespaced
+  names: {kind: ServiceMonitor, plural: servicemonitors}
+  versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+END
+wait_for kubectl get servicemonitors
+cat >production.yaml <<END
+podLabels: {azure.workload.identity/use: true, app.kubernetes.io/name: another}
+podAnnotations: {example.com/team: data}
+extraVolumes: [{name: authorities, configMap: {name: authorities}}]
+extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]
+podSecurityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+containerSecurityContext: {runAsUser: 1000650000, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+nodeSelector: {pool: backups}
+tolerations: [{key: backups, operator: Exists}]
+workers: [{name: eu, replicas: 1, nodeSelector: {pool: eu}, resources: {requests: {cpu: 2}}}]
+serviceMonitor: {secret: scraping, labels: {release: prometheus}, interval: 20s}
+END
+helm upgrade holdfast "$chart" "${values[@]}" --values production.yaml
+for object in statefulset/holdfast-{coordinator,eu} job/holdfast-apply-3; do
+    expect "$object" '.spec.template.metadata.labels.azure\.workload\.identity/use' true
+    expect "$object" '.spec.template.metadata.labels.app\.kubernetes\.io/name' holdfast
+    expect "$object" '.spec.template.metadata.annotations.example\.com/team' data
+    expect "$object" "$pod.containers[0].volumeMounts[?(@.name=='authorities')].mountPath" /etc/authorities
+    expect "$object" "$pod.securityContext.fsGroup" ""
+    expect "$object" "$pod.containers[0].securityContext.runAsUser" 1000650000
+    expect "$object" "$pod.tolerations[0].key" backups
+done
+expect statefulset/holdfast-coordinator "$pod.nodeSelector.pool" backups
+expect statefulset/holdfast-eu "$pod.nodeSelector.pool" eu
+expect statefulset/holdfast-eu "$pod.containers[0].resources.requests.cpu" 2
+expect servicemonitor/holdfast '.spec.endpoints[0].tlsConfig.ca.secret.name' scraping
+selector=$(kubectl get servicemonitor holdfast -o \
+    'go-template={{range $name, $value := .spec.selector.matchLabels}}{{$name}}={{$value}},{{end}}')
+[ "$(kubectl get services --selector "${selector%,}" -o name)" = service/holdfast-coordinator ]
+
+# No node runs the pod of the hook, so this ends it with the given phase.
+uninstall_with_hook() {
+    helm uninstall holdfast --timeout 60s &
+    local uninstallation=$!
+    wait_for find_hook_pod
+    kubectl patch "$(find_hook_pod)" --subresource status --patch "{\"status\": {\"phase\": \"$1\"}}"
+    wait "$uninstallation"
+}
+find_hook_pod() {
+    kubectl get pods --selector app.kubernetes.io/component=unprotect --field-selector status.phase=Pending -o name |
+        grep .
+}
+if uninstall_with_hook Failed; then
+    echo "helm has removed the cluster, although a server is not clean" >&2
+    exit 1
+fi
+expect job/holdfast-unprotect "$pod.containers[0].args[:3]" "unprotect --all --yes"
+kubectl get statefulset holdfast-coordinator holdfast-eu
+uninstall_with_hook Succeeded
+[ -z "$(kubectl get statefulsets,jobs -o name)" ]
+
+helm install second "$chart" "${values[@]}" --set keepSlotsOnUninstall=true
+helm uninstall second --timeout 20s
 echo "helm: ok"

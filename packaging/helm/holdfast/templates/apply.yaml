@@ -18,11 +18,10 @@ spec:
   backoffLimit: 6
   template:
     metadata:
-      labels:
-        {{- include "holdfast.labels" . | nindent 8 }}
-        app.kubernetes.io/component: apply
+      {{- include "holdfast.podMetadata" (list . "apply") | nindent 6 }}
     spec:
       {{- include "holdfast.pod" . | nindent 6 }}
+      {{- include "holdfast.placement" (list . dict) | nindent 6 }}
       restartPolicy: Never
       containers:
         - name: apply
@@ -38,17 +37,11 @@ spec:
             {{- end }}
           env:
             {{- include "holdfast.env" . | nindent 12 }}
+          resources: {{ toJson (default dict .Values.jobResources) }}
           volumeMounts:
             - {name: fleet, mountPath: /run/fleet/fleet.toml, subPath: fleet.toml, readOnly: true}
-            {{- if .Values.fleetSecret }}
-            - {name: fleet-secrets, mountPath: /run/fleet/secrets, readOnly: true}
-            {{- end }}
-            - {name: cluster-key, mountPath: /run/secrets/holdfast, readOnly: true}
+            {{- include "holdfast.mounts" . | nindent 12 }}
       volumes:
         - name: fleet
           configMap: {name: {{ .Release.Name }}-fleet}
-        {{- with .Values.fleetSecret }}
-        - name: fleet-secrets
-          secret: {secretName: {{ quote . }}, defaultMode: 0440}
-        {{- end }}
-        {{- include "holdfast.keyVolume" . | nindent 8 }}
+        {{- include "holdfast.volumes" . | nindent 8 }}

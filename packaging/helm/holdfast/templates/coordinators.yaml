@@ -2,6 +2,9 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-coordinator
+  labels:
+    {{- include "holdfast.labels" . | nindent 4 }}
+    app.kubernetes.io/component: coordinator
 spec:
   clusterIP: None
   # Coordinators must find each other before any of them is ready.
@@ -29,9 +32,10 @@ spec:
       app.kubernetes.io/component: coordinator
   template:
     metadata:
-      labels: *labels
+      {{- include "holdfast.podMetadata" (list . "coordinator") | nindent 6 }}
     spec:
       {{- include "holdfast.pod" . | nindent 6 }}
+      {{- include "holdfast.placement" (list . .Values.coordinators) | nindent 6 }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -68,9 +72,9 @@ spec:
           resources: {{ toJson .Values.coordinators.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/holdfast}
-            - {name: cluster-key, mountPath: /run/secrets/holdfast, readOnly: true}
+            {{- include "holdfast.mounts" . | nindent 12 }}
       volumes:
-        {{- include "holdfast.keyVolume" . | nindent 8 }}
+        {{- include "holdfast.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data

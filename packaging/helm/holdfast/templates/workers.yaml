@@ -9,16 +9,15 @@ spec:
   replicas: {{ .replicas }}
   podManagementPolicy: Parallel
   selector:
-    matchLabels: &labels
+    matchLabels:
       {{- include "holdfast.labels" $ | nindent 6 }}
       app.kubernetes.io/component: {{ .name | quote }}
   template:
     metadata:
-      labels: *labels
+      {{- include "holdfast.podMetadata" (list $ .name) | nindent 6 }}
     spec:
       {{- include "holdfast.pod" $ | nindent 6 }}
-      nodeSelector: {{ toJson (default dict .nodeSelector) }}
-      tolerations: {{ toJson (default list .tolerations) }}
+      {{- include "holdfast.placement" (list $ .) | nindent 6 }}
       containers:
         - name: worker
           {{- include "holdfast.container" $ | nindent 10 }}
@@ -34,13 +33,13 @@ spec:
             {{- include "holdfast.startArgs" $ | nindent 12 }}
           env:
             {{- include "holdfast.env" $ | nindent 12 }}
-          resources: {{ toJson $.Values.workerResources }}
+          resources: {{ toJson (default $.Values.workerResources .resources) }}
           volumeMounts:
             - {name: work, mountPath: /var/lib/holdfast}
             - {name: temporary, mountPath: /tmp}
-            - {name: cluster-key, mountPath: /run/secrets/holdfast, readOnly: true}
+            {{- include "holdfast.mounts" $ | nindent 12 }}
       volumes:
         - {name: work, emptyDir: {}}
         - {name: temporary, emptyDir: {}}
-        {{- include "holdfast.keyVolume" $ | nindent 8 }}
+        {{- include "holdfast.volumes" $ | nindent 8 }}
 {{- end }}
