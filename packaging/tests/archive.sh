@@ -6,6 +6,11 @@ man --where holdfast
 sh -ex "$check/round_trip.sh" /var/lib/holdfast/shop
 . "$documented/upgrade-the-archive"
 until holdfast job list | grep succeeded; do sleep 0.1; done
+sh -ex "$check/postgresql.sh" /var/lib/holdfast/server
+. "$check/leftovers.sh"
+[ "$(count_leftovers)" -gt 0 ]
+eval "$(sed 's/--all/& --yes/' "$documented/remove")"
+[ "$(count_leftovers)" = 0 ]
 . "$documented/remove-the-archive"
 [ -z "$(find /usr/local -name '*holdfast*' ! -type d)" ]
 [ -f /var/lib/holdfast/raft.redb ]

@@ -76,7 +76,8 @@ docker volume rm "${COMPOSE_PROJECT_NAME}_db"
 follow_guide "Restore a lost database" 1
 expect 'SELECT count(*) FROM orders' 104
 follow_guide "Restore a lost database" 2
-sleep 25; in_holdfast health || true; in_holdfast job list
+wait_for reports_replacement
+follow_guide "Restore a lost database" 3
 wait_for is_well
 
 save_order 105

@@ -25,7 +25,10 @@ systemctl is-active holdfast holdfast@coordinator holdfast@worker
 tail -1 /etc/holdfast/holdfast.toml | grep changed
 until holdfast job list | grep succeeded; do sleep 0.1; done
 
-. "$documented/remove"
+. "$check/leftovers.sh"
+[ "$(count_leftovers)" -gt 0 ]
+. "$documented/remove-the-debian-package"
+[ "$(count_leftovers)" = 0 ]
 [ -f /var/lib/holdfast/raft.redb ] && [ -f /etc/holdfast/holdfast.toml ]
 [ -z "$(systemctl list-units --plain --no-legend --state=running 'holdfast*')" ]
 

@@ -12,6 +12,7 @@ mod notices;
 mod program;
 mod python;
 
+use self::image::Clients;
 use crate::servers::{self, Software};
 use crate::{Result, tree};
 use clap::{Args, ValueEnum};
@@ -70,6 +71,10 @@ pub(crate) struct PackageArguments {
     /// docs/guides/INSTALL.md describes; requires root
     #[arg(long, conflicts_with = "kinds")]
     test: bool,
+    /// Give the image only Debian's pg_dump, where the PostgreSQL project's apt repository is out
+    /// of reach
+    #[arg(long)]
+    without_pgdg: bool,
 }
 
 /// A release that is being built.
@@ -85,11 +90,13 @@ struct Release {
     glibc: u32,
     /// The timestamp of files in packages, in seconds since 1970.
     date: String,
+    /// The versions of pg_dump that the image gets.
+    clients: Clients,
 }
 
 impl Release {
     /// Starts a release of `program` in an empty directory.
-    fn new(directory: PathBuf, program: &Path) -> Result<Self> {
+    fn new(directory: PathBuf, program: &Path, clients: Clients) -> Result<Self> {
         if directory.exists() {
             fs::remove_dir_all(&directory)?;
         }
@@ -110,6 +117,7 @@ impl Release {
             program: PathBuf::new(),
             glibc: program::glibc(program)?,
             date: date.trim().to_owned(),
+            clients,
         };
         release.program = release.scratch("program")?.join("holdfast");
         program::strip(program, &release)?;
@@ -171,7 +179,12 @@ pub(crate) fn run(arguments: &PackageArguments) -> Result<()> {
         Some(program) => program.clone(),
         None => program::build()?,
     };
-    let release = Release::new(tree::target_directory().join("package"), &program)?;
+    let clients = if arguments.without_pgdg {
+        Clients::Debian
+    } else {
+        Clients::All
+    };
+    let release = Release::new(tree::target_directory().join("package"), &program, clients)?;
     match arguments.kinds.as_slice() {
         [] => release.build(&Kind::ALL)?,
         kinds => release.build(kinds)?,
@@ -187,7 +200,8 @@ pub(crate) fn run(arguments: &PackageArguments) -> Result<()> {
 /// Packages, unpacks and runs the program that the long checks have already built.
 pub(crate) fn run_for_ci() -> Result<()> {
     let program = tree::target_directory().join("debug/holdfast");
-    let release = Release::new(tree::target_directory().join("package-of-ci"), &program)?;
+    let directory = tree::target_directory().join("package-of-ci");
+    let release = Release::new(directory, &program, Clients::Debian)?;
     release.build(&[Kind::Debian, Kind::Wheel])?;
     debian::run(&release)?;
     python::run(&release)?;

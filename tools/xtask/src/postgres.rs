@@ -18,7 +18,7 @@ const PROVIDED: &str = "target/servers/postgres";
 /// The programs that the tests need in one directory.
 const PROGRAMS: [&str; 6] = ["postgres", "initdb", "psql", "pg_dump", "pgbench", "dropdb"];
 /// The supported major versions.
-const VERSIONS: std::ops::RangeInclusive<u32> = 14..=19;
+pub(crate) const VERSIONS: std::ops::RangeInclusive<u32> = 14..=19;
 
 const MISSING: &str = "the tests need PostgreSQL 14 to 19: the server, psql, pg_dump and pgbench. \
     Install them, and put their directory on the PATH. Without root, conda-forge's package \

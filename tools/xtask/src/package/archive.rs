@@ -25,6 +25,7 @@ pub(super) fn build(release: &Release) -> Result<()> {
         "CONTRIBUTING.md",
         "SECURITY.md",
         "LICENSE",
+        "packaging/compose.yaml",
         "packaging/holdfast.toml",
     ] {
         let file = release.source(file);

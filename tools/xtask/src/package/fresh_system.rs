@@ -131,10 +131,12 @@ fn run_image(release: &Release, check: &Path) -> Result<()> {
         .as_array()
         .ok_or("the image has no command to run")?;
     let words: Vec<_> = words.iter().filter_map(|word| word.as_str()).collect();
+    let versions = release.clients.list_required_versions();
     run_command(
         container(&bundle.join("rootfs"), check)
             .arg(format!("--user={}", process["user"]["uid"]))
             .arg("--setenv=check=/check")
+            .arg(format!("--setenv=versions={versions}"))
             .arg(format!("--setenv=command={}", words.join(" ")))
             .args(["timeout", "300", "/bin/sh", "-ex", "/check/image.sh"]),
     )

@@ -2,10 +2,37 @@
 //! system is built from Debian's packages, so no image registry is needed.
 
 use super::{Release, VERSION, copy, fresh_system, only, output, run_command, write};
-use crate::Result;
+use crate::{Result, postgres};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
+
+/// The versions of PostgreSQL's client programs in the image.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Clients {
+    /// Every supported version, from the PostgreSQL project's apt repository.
+    All,
+    /// Only the version that Debian has.
+    Debian,
+}
+
+impl Clients {
+    fn list_build_arguments(self) -> &'static [&'static str] {
+        match self {
+            Self::All => &[],
+            Self::Debian => &["--build-arg", "PGDG="],
+        }
+    }
+
+    /// Returns the major versions that the image must have, with spaces between them.
+    pub(super) fn list_required_versions(self) -> String {
+        let versions: Vec<String> = match self {
+            Self::All => postgres::VERSIONS.map(|major| major.to_string()).collect(),
+            Self::Debian => Vec::new(),
+        };
+        versions.join(" ")
+    }
+}
 
 pub(super) fn build(release: &Release) -> Result<()> {
     let scratch = release.scratch("image")?;
@@ -45,6 +72,7 @@ pub(super) fn build(release: &Release) -> Result<()> {
     run_command(
         buildah()
             .args(["build", "--build-arg", "BASE=localhost/debian"])
+            .args(release.clients.list_build_arguments())
             .args(["--timestamp", &release.date, "--tag", &name, "--file"])
             .arg(release.source("packaging/Containerfile"))
             .arg(packages),
@@ -56,6 +84,7 @@ pub(super) fn build(release: &Release) -> Result<()> {
         &layout.join("manifest.json"),
         &describe_for_docker(&layout, &name)?,
     )?;
+    name_for_containerd(&layout, &name)?;
     let archive = format!("{}.oci.tar", Release::name());
     run_command(
         release
@@ -74,6 +103,16 @@ pub(super) fn build(release: &Release) -> Result<()> {
             .arg(layout)
             .args(["blobs", "index.json", "manifest.json", "oci-layout"]),
     )
+}
+
+/// Adds the image's full name to an OCI layout. Docker's containerd image store does not complete a
+/// short one.
+fn name_for_containerd(layout: &Path, name: &str) -> Result<()> {
+    let file = layout.join("index.json");
+    let mut index: Value = serde_json::from_slice(&fs::read(&file)?)?;
+    let annotations = &mut index["manifests"][0]["annotations"];
+    annotations["io.containerd.image.name"] = json!(format!("docker.io/library/{name}"));
+    write(&file, &index.to_string())
 }
 
 /// Returns the `manifest.json` for an OCI layout. Docker's classic image store reads only this file.
@@ -99,6 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_image_has_a_client_of_every_supported_version() {
+        let file = crate::tree::root().join("packaging/Containerfile");
+        let text = fs::read_to_string(file).expect("the file");
+        let versions = Clients::All.list_required_versions();
+        assert!(text.contains(&format!("\nARG PG_VERSIONS=\"{versions}\"\n")));
+    }
+
+    #[test]
     fn docker_finds_the_configuration_and_the_layers() {
         let layout = std::env::temp_dir().join(format!("holdfast-layout-{}", std::process::id()));
         let index = r#"{"manifests": [{"digest": "sha256:a"}]}"#;
@@ -106,7 +153,10 @@ mod tests {
         write(&layout.join("index.json"), index).expect("a file");
         write(&layout.join("blobs/sha256/a"), manifest).expect("a file");
         let described = describe_for_docker(&layout, "holdfast:1").expect("a manifest");
+        name_for_containerd(&layout, "holdfast:1").expect("a name");
+        let index = fs::read_to_string(layout.join("index.json")).expect("the index");
         fs::remove_dir_all(layout).expect("removed");
+        assert!(index.contains(r#""io.containerd.image.name":"docker.io/library/holdfast:1""#));
         assert_eq!(
             serde_json::from_str::<Value>(&described).expect("JSON"),
             json!([{"Config": "blobs/sha256/b", "RepoTags": ["holdfast:1"], "Layers": ["blobs/sha256/c"]}])

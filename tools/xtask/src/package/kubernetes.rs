@@ -40,10 +40,18 @@ mod tests {
         for path in [
             "packaging/kubernetes/coordinators.yaml",
             "packaging/kubernetes/workers.yaml",
+            "packaging/compose.yaml",
             "docs/guides/INSTALL.md",
         ] {
             let text = std::fs::read_to_string(root().join(path)).expect("a text");
             assert!(text.contains(&format!("holdfast:{VERSION}\n")), "{path}");
         }
+    }
+
+    #[test]
+    fn the_chart_has_this_version() {
+        let path = root().join("packaging/helm/holdfast/Chart.yaml");
+        let text = std::fs::read_to_string(path).expect("a text");
+        assert!(text.contains(&format!("\nversion: {VERSION}\nappVersion: {VERSION}\n")));
     }
 }
