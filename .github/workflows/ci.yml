@@ -5,6 +5,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # packages.yml runs these checks before a release.
+  workflow_call:
 
 permissions:
   contents: read
@@ -19,11 +21,11 @@ jobs:
       # Two tests mount a file system.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 22
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: rustup component add clippy rustfmt
       - run: .ci/run
