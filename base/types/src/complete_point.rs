@@ -31,7 +31,8 @@ pub struct CompletePoint {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fallback {
     /// For each member and database, the segment that names its last complete point until that
-    /// time. For tables, it may name the next one. It is fixed when the job is accepted, so that all workers restore the same state.
+    /// time. For tables, it may name the next one, and for `latest` the newest. It is fixed when the job
+    /// is accepted, so that all workers restore the same state.
     pub points: Vec<(MemberName, RelationId, SegmentId)>,
     /// The recovery point with which the log was collected.
     pub recovery_point: Millis,

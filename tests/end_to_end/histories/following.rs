@@ -1,15 +1,22 @@
 //! Routine events beside a follower: a full, an incremental while it is away, and a new database.
 
-use holdfast_postgres_testing::connect;
-use holdfast_tests::{ShopServer, TestDirectory, eventually};
+use holdfast_postgres_testing::{Options, Server, connect};
+use holdfast_tests::{ShopServer, TestDirectory, clock, eventually};
 
 use super::{ORDERS, wait_for_point, wait_for_text};
+use crate::exactness::follow::segments_in;
 use crate::protect::Machine;
 
 fn protect_server(machine: &Machine<'_>, shop: &ShopServer, options: &str) {
     let server = format!("postgres://postgres@127.0.0.1:{}", shop.server.port());
     let options = format!("--name all --recovery-point 1s --no-encryption --prove never {options}");
     machine.expect(&machine.protect_at(&server, &options), 0, "is protected");
+}
+
+fn control_follower(machine: &Machine<'_>, verb: &str) {
+    let job = "holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }'";
+    let line = format!("holdfast job {verb} $({job})");
+    machine.types(&line).assert_ok();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,11 +52,6 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
     let machine = Machine::new(&home, &collection);
     protect_server(&machine, &shop, "");
     wait_for_point(&machine).await;
-    let control_follower = |verb: &str| {
-        let job = "holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }'";
-        let line = format!("holdfast job {verb} $({job})");
-        machine.types(&line).assert_ok();
-    };
     let slot = shop.sql("SELECT slot_name FROM pg_replication_slots WHERE database = 'shop'");
     let copy_slot = |from: &str, to: &str| {
         shop.sql(&format!(
@@ -58,7 +60,7 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
     };
 
     // A slot waits only for a running follower. So the test moves it back, as if it had waited.
-    control_follower("pause --wait");
+    control_follower(&machine, "pause --wait");
     copy_slot(&slot, "kept");
     let deletion = shop.sql("WITH gone AS (DELETE FROM orders WHERE id = 1) SELECT txid_current()");
     let deleted = shop.sql("SELECT pg_current_wal_insert_lsn()");
@@ -72,10 +74,44 @@ async fn a_follower_that_returns_after_an_incremental_collects_the_commits_befor
     .await;
     shop.sql(&format!("SELECT pg_drop_replication_slot('{slot}')"));
     copy_slot("kept", &slot);
-    control_follower("resume");
+    control_follower(&machine, "resume");
     wait_for_point(&machine).await;
     let listing = format!("holdfast changes all --transaction {deletion}");
     machine.expect(&listing, 0, "public.orders");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn latest_has_a_complete_point_that_follows_the_end_of_another_log() {
+    let shop = ShopServer::new("CREATE TABLE visits (n int)");
+    shop.server.psql("postgres", ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect_server(&machine, &shop, "");
+    shop.sql("INSERT INTO visits VALUES (1)");
+    shop.server
+        .psql("postgres", "DELETE FROM orders WHERE id = 1");
+    wait_for_point(&machine).await;
+    let between = clock(&shop.server);
+    shop.sql("INSERT INTO visits VALUES (2)");
+    wait_for_point(&machine).await;
+    control_follower(&machine, "pause --wait");
+
+    // The uploads of the other database lag behind, as they may after an outage of the store.
+    let id = "SELECT oid::int8 << 32 FROM pg_database WHERE datname = 'postgres'";
+    let directory = format!("/0-{}/", shop.sql(id));
+    let mut late = segments_in(&format!("file://{collection}"));
+    late.retain(|(id, path)| id.until > between && path.to_string_lossy().contains(&directory));
+    assert!(!late.is_empty(), "no segment is in {directory}");
+    for (_, path) in late {
+        std::fs::remove_file(path).expect("a segment");
+    }
+
+    let spare = Server::start_alike(Options::default());
+    let to = spare.dsn("postgres");
+    let line = format!("holdfast restore FROM $C --as-of latest --to {to}");
+    machine.expect(&line, 0, "the complete point of");
+    assert_eq!(spare.psql("shop", "SELECT sum(n) FROM visits"), "3");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{DatabaseRun, Manifest};
 use holdfast_types::{
-    Fallback, Fault, LogPoint, MemberName, Millis, Position, RelationId, SegmentId, Target,
+    AsOf, Fallback, Fault, LogPoint, MemberName, Millis, Position, RelationId, SegmentId, Target,
     TimeRequest, Timestamp,
 };
 
@@ -48,6 +48,10 @@ pub(super) async fn find_fallback(
         needs_later_point: is_of_tables
             && !log_point.is_upper_bound
             && parsed.time_request() != TimeRequest::Name,
+        wants_newest_point: parsed.as_of == Some(AsOf::Latest)
+            && !is_of_tables
+            && !found.is_last_state()
+            && !parsed.job_options.strict,
     };
     let searches: Vec<_> = log_point
         .segments
@@ -87,6 +91,9 @@ struct PointSearch<'a> {
     time: Timestamp,
     /// Whether the first point after the time is wanted, because it has the definitions of altered tables.
     needs_later_point: bool,
+    /// Whether each database's newest point is wanted. `latest` is the end of the log that ends first, and
+    /// another database's only recent point may lie just after that.
+    wants_newest_point: bool,
 }
 
 struct FoundPoint {
@@ -112,12 +119,14 @@ impl PointSearch<'_> {
         let Some(points) = &own.points else {
             return Ok(None);
         };
-        let segment = if self.needs_later_point && own.gaps.total > 0 {
+        let is_own = |run: &&DatabaseRun| run.member == *member && run.database == database;
+        let runs = || self.runs.iter().filter(is_own);
+        let listed = runs().flat_map(|run| &run.segments);
+        let segment = if self.wants_newest_point {
+            Some(listed.last().copied().unwrap_or(id))
+        } else if self.needs_later_point && own.gaps.total > 0 {
             Some(find_next_point(log.on_timeline(id.timeline), id).await?)
         } else if own.point().is_some_and(|point| point.time > self.time) {
-            let is_own = |run: &&DatabaseRun| run.member == *member && run.database == database;
-            let runs = || self.runs.iter().filter(is_own);
-            let listed = runs().flat_map(|run| &run.segments);
             // The time may precede this database's end in the layer, where the run of segments
             // starts. So the segments outside the run count too.
             let others = runs().flat_map(|run| &run.others);

@@ -3,7 +3,9 @@
 use holdfast_postgres_layer::gaps::ALTERED;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::point::{FoldedPoint, Probe, StoredPoint};
-use holdfast_types::{ErrorCode, Fault, SegmentId};
+use holdfast_types::{
+    ErrorCode, Fallback, Fault, RelationId, SegmentId, Target, TimeRequest, Timestamp,
+};
 
 use super::choice::choose_again;
 use super::log::LogRestore;
@@ -52,14 +54,30 @@ impl LogRestore<'_> {
         Ok(found)
     }
 
+    /// Returns the time after which a segment's point is too late. The point that was chosen for `latest`
+    /// never is.
+    fn find_time_limit(&self, database: RelationId, segment: SegmentId) -> Option<Timestamp> {
+        let is_chosen_for_latest = |fallback: &Fallback| {
+            let mut chosen = fallback.points.iter();
+            fallback.request == TimeRequest::Latest
+                && chosen.any(|(_, own, named)| (*own, *named) == (database, segment))
+        };
+        let fallback = self.restore.job_options.fallback.as_ref();
+        let is_of_tables = matches!(self.restore.target, Target::Tables(_));
+        if !is_of_tables && fallback.is_some_and(is_chosen_for_latest) {
+            return None;
+        }
+        self.requested_time()
+    }
+
     async fn probe(
         &self,
         selected: &SelectedDatabase,
         segment: SegmentId,
     ) -> Result<Probe<UsablePoint>, Fault> {
-        let probing = selected
-            .state
-            .probe_point(self.chain(), segment, self.requested_time());
+        let database = selected.newest()?.catalog.relation_id(Oid(0));
+        let limit = self.find_time_limit(database, segment);
+        let probing = selected.state.probe_point(self.chain(), segment, limit);
         let stored = match probing.await? {
             Probe::TooEarly => return Ok(Probe::TooEarly),
             Probe::Usable(stored) => *stored,
