@@ -191,6 +191,8 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
     };
     let facts = "SELECT count(*), current_setting('app.mode'), has_database_privilege('tester', 'staging', 'CREATE') FROM orders";
     assert_ends(&refresh("DELETE FROM carts"), 1, "your SQL has failed");
+    let setting = refresh("ALTER DATABASE staging SET app.mode = 'other'");
+    assert_ends(&setting, 1, "which is still the old one");
     assert_eq!(shop.server.psql("staging", facts), "2|staging|t");
     refresh("UPDATE users SET state = 'new' -- for the testers").assert_ok();
     assert_eq!(shop.server.psql("staging", facts), "1|staging|t");

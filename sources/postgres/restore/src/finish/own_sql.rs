@@ -1,11 +1,14 @@
 //! Runs the user's SQL in a restored database, before that takes its name.
 
+use holdfast_postgres_server::identifier::literal;
+use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within};
 use holdfast_types::Fault;
 
 use crate::{DatabaseRestore, RestoreProgress};
 
 const MARK: &str = "own sql";
+const CONTEXT: &str = "your SQL has failed";
 
 impl DatabaseRestore {
     /// Runs the statements once, in one transaction, with the application's search path.
@@ -22,12 +25,26 @@ impl DatabaseRestore {
             return Ok(());
         }
         progress.phase("your SQL", 0, 0);
+        let before = self.read_old_database(&session).await?;
         // The statements may end in a comment, and may have changed the role.
-        let sql = format!(
-            "BEGIN; {sql}\n; RESET ROLE; {} COMMIT",
-            self.marks().statement(MARK, None)
-        );
-        let ran = ask_within(LONG_DEADLINE, &session, "your SQL has failed", &sql).await;
-        ran.map(drop)
+        let sql = format!("BEGIN; {sql}\n; RESET ROLE");
+        ask_within(LONG_DEADLINE, &session, CONTEXT, &sql).await?;
+        if self.read_old_database(&session).await? != before {
+            let name = self.name.escape_debug();
+            let message = format!("your SQL changes database {name}, which is still the old one");
+            return Err(Fault::precondition(message).hint(
+                "run ALTER DATABASE and GRANT ON DATABASE once by hand instead: each replacement keeps what they set",
+            ));
+        }
+        let commit = format!("{} COMMIT", self.marks().statement(MARK, None));
+        ask_within(LONG_DEADLINE, &session, CONTEXT, &commit).await?;
+        Ok(())
+    }
+
+    /// Describes the database that is to be replaced. A statement that names the database reaches that one.
+    async fn read_old_database(&self, session: &Session) -> Result<Option<String>, Fault> {
+        let query = format!(include_str!("old_database.sql"), name = literal(&self.name));
+        let rows = ask_within(LONG_DEADLINE, session, CONTEXT, &query).await?;
+        Ok(rows.first().map(|row| row.text(0)))
     }
 }
