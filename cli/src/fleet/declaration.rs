@@ -4,7 +4,7 @@ mod schedule;
 
 use holdfast_client::v1;
 use holdfast_env::{Env, decode_text, read_at_most, with_line_feeds};
-use holdfast_postgres_local::server_address::{MAINTENANCE, connection_string};
+use holdfast_postgres_local::server_address::{MAINTENANCE, connection_string, translate_address};
 use holdfast_types::{Fault, Role};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -342,6 +342,7 @@ async fn declare_server(
 
 /// Lets an address without a database connect to the maintenance database, and not to one named after the role.
 fn complete_address(address: String) -> String {
+    let address = translate_address(&address);
     match connection_string::parse(&address) {
         Ok(mut settings) if settings.contains_key("host") && !settings.contains_key("dbname") => {
             settings.insert("dbname".to_owned(), MAINTENANCE.to_owned());

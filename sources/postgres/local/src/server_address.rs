@@ -2,12 +2,14 @@
 //! them, and completed with local settings: environment variables, service and password files, and
 //! the user name. Workers on other machines then need nothing else to connect.
 
+mod dialects;
 mod environment;
 mod password_file;
 mod server_list;
 mod service_file;
 mod shared_file;
 
+pub use dialects::translate as translate_address;
 pub use environment::{Environment, ProcessEnvironment, TestEnvironment};
 pub use holdfast_postgres::server::dsn::connection_string;
 pub use server_list::ServerList;
@@ -167,8 +169,10 @@ impl ServerAddress {
     }
 }
 
-/// Returns whether `text` has the form of a PostgreSQL address: `postgres://…` or `host=… user=…`.
+/// Returns whether `text` has the form of a PostgreSQL address: `postgres://…`, `host=… user=…`, or
+/// that of a framework.
 pub fn is_server_address(text: &str) -> bool {
+    let text = translate_address(text);
     let text = text.trim_start();
     let after_keyword = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
     let has_keyword = after_keyword.len() < text.len();
@@ -203,6 +207,7 @@ pub fn resolve(
     password: Option<&Secret>,
     environment: &dyn Environment,
 ) -> Result<ServerList, Fault> {
+    let address = translate_address(address);
     let address = address.trim();
     if address.is_empty() {
         return Err(Fault::invalid("the address of the server is empty").hint(
