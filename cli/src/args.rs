@@ -24,6 +24,7 @@ mod options;
 mod point;
 mod protect;
 mod schedule;
+mod short_help;
 mod standby;
 mod store;
 mod times;
@@ -63,6 +64,7 @@ pub use notify::{ChannelArgs, NotifyCommand};
 pub use point::{CreatePointArgs, PointCommand};
 pub use protect::{ApplyArgs, ProtectArgs, UnprotectArgs};
 pub use schedule::{AlterScheduleArgs, CreateScheduleArgs, ScheduleCommand};
+pub(crate) use short_help::write_short_help;
 pub use standby::{CutoverArgs, StandbyArgs, StandbyCommand};
 pub use store::StoreArgs;
 pub use times::RestoreTime;
@@ -119,7 +121,7 @@ pub enum Command {
     /// Protect a server for good: schedule, encryption, tests, console
     #[command(override_usage = help::PROTECT_USAGE, after_help = help::PROTECT)]
     Protect(Box<ProtectArgs>),
-    /// End a protection, and keep its backups
+    /// Stop protecting a server, and clean it up; the backups stay
     #[command(after_help = help::UNPROTECT)]
     Unprotect(UnprotectArgs),
     /// Make the cluster match a file that declares a fleet
@@ -131,13 +133,13 @@ pub enum Command {
     /// Back up a PostgreSQL server, or a registered source
     #[command(after_help = help::BACKUP)]
     Backup(BackupArgs),
-    /// Restore databases or tables
+    /// Restore a server, a database, tables, a customer or a masked copy
     #[command(after_help = help::RESTORE)]
     Restore(RestoreArgs),
     /// List transactions, or the versions of a row
     #[command(after_help = help::CHANGES)]
     Changes(Box<ChangesArgs>),
-    /// Undo a transaction or a period in the live database
+    /// Undo a transaction, a period or a customer's loss, in place
     #[command(after_help = help::UNDO)]
     Undo(Box<UndoArgs>),
     /// Run a statement on a backup
@@ -171,6 +173,7 @@ pub enum Command {
     #[command(subcommand, alias = "key", after_help = help::KEYS)]
     Keys(KeysCommand),
     /// Run a coordinator, a worker, or both
+    #[command(after_help = help::START_PROCESS)]
     Start(StartArgs),
     /// Check the configuration file of `start`
     #[command(subcommand, after_help = help::CONFIG)]

@@ -80,12 +80,17 @@ const OTHER: [&str; 9] = [
     "version",
 ];
 
-const START: &str = "\
+pub(super) const START: &str = "\
 Start with:
   holdfast protect postgres://postgres@localhost/shop INTO /backups/shop
 Or take one backup, and restore it:
-  holdfast backup postgres://postgres@localhost/shop INTO /backups/shop
-  holdfast restore /backups/shop --to postgres://postgres@localhost/shop_copy";
+  holdfast backup postgres://postgres@localhost/shop INTO /backups/once
+  holdfast restore /backups/once --to postgres://postgres@localhost/shop_copy";
+
+pub(super) const START_PROCESS: &str = "\
+Examples:
+  holdfast start --single --data-dir /var/lib/holdfast
+  holdfast start --config /etc/holdfast/holdfast.toml";
 
 pub(super) const EXIT_CODES: &str = "\
 Exit codes: 0 done; 1 the job or command failed; 2 bad usage; 3 not found; 4 not possible in the current state, or against the rules; \
@@ -96,10 +101,11 @@ holdfast protect [OPTIONS] postgres://ROLE@HOST/DATABASE INTO COLLECTION
        holdfast protect [--service] [--data-dir <DIR>]";
 
 pub(super) const PROTECT: &str = "\
-This uses your cluster, or else starts one of a single process. Running it again changes only
+This uses your cluster, or else starts one of a single process. Running it again changes only \
 what its options name. Without a server, it only starts that process again.
 
 Examples:
+  holdfast protect postgres://backup@db1/shop INTO /backups/shop
   holdfast protect postgres://backup@db1/shop INTO 's3://bucket/shop?AUTH=implicit'
   holdfast protect postgres://postgres@localhost INTO /backups/all --dry-run
   holdfast protect --service";
@@ -126,12 +132,13 @@ Examples:
   holdfast fleet";
 
 pub(super) const UNPROTECT: &str = "\
-This removes the source with its schedules, jobs, slots and channels. If it was the last source of
+This removes the source with its schedules, jobs, slots and channels. If it was the last source of \
 a cluster that `protect` started, that process and its service go too.
 
 Examples:
   holdfast unprotect shop --dry-run
-  holdfast unprotect shop";
+  holdfast unprotect shop
+  holdfast unprotect --all";
 
 pub(super) const BACKUP: &str = "\
 Examples:
@@ -144,16 +151,16 @@ Examples:
 
 pub(super) const RESTORE: &str = "\
 Examples:
-  Into a new database:
-    holdfast restore /backups/shop --to postgres://postgres@localhost/shop_copy
-  Everything, with roles, onto an empty server:
-    holdfast restore FROM /backups/all --to postgres://postgres@localhost
+  Up to the last commit, into a new database:
+    holdfast restore shop --as-of latest --to postgres://admin@db9/shop
   One table as it was this morning, beside the live one:
-    holdfast restore /backups/shop --table orders --as-of 06:00 --to postgres://postgres@localhost/shop
-  One customer's rows:
-    holdfast restore /backups/shop --for organizations=42 --to postgres://postgres@localhost/acme
-  Only see what would happen:
-    holdfast restore /backups/shop --to postgres://postgres@localhost --dry-run";
+    holdfast restore shop --table orders --as-of 06:00
+  Staging without personal data:
+    holdfast restore shop --as-of latest --mask mask.toml --replace \\
+        --to postgres://admin@staging/shop
+  A lost server, with its roles, when the cluster is lost too:
+    holdfast restore FROM /backups/all --as-of latest \\
+        --to postgres://admin@db9 --passphrase-file holdfast-all.passphrase";
 
 pub(super) const CHANGES: &str = "\
 Without --since, this looks at the last day.
@@ -169,7 +176,7 @@ Nothing is written without --yes or a confirmation.
 
 Examples:
   holdfast undo shop --transaction 88123
-  holdfast undo /backups/shop --transaction 88123 --to postgres://app@localhost/shop --yes
+  holdfast undo /backups/shop --transaction 88123 --to postgres://app@db1/shop
   holdfast undo shop --for organizations=42 --since 'yesterday 18:00'
   holdfast undo shop --table orders --since 14:00 --until 14:05 --sql undo.sql";
 
@@ -188,7 +195,7 @@ Examples:
   holdfast open shop --table orders --address";
 
 pub(super) const EXPORT: &str = "\
-An archive needs no server. Its rows are binary: `pg_restore -d` loads it, but
+An archive needs no server. Its rows are binary: `pg_restore -d` loads it, but \
 `pg_restore -f` cannot make a script of it. For that, use --format plain.
 
 Examples:
@@ -206,7 +213,7 @@ Examples:
 
 pub(super) const BACKUPS: &str = "\
 Examples:
-  holdfast backups list /backups/shop
+  holdfast backups list shop
   holdfast backups show /backups/shop
   holdfast backups expire /backups/shop --older-than 30d --dry-run
   holdfast backups expire /backups/shop --keep-daily 7 --keep-monthly 12
@@ -230,7 +237,7 @@ Examples:
 
 pub(super) const VERIFY: &str = "\
 Examples:
-  holdfast verify /backups/shop
+  holdfast verify shop
   holdfast verify /backups/shop --check-files";
 
 pub(super) const STANDBY: &str = "\
@@ -238,7 +245,9 @@ Examples:
   holdfast standby add shop FROM /backups/shop --to postgres://restorer@db2/shop
   holdfast standby add shop --into-source spare --delay 1h --reader analyst
   holdfast standby list
-  holdfast standby promote shop FROM /backups/shop --to postgres://restorer@db2/shop";
+  holdfast standby promote shop --into-source spare
+  holdfast standby cutover shop --into-source spare --old postgres://admin@db1 \\
+      --to postgres://admin@db9/shop";
 
 pub(super) const POINT: &str = "\
 Examples:
@@ -347,16 +356,20 @@ Examples:
   holdfast audit --by ann --action SubmitRestore
   holdfast audit --result denied --limit 1000 --json";
 
+/// Writes a line for each of these subcommands.
+pub(super) fn list_commands(command: &Command, names: &[&str]) -> String {
+    let write_line = |name: &&str| {
+        let about = command.find_subcommand(name).and_then(Command::get_about);
+        format!("  {name:<12}{}\n", about.unwrap_or_default())
+    };
+    names.iter().map(write_line).collect()
+}
+
 /// Builds the template of the top-level help.
 pub(super) fn template(command: &Command) -> String {
     let mut text = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in GROUPS {
-        text.push_str(&format!("{heading}:\n"));
-        for name in names {
-            let about = command.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
-            text.push_str(&format!("  {name:<12}{about}\n"));
-        }
+        text.push_str(&format!("{heading}:\n{}", list_commands(command, names)));
     }
 
     text.push_str(&format!("Processes: {}\n", PROCESSES.join(", ")));
@@ -394,11 +407,42 @@ mod tests {
     #[test]
     fn every_example_is_understood() {
         let texts = [
-            START, BACKUP, RESTORE, BACKUPS, VERIFY, CERT, CONFIG, HEALTH, SOURCE, SCHEDULE, LOGIN,
-            ROLE, TOKEN, STORE, AUDIT, NOTIFY, POINT, PROTECT, CHANGES, UNDO, QUERY, OPEN, EXPORT,
-            COPY, UNPROTECT, KEYS, JOB, HOLD, STANDBY, APPLY, FLEET,
+            START,
+            BACKUP,
+            RESTORE,
+            BACKUPS,
+            VERIFY,
+            CERT,
+            CONFIG,
+            HEALTH,
+            SOURCE,
+            SCHEDULE,
+            LOGIN,
+            ROLE,
+            TOKEN,
+            STORE,
+            AUDIT,
+            NOTIFY,
+            POINT,
+            PROTECT,
+            CHANGES,
+            UNDO,
+            QUERY,
+            OPEN,
+            EXPORT,
+            COPY,
+            UNPROTECT,
+            KEYS,
+            JOB,
+            HOLD,
+            STANDBY,
+            APPLY,
+            FLEET,
+            START_PROCESS,
         ];
-        for line in texts.iter().flat_map(|text| text.lines()) {
+        // A mask is read while the line is parsed.
+        let text = texts.join("\n").replace("\\\n", "");
+        for line in text.replace("mask.toml", "/dev/null").lines() {
             let line = line.trim();
             if line.starts_with("holdfast ") {
                 let words = shlex::split(line).expect("a line of a shell");
