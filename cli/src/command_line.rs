@@ -1,11 +1,13 @@
 //! Combines the process's arguments with a configuration file.
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
 use holdfast_types::Fault;
 use std::ffi::OsString;
+use std::io::{Write, stdout};
 
-use crate::args::{Cli, StartArgs};
+use crate::args::{Cli, StartArgs, write_short_help};
 use crate::config_file::ConfigFile;
 use crate::exit::Exit;
 use crate::output::Output;
@@ -22,7 +24,7 @@ pub(crate) fn read(arguments: &[OsString]) -> Result<Cli, Exit> {
         .and_then(|matches| matches.subcommand_matches("start"));
     let path = start.and_then(|start| StartArgs::from_arg_matches(start).ok()?.config);
     let (Some(given), Some(start), Some(path)) = (&given, start, path) else {
-        return Ok(Cli::read(arguments).unwrap_or_else(|error| typed_line::refuse(&error)));
+        return read_words(arguments);
     };
     let is_json = given.get_one::<bool>("json").copied().unwrap_or_default();
     let refuse = |fault: Fault| {
@@ -39,4 +41,18 @@ pub(crate) fn read(arguments: &[OsString]) -> Result<Cli, Exit> {
         let lines: Vec<String> = lines.collect();
         refuse(Fault::invalid(lines.join("\n")))
     })
+}
+
+/// Parses the arguments alone. If they ask for help, prints that instead.
+fn read_words(arguments: &[OsString]) -> Result<Cli, Exit> {
+    let wants_short_help = arguments.iter().any(|word| word == "-h");
+    match Cli::read(arguments) {
+        Ok(cli) => Ok(cli),
+        Err(error) if error.kind() == ErrorKind::DisplayHelp && wants_short_help => {
+            // A closed pipe is not an error.
+            let _ = write!(stdout().lock(), "{}", write_short_help(arguments));
+            Err(Exit::Ok)
+        }
+        Err(error) => typed_line::refuse(&error),
+    }
 }

@@ -164,6 +164,15 @@ impl Context {
         true
     }
 
+    /// Returns whether a cluster was named, or answers on this machine.
+    pub(crate) async fn may_have_cluster(&self) -> bool {
+        match self.cluster {
+            Cluster::Named => true,
+            Cluster::Possible => self.is_listening(DEFAULT_COORDINATOR).await,
+            Cluster::Absent => false,
+        }
+    }
+
     /// Returns whether a process of this machine accepts connections at an address.
     pub async fn is_listening(&self, address: &str) -> bool {
         matches!(

@@ -44,6 +44,40 @@ pub(crate) async fn read_given_keys(
     }
 }
 
+/// Returns the file in which `protect` keeps the passphrase of a source.
+pub(crate) fn name_passphrase_file(directory: &str, source: &str) -> String {
+    format!("{directory}/holdfast-{source}.passphrase")
+}
+
+/// Reads the passphrase that `protect` has made for a collection, if it is in the home directory. A job in
+/// this process needs it, because the cluster gives out no keys.
+pub(crate) async fn read_passphrase_of_protect(
+    context: &Context,
+    collection: &str,
+) -> Result<Option<v1::EncryptionKeys>, Fault> {
+    let Ok(home) = std::env::var("HOME") else {
+        return Ok(None);
+    };
+    // Without an answer, the job asks for the passphrase as usual.
+    let listing = async { context.client()?.list_schedules().await };
+    let mut schedules = listing.await.unwrap_or_default().schedules;
+    schedules.retain(|schedule| {
+        let keys = schedule.keys.as_ref();
+        schedule.into == collection && keys.is_some_and(|keys| keys.passphrase)
+    });
+    let mut files = schedules
+        .iter()
+        .map(|schedule| name_passphrase_file(&home, &schedule.source));
+    let Some(file) = files.find(|file| std::path::Path::new(file).is_file()) else {
+        return Ok(None);
+    };
+    context
+        .output
+        .note(format!("with the passphrase in {file}"));
+    let passphrase = read_passphrase(&context.env, &file, false).await?;
+    Ok(keys(Some(passphrase), Vec::new(), None))
+}
+
 /// Returns the keys with which a command reads a collection: the given ones, or else those of the
 /// schedule that writes there, if the caller may use them.
 pub(crate) async fn choose_keys(

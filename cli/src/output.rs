@@ -7,5 +7,7 @@ mod table;
 
 pub use printer::{Output, printable_lines};
 pub use progress::ProgressDisplay;
-pub(crate) use progress::{StepDisplay, large_change_lines, step_text, title};
+pub(crate) use progress::{
+    StepDisplay, describe_amount, large_change_lines, name_kind, step_text, title,
+};
 pub use table::Table;

@@ -25,6 +25,8 @@ pub(crate) const MOST_JOBS: u32 = 10_000;
 pub(crate) struct Holdings {
     source: v1::Source,
     schedules: Vec<v1::Schedule>,
+    /// A schedule of another source that restores into this one.
+    tester: Option<v1::Schedule>,
     jobs: Vec<v1::Job>,
     holds: Vec<v1::Hold>,
     channels: Vec<v1::NotificationChannel>,
@@ -99,7 +101,19 @@ pub(crate) fn ignore_race<T>(result: Result<T, Fault>) -> Result<(), Fault> {
 }
 
 impl Holdings {
+    /// Like [`Self::read`], but it refuses a source that another source's schedule needs.
     pub(crate) async fn fetch(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
+        let holdings = Self::read(api, name).await?;
+        let Some(other) = &holdings.tester else {
+            return Ok(holdings);
+        };
+        let message = format!("schedule {} runs its restore tests on {name}", other.label);
+        let command = typed_line::command(["schedule", "update", &other.label, "--prove-into"]);
+        Err(Fault::precondition(message)
+            .hint(format!("choose another source for them: {command} SOURCE")))
+    }
+
+    pub(crate) async fn read(api: &dyn ControlApi, name: &str) -> Result<Self, Fault> {
         let sources = api.list_sources().await?.sources;
         let Some(source) = sources.iter().find(|source| source.name == name).cloned() else {
             let names: Vec<_> = sources.iter().map(|source| source.name.as_str()).collect();
@@ -111,18 +125,10 @@ impl Holdings {
         };
         let mut schedules = api.list_schedules().await?.schedules;
         let tests_here = |schedule: &&v1::Schedule| {
-            schedule.source != name
-                && schedule
-                    .restore_test
-                    .as_ref()
-                    .is_some_and(|test| test.into_source == name)
+            let test = schedule.restore_test.as_ref();
+            schedule.source != name && test.is_some_and(|test| test.into_source == name)
         };
-        if let Some(other) = schedules.iter().find(tests_here) {
-            let message = format!("schedule {} runs its restore tests on {name}", other.label);
-            let command = typed_line::command(["schedule", "alter", &other.label, "--prove-into"]);
-            return Err(Fault::precondition(message)
-                .hint(format!("choose another source for them: {command} SOURCE")));
-        }
+        let tester = schedules.iter().find(tests_here).cloned();
         schedules.retain(|schedule| schedule.source == name);
         let request = v1::ListJobsRequest {
             limit: MOST_JOBS,
@@ -140,6 +146,7 @@ impl Holdings {
         Ok(Self {
             source,
             schedules,
+            tester,
             jobs,
             holds,
             channels,
@@ -164,7 +171,7 @@ impl Holdings {
     }
 
     /// Drops the schedules, cancels the jobs, and then releases the holds.
-    async fn stop(&self, api: &dyn ControlApi) -> Result<(), Fault> {
+    pub(crate) async fn stop(&self, api: &dyn ControlApi) -> Result<(), Fault> {
         for schedule in &self.schedules {
             let request = v1::ControlScheduleRequest {
                 schedule: schedule.id,
@@ -229,7 +236,10 @@ impl Holdings {
                 .map(|job| format!("job {}: {}", job.id, job.description)),
         );
         if !self.holds.is_empty() {
-            items.push("its replication slots and publications on the server".to_owned());
+            items.push(format!(
+                "the replication slots and publications on the server of {}",
+                self.source.name
+            ));
         }
         items.extend(
             self.channels

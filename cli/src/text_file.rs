@@ -56,6 +56,25 @@ pub(crate) async fn read_text(env: &Env, file: &str) -> Result<String, Fault> {
     decode_text(&place(file), bytes).map(with_line_feeds)
 }
 
+/// Reads SQL from standard input, up to its end.
+pub(crate) async fn read_statements(env: &Env) -> Result<String, Fault> {
+    let read = || {
+        let mut text = Vec::new();
+        let mut stdin = stdin().lock().take(MAX_TEXT_FILE_BYTES + 1);
+        stdin.read_to_end(&mut text).map(|_| text)
+    };
+    let text = env
+        .blocking(read)
+        .await
+        .map_err(|error| Fault::invalid(format!("the statements cannot be read: {error}")))?;
+    if text.len() as u64 > MAX_TEXT_FILE_BYTES {
+        return Err(Fault::invalid(format!(
+            "the statements are longer than {MAX_TEXT_FILE_BYTES} bytes"
+        )));
+    }
+    decode_text("standard input", text)
+}
+
 /// Reads a file that must contain exactly one URI.
 pub(crate) async fn read_uri(env: &Env, file: &str) -> Result<String, Fault> {
     let mut uris = read_uris(env, file).await?;

@@ -1,7 +1,9 @@
 //! Formats this process's command line for display: without secrets, and quoted for the shell.
 
 use holdfast_collection::CollectionUri;
-use holdfast_postgres_local::server_address::{connection_string, is_server_address};
+use holdfast_postgres_local::server_address::{
+    connection_string, is_server_address, translate_address,
+};
 use std::io::{Write, stderr};
 
 /// The displayed program name, regardless of how the program was invoked.
@@ -78,7 +80,7 @@ pub(crate) fn without_secrets(word: &str) -> String {
         };
     }
     if is_server_address(word)
-        && let Ok(mut settings) = connection_string::parse(word.trim())
+        && let Ok(mut settings) = connection_string::parse(translate_address(word).trim())
     {
         let count = settings.len();
         settings.retain(|name, _| !SECRETS.contains(&name.as_str()));
@@ -98,7 +100,9 @@ pub(crate) fn without_secrets(word: &str) -> String {
                 (_, None) => word.to_owned(),
             }
         }
-        None if word.contains("password") && word.contains('=') => "…".to_owned(),
+        None if word.to_ascii_lowercase().contains("password") && word.contains('=') => {
+            "…".to_owned()
+        }
         None => word.to_owned(),
     }
 }
@@ -134,7 +138,7 @@ pub(crate) fn again_from(collection: &str, named_database: Option<&str>) -> Stri
 fn name_maintenance_database(word: &str, database: &str) -> String {
     let (address, parameters) = word.split_at(word.find('?').unwrap_or(word.len()));
     match address.strip_suffix(&format!("/{database}")) {
-        Some(server) if server.contains("postgres://") || server.contains("postgresql://") => {
+        Some(server) if is_server_address(server) && server.contains("://") => {
             format!("{server}/postgres{parameters}")
         }
         _ => word.replace(&format!("dbname={database}"), "dbname=postgres"),

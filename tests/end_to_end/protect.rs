@@ -4,6 +4,7 @@ mod bill;
 mod life;
 mod machine;
 mod moved;
+mod names;
 mod service;
 mod sizing;
 mod vanished_standby;

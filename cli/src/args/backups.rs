@@ -12,7 +12,7 @@ use super::times;
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The collection: a directory, or a URI
+    /// A source's name, or a collection: a directory or a URI
     #[arg(value_name = "COLLECTION", num_args = 0..=2, value_hint = ValueHint::AnyPath)]
     pub words: Vec<String>,
     /// The collection; repeat to list all its stores, the default store first
@@ -46,7 +46,7 @@ pub struct VerifyArgs {
 /// Arguments of `backups expire`. A chain expires only if all given rules allow it.
 #[derive(Debug, Args)]
 pub struct ExpireArgs {
-    /// The collection: a directory, or a URI
+    /// A source's name, or a collection: a directory or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
     pub collection: CollectionArg,
     /// Another store of the collection; may be repeated
@@ -80,7 +80,7 @@ pub struct ExpireArgs {
 /// One chain of a collection.
 #[derive(Debug, Args)]
 pub struct NamedChainArgs {
-    /// The collection: a directory, or a URI
+    /// A source's name, or a collection: a directory or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
     pub collection: CollectionArg,
     /// The chain: a subdirectory as listed, or LATEST

@@ -74,7 +74,7 @@ impl CollectionArg {
         if is_word && !word.is_empty() && !Path::new(word).is_dir() {
             let name = word.escape_debug();
             return Err(invalid(&format!("there is no directory \"{name}\" here")).hint(format!(
-                "write ./{name} for a new directory, external://{name} for an external connection, or the URI of a store"
+                "write ./{name} for a new directory, external://{name} for an external connection, or the URI of a store; `holdfast source list` shows the sources"
             )));
         }
         self.uri()

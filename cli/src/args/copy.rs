@@ -10,7 +10,7 @@ use super::help::{CLUSTER, COPYING};
 /// Arguments of `copy`.
 #[derive(Debug, Args)]
 pub struct CopyArgs {
-    /// The collection to read: a directory, or a URI
+    /// A source's name, or the collection to read: a directory or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
     pub from: CollectionArg,
     /// The collection to add to

@@ -169,9 +169,9 @@ fn first_given<const N: usize>(options: [(&'static str, bool); N]) -> Option<&'s
 #[derive(Debug, Default, Args)]
 #[command(mut_arg("globals_only", |flag| flag.conflicts_with_all(["database", "table"])))]
 pub struct RestoreArgs {
-    /// The collection: a directory or a URI. With FROM, everything in it is restored. Without FROM,
-    /// you are asked to choose if it has several databases
-    #[arg(value_name = "[FROM] COLLECTION", num_args = 0..=5, value_hint = ValueHint::AnyPath)]
+    /// A source's name, or a collection: a directory or a URI. With FROM, all its databases are
+    /// restored; otherwise you choose one
+    #[arg(value_name = "[FROM] SOURCE|COLLECTION", num_args = 0..=5, value_hint = ValueHint::AnyPath)]
     pub words: Vec<String>,
     /// The collection; repeat to list all its stores, the default store first. With a cluster, the
     /// default is the collection that has backups of the named objects

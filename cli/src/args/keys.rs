@@ -54,7 +54,7 @@ pub struct NewKeyArgs {
 /// The chain that a `keys` command works on, and whether to use a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct ChainArgs {
-    /// The collection: a directory, or a URI
+    /// A source's name, or a collection: a directory or a URI
     #[arg(value_hint = ValueHint::AnyPath)]
     pub collection: CollectionArg,
     /// The chain: LATEST, or a subdirectory as listed

@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use holdfast_postgres_local::server_address::{
     Environment, ProcessEnvironment, ServerAddress, ServerList, connection_string,
-    is_server_address, resolve,
+    is_server_address, resolve, translate_address,
 };
 use holdfast_types::{Fault, Locality, MemberName, Secret};
 use std::fmt;
@@ -181,7 +181,7 @@ impl TypedAddressForm {
     fn of(text: &str) -> Self {
         match (
             is_server_address(text),
-            connection_string::is_url(text.trim_start()),
+            connection_string::is_url(&translate_address(text)),
         ) {
             (true, true) => Self::Url,
             (true, false) => Self::Pairs,
@@ -207,7 +207,7 @@ fn split_locality(text: &str) -> (&str, &str) {
             let password =
                 |text: &str| Some(connection_string::parse(text).ok()?.remove("password"));
             locality.contains('=')
-                && !locality.contains([' ', '\t', '\n', '\'', '\\', '/', ':'])
+                && !locality.contains([' ', '\t', '\n', '\'', '\\', '/', ':', ';'])
                 && password(text).is_none_or(|whole| Some(whole) == password(address))
         }
     };

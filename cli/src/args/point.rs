@@ -15,7 +15,7 @@ pub enum PointCommand {
     /// List the named points of a collection; this needs no key
     #[command(alias = "ls")]
     List {
-        /// The collection: a directory, or a URI
+        /// A source's name, or a collection: a directory or a URI
         #[arg(value_hint = ValueHint::AnyPath)]
         collection: CollectionArg,
         /// Use the collection from this process, without a cluster

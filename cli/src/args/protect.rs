@@ -116,7 +116,11 @@ pub struct ApplyArgs {
 #[derive(Debug, Args)]
 pub struct UnprotectArgs {
     /// The source
-    pub name: String,
+    #[arg(required_unless_present = "all")]
+    pub name: Option<String>,
+    /// Every source of the cluster. Run this before you remove Holdfast
+    #[arg(long, conflicts_with = "name")]
+    pub all: bool,
     /// Only show what would be removed
     #[arg(long)]
     pub dry_run: bool,

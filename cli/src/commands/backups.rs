@@ -16,7 +16,7 @@ use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
 use crate::follow::{announce, follow_to_end};
 use crate::requests::fields::wire_text;
-use crate::requests::known_backups::find_collection;
+use crate::requests::known_backups::{find_collection, resolve_source_name};
 use crate::views::{ChainsView, ResidencyView, ShownChainView};
 use crate::{keys, loss_alarms};
 
@@ -50,6 +50,7 @@ async fn answer(context: &Context, command: BackupsCommand) -> Result<Exit, Faul
     {
         collection = stores;
     }
+    let mut collection = resolve_source_name(context, collection).await?;
     if collection.is_empty() {
         let remedy = "name the collection: holdfast backups show /backups/shop";
         let found = known_collection(context).await;

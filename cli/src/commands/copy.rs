@@ -9,9 +9,11 @@ use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
 use crate::follow::announce;
 use crate::requests::fields::wire_text;
+use crate::requests::known_backups::resolve_source_name;
 
 pub(super) async fn run(context: &Context, arguments: CopyArgs) -> Result<Exit, Fault> {
     let from = [vec![arguments.from], arguments.also].concat();
+    let from = resolve_source_name(context, from).await?;
     let to = [vec![arguments.to], arguments.also_to].concat();
     let is_of_cluster = arguments.detach
         || arguments.request_key.is_some()

@@ -3,11 +3,12 @@
 use holdfast_client::v1;
 use holdfast_types::Fault;
 
-use crate::args::{ChainArgs, KeysCommand, first_and_others};
+use crate::args::{CollectionArg, KeysCommand, first_and_others};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
 use crate::keys;
+use crate::requests::known_backups::resolve_source_name;
 use crate::views::KeysView;
 
 pub(super) async fn run(context: &Context, command: KeysCommand) -> Result<Exit, Fault> {
@@ -17,9 +18,9 @@ pub(super) async fn run(context: &Context, command: KeysCommand) -> Result<Exit,
             (chain.clone(), AccessMode::Write)
         }
     };
-    let collection = std::slice::from_ref(&chain.collection);
-    let api = CollectionApi::choose(context, collection, chain.local, access).await?;
-    let result = run_on_chain(context, &api, &chain, command).await;
+    let collection = resolve_source_name(context, vec![chain.collection]).await?;
+    let api = CollectionApi::choose(context, &collection, chain.local, access).await?;
+    let result = run_on_chain(context, &api, &collection, chain.subdir, command).await;
     api.end(context).await;
     result
 }
@@ -27,12 +28,12 @@ pub(super) async fn run(context: &Context, command: KeysCommand) -> Result<Exit,
 async fn run_on_chain(
     context: &Context,
     api: &CollectionApi,
-    chain: &ChainArgs,
+    collection: &[CollectionArg],
+    subdir: String,
     command: KeysCommand,
 ) -> Result<Exit, Fault> {
-    let uris = api.uris(context, std::slice::from_ref(&chain.collection))?;
+    let uris = api.uris(context, collection)?;
     let collection = first_and_others(uris).0;
-    let subdir = chain.subdir.clone();
     let change = v1::ChangeKeysRequest {
         collection: collection.clone(),
         subdir: subdir.clone(),

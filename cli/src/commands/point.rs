@@ -11,12 +11,13 @@ use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
 use crate::keys;
 use crate::output::Table;
+use crate::requests::known_backups::resolve_source_name;
 
 pub(super) async fn run(context: &Context, command: PointCommand) -> Result<Exit, Fault> {
     let points = match command {
         PointCommand::Add(arguments) => create(context, *arguments).await?,
         PointCommand::List { collection, local } => {
-            let collection = [collection];
+            let collection = resolve_source_name(context, vec![collection]).await?;
             let api = CollectionApi::choose(context, &collection, local, AccessMode::Read).await?;
             let listing = async {
                 let (collection, _) = first_and_others(api.uris(context, &collection)?);
@@ -62,7 +63,7 @@ async fn create(context: &Context, arguments: CreatePointArgs) -> Result<v1::Nam
     request.encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
     // Creating a point counts as a read, because the point's marks cannot conflict with what a
     // cluster writes.
-    let collection = &arguments.collection;
+    let collection = &resolve_source_name(context, arguments.collection).await?;
     let access = AccessMode::Read;
     let api = CollectionApi::choose(context, collection, arguments.local, access).await?;
     let creating = async {

@@ -10,6 +10,7 @@ use crate::backup_state::{BackupState, with_state};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::{ExportOutput, ResultStyle, SpooledResult};
+use crate::text_file::read_statements;
 
 pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<Exit, Fault> {
     let style = match (arguments.format, arguments.spreadsheet_safe) {
@@ -58,17 +59,12 @@ pub(super) async fn run(context: &Context, mut arguments: QueryArgs) -> Result<E
 }
 
 async fn read_statement(context: &Context) -> Result<String, Fault> {
-    let read = if io::stdin().is_terminal() {
-        Ok(String::new())
+    let text = if io::stdin().is_terminal() {
+        String::new()
     } else {
-        context
-            .env
-            .blocking(|| io::read_to_string(io::stdin()))
-            .await
+        read_statements(&context.env).await?
     };
-    let text =
-        read.map_err(|error| Fault::invalid(format!("cannot read the statement: {error}")))?;
-    match text.trim_start_matches('\u{feff}').trim() {
+    match text.trim() {
         "" => Err(Fault::invalid("the statement is missing")
             .hint("write it after the collection; for a prompt, use `holdfast open`")),
         statement => Ok(statement.to_owned()),

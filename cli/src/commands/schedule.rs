@@ -16,6 +16,7 @@ use crate::keys;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
 use crate::requests::repeated_add::find_same_schedule;
 use crate::requests::schedule_update::update_schedule;
+use crate::typed_line;
 use crate::unscheduled_holds::note_unscheduled;
 use crate::views::{ControlledScheduleView, ScheduleView, SchedulesView};
 
@@ -127,6 +128,16 @@ pub(super) async fn run(context: &Context, command: ScheduleCommand) -> Result<E
             let texts: Vec<String> = several.iter().map(|view| view.text()).collect();
             texts.join("\n")
         }),
+    }
+    if let [only] = found.as_slice()
+        && only.partner != 0
+        && ["pause", "resume"].contains(&verb)
+    {
+        let both = typed_line::command(["schedule", verb, &only.label]);
+        context.output.note(format!(
+            "that is only its {} backups; for all, run: {both}",
+            only.backup_type.to_lowercase()
+        ));
     }
     if verb == "drop"
         && let Some(dropped) = found.last()

@@ -1,11 +1,9 @@
 //! `holdfast sql`.
 
 use holdfast_client::ControlApi;
-use holdfast_env::decode_text;
 use holdfast_sql::{SqlConsole, SqlEvent};
 use holdfast_types::{ErrorCode, Fault};
 use serde_json::{Map, Value};
-use std::io::Read;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -13,9 +11,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::exit_of;
 use crate::output::Table;
-
-/// The maximum length of the text read from stdin, in bytes. The wire protocol has the same limit.
-const MAX_TEXT: u64 = 1 << 20;
+use crate::text_file::read_statements;
 
 pub(super) async fn run(
     context: &Context,
@@ -23,7 +19,7 @@ pub(super) async fn run(
     source: &str,
 ) -> Result<Exit, Fault> {
     let text = if execute.is_empty() {
-        read_stdin(context).await?
+        read_statements(&context.env).await?
     } else {
         execute.join(";\n")
     };
@@ -75,25 +71,6 @@ fn with_job(before: Exit, job: Exit) -> Exit {
         Exit::Ok => before,
         worse => worse,
     }
-}
-
-async fn read_stdin(context: &Context) -> Result<String, Fault> {
-    let read = || {
-        let mut text = Vec::new();
-        let mut stdin = std::io::stdin().lock().take(MAX_TEXT + 1);
-        stdin.read_to_end(&mut text).map(|_| text)
-    };
-    let text = context
-        .env
-        .blocking(read)
-        .await
-        .map_err(|error| Fault::invalid(format!("the statements cannot be read: {error}")))?;
-    if text.len() as u64 > MAX_TEXT {
-        return Err(Fault::invalid(format!(
-            "the statements are longer than {MAX_TEXT} bytes"
-        )));
-    }
-    decode_text("standard input", text)
 }
 
 fn show(context: &Context, event: SqlEvent) {

@@ -1,5 +1,7 @@
 //! `holdfast unprotect`. Each step finds what is left to do, so the command can be repeated.
 
+mod all;
+
 use holdfast_client::ControlApi;
 use holdfast_types::{ErrorCode, Fault};
 use serde_json::json;
@@ -9,6 +11,12 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::own_cluster::OwnCluster;
 use crate::source_removal::{Holdings, remove_source};
+
+/// How to drop what Holdfast has on a server that it cannot reach.
+const CLEANUP: &str = "Unless another cluster uses that server, run this in psql, in each of its databases:
+    SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+      WHERE starts_with(slot_name, 'holdfast_') AND database = current_database() AND NOT active;
+    SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication WHERE starts_with(pubname, 'holdfast_') \\gexec";
 
 pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<Exit, Fault> {
     let own = OwnCluster::find(context, arguments.data_dir.as_deref())?;
@@ -22,7 +30,9 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
         }
     };
     let api = context.client()?;
-    let name = &arguments.name;
+    let Some(name) = &arguments.name else {
+        return all::run(context, &api, own.as_ref(), &arguments).await;
+    };
     let holdings = match Holdings::fetch(&api, name).await {
         // An earlier run has removed the source. This run has just started the cluster's process
         // again, and must stop the process if no source is left.
@@ -42,12 +52,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     let mut removed = holdings.describe_removed();
     removed.extend(own.as_ref().map(OwnCluster::describe_process));
     let mut left = holdings.describe_left();
-    left.extend(own.as_ref().map(|own| {
-        format!(
-            "the cluster's files in {}, which no restore needs",
-            own.directory()
-        )
-    }));
+    left.extend(own.as_ref().map(describe_files));
     if arguments.dry_run {
         let document = json!({ "source": name, "removed": removed, "left": left });
         context.output.result(&document, || {
@@ -62,7 +67,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     }
     let is_clean = Box::pin(remove_source(context, &api, name, arguments.server_is_lost)).await?;
     if !is_clean {
-        left.push("the server's replication slots and publications whose names begin with holdfast_: drop them if it comes back".to_owned());
+        left.push(describe_lost_slots(name));
     }
     if let Some(own) = own {
         own.retire(context).await?;
@@ -77,7 +82,23 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     Ok(Exit::Ok)
 }
 
+fn describe_files(own: &OwnCluster) -> String {
+    format!(
+        "the cluster's files in {}, which no restore needs",
+        own.directory()
+    )
+}
+
+fn describe_lost_slots(source: &str) -> String {
+    format!(
+        "the replication slots and publications on the server of {source}: drop them if it comes back. {CLEANUP}"
+    )
+}
+
 fn list(heading: &str, items: &[String]) -> String {
+    if items.is_empty() {
+        return format!("{heading}: nothing\n");
+    }
     let lines: String = items.iter().map(|item| format!("  {item}\n")).collect();
     format!("{heading}:\n{lines}")
 }

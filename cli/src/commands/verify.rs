@@ -10,6 +10,7 @@ use crate::exit::Exit;
 use crate::follow::announce;
 use crate::keys;
 use crate::requests::fields::{print_resolved_time, wire_text};
+use crate::requests::known_backups::resolve_source_name;
 
 pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<Exit, Fault> {
     let collection = stores(
@@ -17,6 +18,7 @@ pub(super) async fn run(context: &Context, mut arguments: VerifyArgs) -> Result<
         read_collection(&arguments.words)?,
         "name the collection: FROM /backups/shop",
     )?;
+    let collection = resolve_source_name(context, collection).await?;
     print_resolved_time(context, "the backup that ends at", arguments.layer_end);
     let encryption = keys::read_keys(context, &arguments.keys, None, false).await?;
     let is_of_cluster = arguments.detach

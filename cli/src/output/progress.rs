@@ -4,7 +4,7 @@ use holdfast_client::changes::is_undo;
 use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1::{FollowedDatabase, Job, TaskStep};
 use holdfast_postgres_local::ScratchProgress;
-use holdfast_types::{ByteCount, JobState, NoteKind};
+use holdfast_types::{ByteCount, JobKind, JobState, NoteKind};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -153,15 +153,34 @@ impl ScratchProgress for StepDisplay {
     }
 }
 
-/// Names a job for people. The protocol calls undos, standbys and promotions restores.
+/// Names a job for people.
 pub(crate) fn title(job: &Job) -> String {
-    let kind = match &job.kind {
+    format!("{} {}", name_kind(job), job.id)
+}
+
+/// Names a job's kind for people. The protocol calls undos, standbys and promotions restores.
+pub(crate) fn name_kind(job: &Job) -> &str {
+    match &job.kind {
         _ if is_undo(job) => "UNDO",
         _ if is_promotion(job) => "PROMOTION",
         _ if job.standby.is_some() => "STANDBY",
         kind => kind,
-    };
-    format!("{kind} {}", job.id)
+    }
+}
+
+/// Says how much a job has done. The weights of a restore include its indexes and checks, so they are no
+/// bytes that anybody could count.
+pub(crate) fn describe_amount(job: &Job) -> String {
+    if job.kind() == Some(JobKind::Restore) {
+        return format!("{} rows, {}", job.rows, ByteCount(job.bytes_written));
+    }
+    let done = ByteCount(job.done_weight);
+    let total = ByteCount(job.total_weight);
+    if job.rate >= 1.0 {
+        format!("{done} of {total}, {}/s", ByteCount(job.rate as u64))
+    } else {
+        format!("{done} of {total}")
+    }
 }
 
 /// Describes the changes of a database that its alert rule does not allow.
@@ -208,17 +227,10 @@ fn moving_text(job: &Job) -> String {
     {
         return state_text(job);
     }
-    let mut text = format!(
-        "{} / {}",
-        ByteCount(job.done_weight),
-        ByteCount(job.total_weight)
-    );
-    if job.rate >= 1.0 {
-        text = format!("{text}  {}/s", ByteCount(job.rate as u64));
-        if job.eta_seconds.is_finite() && (0.0..1e7).contains(&job.eta_seconds) {
-            let eta = Duration::from_secs(job.eta_seconds.ceil() as u64);
-            text = format!("{text}  ETA {}", indicatif::HumanDuration(eta));
-        }
+    let mut text = describe_amount(job);
+    if job.rate >= 1.0 && (0.0..1e7).contains(&job.eta_seconds) {
+        let eta = Duration::from_secs(job.eta_seconds.ceil() as u64);
+        text = format!("{text}  ETA {}", indicatif::HumanDuration(eta));
     }
     match step(job) {
         Some(step) => format!("{text}  {}, {}", state_text(job), step_text(step)),
@@ -272,7 +284,7 @@ mod tests {
         };
         assert_eq!(
             moving_text(&job),
-            "3.0 MiB / 12.0 MiB  1.0 MiB/s  ETA 9 seconds  running, transferring"
+            "3.0 MiB of 12.0 MiB, 1.0 MiB/s  ETA 9 seconds  running, transferring"
         );
         job.members = vec![v1::JobMember {
             running: vec![v1::RunningTask {
@@ -294,7 +306,7 @@ mod tests {
         job.waiting = vec!["no live worker in locality region=eu".into()];
         assert_eq!(
             moving_text(&job),
-            "3.0 MiB / 12.0 MiB  running, transferring, waiting: no live worker in locality region=eu"
+            "3.0 MiB of 12.0 MiB  running, transferring, waiting: no live worker in locality region=eu"
         );
     }
 }

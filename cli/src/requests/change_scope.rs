@@ -4,7 +4,8 @@ use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Fault, MemberName};
 
 use super::fields::{print_resolved_time, wire_text};
-use crate::args::{ONLY_MEMBER, RawAddress, ScopeArgs};
+use super::known_backups::resolve_source_name;
+use crate::args::{CollectionArg, ONLY_MEMBER, RawAddress, ScopeArgs};
 use crate::context::Context;
 use crate::one_shot::{OneShot, open_server, read_server};
 
@@ -50,8 +51,11 @@ impl ScopeArgs {
         context: &Context,
         server: &RawAddress,
     ) -> Result<(OneShot, Vec<String>, Option<String>), Fault> {
-        let typed = self.source.typed().into_iter();
-        let stores = typed.map(|store| store.uri()).collect::<Result<_, _>>()?;
+        let typed = resolve_source_name(context, self.source.typed()).await?;
+        let stores = typed
+            .iter()
+            .map(CollectionArg::uri)
+            .collect::<Result<_, _>>()?;
         let member: MemberName = self
             .source
             .member

@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::Fault;
 
-use super::known_backups::find_named;
+use super::known_backups::{find_named, resolve_source_name};
 use crate::args::{CollectionArg, CollectionChoice, StoreUris, first_and_others};
 use crate::collection_api::CollectionApi;
 use crate::context::{AccessMode, Context};
@@ -45,6 +45,7 @@ impl CollectionChoice {
         } else {
             self.collection(context)
         };
+        let collection = resolve_source_name(context, collection).await?;
         let access = if collection.is_empty() {
             AccessMode::OfCluster
         } else {
@@ -75,8 +76,13 @@ impl CollectionChoice {
             database = database.or((!is_source).then(|| name.clone()));
         }
         let stores = first_and_others(stores);
+        let mut keys = keys::choose_keys(api, given, &stores.0).await;
+        if keys.is_none() && self.collection(context).is_empty() && context.may_have_cluster().await
+        {
+            keys = keys::read_passphrase_of_protect(context, &stores.0).await?;
+        }
         Ok(ChosenCollection {
-            keys: keys::choose_keys(api, given, &stores.0).await,
+            keys,
             stores,
             database,
         })

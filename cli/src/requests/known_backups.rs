@@ -1,8 +1,10 @@
 //! Finds a collection through the cluster, for commands that do not name one.
 
 use holdfast_client::{ControlApi, has_recovery_point, v1};
-use holdfast_types::{AsOf, Fault, TableName, Target, Timestamp};
+use holdfast_types::{AsOf, ErrorCode, Fault, TableName, Target, Timestamp};
+use std::path::Path;
 
+use crate::args::CollectionArg;
 use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::typed_line;
@@ -121,6 +123,66 @@ pub(crate) async fn find_named(
     }
     let stores = choose_only(context, known, option)?;
     Ok((stores, is_source))
+}
+
+/// Replaces a source's name by the stores of its collection. A directory of that name takes precedence, and
+/// any other collection stays as it is.
+///
+/// # Errors
+/// `NotFound` if the source has no collection, and `InvalidArgument` if it has several.
+pub(crate) async fn resolve_source_name(
+    context: &Context,
+    collection: Vec<CollectionArg>,
+) -> Result<Vec<CollectionArg>, Fault> {
+    let name = match collection.as_slice() {
+        [only] => only.as_name().filter(|name| !Path::new(name).is_dir()),
+        _ => None,
+    };
+    let Some(name) = name else {
+        return Ok(collection);
+    };
+    let mut sources = list_sources_if_any(context).await?;
+    sources.sources.retain(|source| source.name == name);
+    if sources.sources.is_empty() {
+        return Ok(collection);
+    }
+    let mut schedules = context.client()?.list_schedules().await?;
+    schedules
+        .schedules
+        .retain(|schedule| schedule.source == name);
+    let everything = v1::Target::default();
+    let mut known = of_schedules(schedules, &everything);
+    if known.is_empty() {
+        known = of_sources(sources, &everything);
+    }
+    let places: Vec<String> = known.iter().map(describe_location).collect();
+    match places.as_slice() {
+        [] => Err(Fault::not_found(format!("source {name} has no backups"))
+            .hint("name a collection instead, such as /backups/shop")),
+        [_] => {
+            let stores = choose_only(context, known, None)?;
+            Ok(stores.into_iter().map(CollectionArg::from).collect())
+        }
+        _ => Err(
+            Fault::invalid(format!("source {name} has several collections"))
+                .hint(format!("name one of them instead: {}", places.join(", "))),
+        ),
+    }
+}
+
+/// Lists the cluster's sources, for a command that also works without a cluster.
+pub(crate) async fn list_sources_if_any(
+    context: &Context,
+) -> Result<v1::ListSourcesResponse, Fault> {
+    if !context.may_have_cluster().await {
+        return Ok(v1::ListSourcesResponse::default());
+    }
+    match context.client()?.list_sources().await {
+        Err(fault) if fault.code == ErrorCode::Unavailable => {
+            Ok(v1::ListSourcesResponse::default())
+        }
+        listed => listed,
+    }
 }
 
 fn describe_location(known: &BackupLocation) -> String {

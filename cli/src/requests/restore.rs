@@ -7,12 +7,12 @@ mod resumption;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ALL_DATABASES, ErrorCode, Fault};
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::fields::{print_resolved_time, wire_target, wire_text};
-use super::known_backups::find_collection;
+use super::known_backups::{find_collection, list_sources_if_any, resolve_source_name};
 use super::table_names::complete_tables;
 use crate::args::{
     CollectionArg, RawAddress, RestoreArgs, RestoreOperands, StoreUris, TargetArgs,
@@ -64,6 +64,17 @@ pub(crate) async fn read_invocation(
     if needs_collection && words.from.is_none() && arguments.from.is_empty() {
         words.from = words.what.take_if(|word| Path::new(word).is_dir());
     }
+    if let Some(name) = &words.what
+        && words.from.is_none()
+        && arguments.from.is_empty()
+        && means_source(
+            name,
+            &arguments.target,
+            &list_sources_if_any(context).await?,
+        )
+    {
+        words.from = words.what.take();
+    }
     let missing_collection = match &words.what {
         Some(word) if needs_collection => {
             format!("there is no directory {word}; name the collection: FROM /backups/shop")
@@ -84,6 +95,7 @@ pub(crate) async fn read_invocation(
         (true, false) if !arguments.local => try_find_from(context, &arguments).await?,
         _ => None,
     };
+    let mut is_from_cluster = known.is_some();
     let from = if let Some(known) = known {
         known
     } else {
@@ -92,10 +104,12 @@ pub(crate) async fn read_invocation(
             words.from,
             &missing_collection,
         )?;
+        let resolved = resolve_source_name(context, typed.clone()).await?;
+        is_from_cluster = resolved != typed;
         if is_cluster {
-            context.cluster_uris(&typed)?
+            context.cluster_uris(&resolved)?
         } else {
-            typed
+            resolved
                 .iter()
                 .map(CollectionArg::uri)
                 .collect::<Result<_, _>>()?
@@ -109,6 +123,12 @@ pub(crate) async fn read_invocation(
         && let Some(first) = from.first()
     {
         encryption = keys::choose_keys(&api, encryption, first).await;
+    }
+    if let (None, Some(first)) = (&encryption, from.first())
+        && is_from_cluster
+        && !is_cluster
+    {
+        encryption = keys::read_passphrase_of_protect(context, first).await?;
     }
     let now = context.env.clock.now();
     let request = RestoreInvocation {
@@ -125,6 +145,22 @@ pub(crate) async fn read_invocation(
     }
     request.arguments.one_shot.refuse_state()?;
     Ok((request, None))
+}
+
+/// Returns whether a lone name stands for a source's collection. A database of that name takes precedence,
+/// unless options say what to restore.
+fn means_source(name: &str, target: &TargetArgs, listed: &v1::ListSourcesResponse) -> bool {
+    let Some(source) = listed.sources.iter().find(|source| source.name == name) else {
+        return false;
+    };
+    let has = |source: &v1::Source, database: &str| {
+        let mut databases = source.databases.iter();
+        databases.any(|known| known.database == database)
+    };
+    let may_be_database = source.databases.is_empty()
+        || has(source, ALL_DATABASES.1)
+        || listed.sources.iter().any(|source| has(source, name));
+    is_named(target) || !may_be_database
 }
 
 fn is_named(target: &TargetArgs) -> bool {

@@ -24,9 +24,9 @@ pub(crate) struct ChainsView(pub(crate) v1::ListBackupsResponse);
 impl ChainsView {
     pub(crate) fn text(&self) -> String {
         let mut table = Table::new(&[
-            "subdir",
+            "chain",
             "end",
-            "layers",
+            "backups",
             "latest",
             "encrypted",
             "restorable from",
@@ -55,7 +55,7 @@ impl ChainsView {
 
     /// Lists the individual backups, newest first.
     pub(crate) fn text_by_id(&self) -> String {
-        let mut table = Table::new(&["id", "end", "restorable since", "subdir"]);
+        let mut table = Table::new(&["id", "end", "restorable since", "chain"]);
         let backups = self.0.chains.iter().flat_map(|chain| {
             let backups = chain.backups.iter();
             backups.map(move |backup| (backup, &chain.subdir))
@@ -102,7 +102,7 @@ impl ExpiryView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut table = Table::new(&["subdir", "end", "layers", "expires", "reason"]);
+        let mut table = Table::new(&["chain", "end", "backups", "expires", "reason"]);
         for chain in &self.chains {
             table.row([
                 chain.subdir.clone(),
@@ -195,7 +195,7 @@ impl ShownChainView {
         let mut layers = Table::new(&[
             "type", "start", "end", "history", "rows", "size", "stored", "objects", "path",
         ]);
-        let mut tables = Table::new(&["layer", "member", "table", "rows", "size"]);
+        let mut tables = Table::new(&["backup", "server", "table", "rows", "size"]);
         for layer in &self.layers {
             layers.row([
                 layer.backup_type.clone(),
@@ -291,9 +291,9 @@ mod tests {
         assert_eq!(
             ExpiryView::new(answer(0), true).text(),
             "\
-SUBDIR                END                   LAYERS  EXPIRES  REASON
-2026/11/23-190800.00  2026-11-23T19:08:00Z  2       yes      -
-2026/11/24-190800.00  2026-11-23T19:08:00Z  2       -        it is the newest
+CHAIN                 END                   BACKUPS  EXPIRES  REASON
+2026/11/23-190800.00  2026-11-23T19:08:00Z  2        yes      -
+2026/11/24-190800.00  2026-11-23T19:08:00Z  2        -        it is the newest
 
 1 chain would be removed"
         );
@@ -367,7 +367,7 @@ SUBDIR                END                   LAYERS  EXPIRES  REASON
 TYPE  START  END                   HISTORY  ROWS  SIZE     STORED   OBJECTS  PATH
 full  -      2026-11-23T19:08:00Z  -        10    2.0 KiB  1.0 KiB  1        2026/11/23-190800.00
 
-LAYER                 MEMBER  TABLE  ROWS  SIZE
+BACKUP                SERVER  TABLE  ROWS  SIZE
 2026-11-23T19:08:00Z  m1      app.t  10    2.0 KiB
 
 restorable: 2026-11-23T19:08:00Z

@@ -192,7 +192,7 @@ impl CheckedMemberView {
         lines.extend(check.advice.iter().cloned());
         if !check.holds.is_empty() {
             let mut table =
-                Table::new(&["hold", "database", "wal kept", "limit", "state", "xmin age"]);
+                Table::new(&["slot", "database", "wal kept", "limit", "state", "xmin age"]);
             for hold in &check.holds {
                 table.row([
                     hold.name.clone(),

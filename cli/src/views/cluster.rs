@@ -10,6 +10,8 @@ use super::hold::holds_table;
 use super::values::{nonzero, sheet};
 use crate::output::Table;
 
+const HOLDS: &str = "Each hold keeps a server's WAL for the next backup, with replication slots:";
+
 fn coordinator_state(coordinator: &v1::Coordinator) -> String {
     match coordinator.silent_since.as_str() {
         "" if coordinator.catching_up => "catching up".to_owned(),
@@ -206,12 +208,14 @@ impl StatusView {
             ProtectionView::table(&self.sources),
             coordinators_table(&status.coordinators),
             workers_table(&status.workers),
-            holds,
         ];
         for table in tables {
             if !table.is_empty() {
                 text.push_str(&format!("\n{table}\n"));
             }
+        }
+        if !holds.is_empty() {
+            text.push_str(&format!("\n{HOLDS}\n{holds}\n"));
         }
         if !self.problems.is_empty() {
             text.push_str(&format!("\n{}", ProblemView::list(&self.problems)));

@@ -135,7 +135,7 @@ impl ResidencyView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut table = Table::new(&["store", "for", "member", "locality", "objects", "bytes"]);
+        let mut table = Table::new(&["store", "for", "server", "locality", "objects", "bytes"]);
         for store in &self.0.stores {
             let tier = some(store.tier.clone()).unwrap_or_else(|| "default".to_owned());
             table.row([

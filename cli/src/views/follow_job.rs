@@ -10,7 +10,7 @@ pub(super) fn followed_text(databases: &[v1::FollowedDatabase]) -> String {
     if databases.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(&["member", "database", "restorable until", "lag", "position"]);
+    let mut table = Table::new(&["server", "database", "restorable until", "lag", "position"]);
     let mut lines = Vec::new();
     for database in databases {
         let name = printable(&database.database);
@@ -64,7 +64,7 @@ pub(super) fn windows_text(windows: &[v1::LogWindow]) -> String {
     }
     let mut table = Table::new(&[
         "log after",
-        "member",
+        "server",
         "database",
         "object",
         "restorable until",
@@ -109,7 +109,7 @@ mod tests {
             gaps_total: 1,
         }]);
         let expected = "
-LOG AFTER  MEMBER  DATABASE  OBJECT      RESTORABLE UNTIL  REASON
+LOG AFTER  SERVER  DATABASE  OBJECT      RESTORABLE UNTIL  REASON
 T1         m       shop      all others  T3                -
 T1         m       shop      s.t         T2                altered
 ";

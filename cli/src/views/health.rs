@@ -123,7 +123,7 @@ impl ComparisonView {
     }
 
     fn table(all: &[Self]) -> Table {
-        let mut table = Table::new(&["source", "member", "database", "found equal to the server"]);
+        let mut table = Table::new(&["source", "server", "database", "found equal to the server"]);
         for one in all {
             table.row([
                 one.source.clone(),

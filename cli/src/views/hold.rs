@@ -8,7 +8,7 @@ use super::values::{nonzero, seconds, some};
 use crate::output::Table;
 
 const STANDING_HEADER: [&str; 7] = [
-    "member", "database", "slot", "wal kept", "limit", "state", "xmin age",
+    "server", "database", "slot", "wal kept", "limit", "state", "xmin age",
 ];
 
 fn standing_cells(standing: &v1::HoldStanding) -> [String; 7] {

@@ -11,7 +11,7 @@ use super::hold::standings_table;
 use super::restored_objects;
 use super::stored_backup::StoredView;
 use super::values::{readable, seconds, sheet};
-use crate::output::{Table, step_text, title};
+use crate::output::{Table, describe_amount, name_kind, step_text, title};
 
 /// A job.
 #[derive(Debug, Clone, Serialize)]
@@ -73,14 +73,14 @@ impl JobView {
             ("redone", ByteCount(self.job.bytes_redone).to_string()),
             ("hold", self.hold_text()),
         ]);
-        let mut table = Table::new(&["member", "locality", "done", "of", "tasks", "running"]);
+        let mut table = Table::new(&["server", "locality", "done", "tasks", "running"]);
         for member in &self.job.members {
             let running: Vec<String> = member.running.iter().map(task_text).collect();
+            let done = member.done_weight as f64 / member.total_weight.max(1) as f64;
             table.row([
                 member.name.clone(),
                 member.locality.clone(),
-                ByteCount(member.done_weight).to_string(),
-                ByteCount(member.total_weight).to_string(),
+                format!("{:.1}%", done * 100.0),
                 format!("{}/{}", member.tasks_done, member.tasks_total),
                 running.join("; "),
             ]);
@@ -232,17 +232,10 @@ impl JobView {
     }
 
     fn progress_text(&self) -> String {
-        let mut text = format!(
-            "{:.1}%, {} of {}",
-            self.job.fraction_completed * 100.0,
-            ByteCount(self.job.done_weight),
-            ByteCount(self.job.total_weight)
-        );
-        if self.job.rate >= 1.0 {
-            text.push_str(&format!(", {}/s", ByteCount(self.job.rate as u64)));
-            if self.job.eta_seconds >= 0.0 {
-                text.push_str(&format!(", {} left", seconds(self.job.eta_seconds)));
-            }
+        let percent = self.job.fraction_completed * 100.0;
+        let mut text = format!("{percent:.1}%, {}", describe_amount(&self.job));
+        if self.job.rate >= 1.0 && self.job.eta_seconds >= 0.0 {
+            text.push_str(&format!(", {} left", seconds(self.job.eta_seconds)));
         }
         text
     }
@@ -304,7 +297,7 @@ impl JobsView {
             let job = &view.job;
             table.row([
                 job.id.to_string(),
-                job.kind.clone(),
+                name_kind(job).to_owned(),
                 view.state_text(),
                 format!("{:.1}%", job.fraction_completed * 100.0),
                 ByteCount(job.bytes_read).to_string(),
@@ -419,8 +412,8 @@ written:   1.0 MiB
 redone:    0 B
 hold:      7, for 3.5 s
 
-MEMBER  LOCALITY   DONE     OF        TASKS  RUNNING
-m1      region=eu  3.0 MiB  12.0 MiB  1/4    app.accounts on w1: reading (idle 12 ms)"
+SERVER  LOCALITY   DONE   TASKS  RUNNING
+m1      region=eu  25.0%  1/4    app.accounts on w1: reading (idle 12 ms)"
         );
     }
 
@@ -468,7 +461,7 @@ m1      region=eu  3.0 MiB  12.0 MiB  1/4    app.accounts on w1: reading (idle 1
         assert!(
             text.ends_with(
                 "
-MEMBER  DATABASE  SLOT            WAL KEPT  LIMIT    STATE     XMIN AGE
+SERVER  DATABASE  SLOT            WAL KEPT  LIMIT    STATE     XMIN AGE
 m1      bank      holdfast_t_7_5  1.0 MiB   4.0 MiB  reserved  12
 
 note: database bank: one

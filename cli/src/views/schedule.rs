@@ -1,7 +1,7 @@
 //! Schedules.
 
 use holdfast_client::{describe_copy, describe_retention, v1};
-use holdfast_types::ByteCount;
+use holdfast_types::{ByteCount, ScheduledLayer};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -97,7 +97,29 @@ impl ScheduleView {
         jobs.join(", ")
     }
 
+    /// Describes what the incremental schedule of a pair does not share with the full one.
+    fn describe_incrementals(&self) -> String {
+        let schedule = &self.0;
+        let parts = [
+            Some(format!(
+                "{}, as schedule {}",
+                schedule.recurrence, schedule.id
+            )),
+            (!schedule.is_active()).then(|| schedule.status.clone()),
+            some(schedule.next_run.clone()).map(|time| format!("next at {time}")),
+            some(self.running()).map(|jobs| format!("running {jobs}")),
+            some(self.describe_state()),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        parts.join("; ")
+    }
+
     pub(crate) fn text(&self) -> String {
+        self.describe_with(None)
+    }
+
+    /// Formats all details, and those of the `incremental` schedule that belongs to it.
+    fn describe_with(&self, incremental: Option<&Self>) -> String {
         let stores = self
             .0
             .locality_stores
@@ -130,6 +152,10 @@ impl ScheduleView {
         };
         let result = |result: Option<&v1::RestoreTestResult>| result.map(result_text);
         let copy = self.0.copy.as_ref();
+        let partner = match incremental {
+            Some(_) => String::new(),
+            None => nonzero(self.0.partner),
+        };
         sheet([
             ("schedule", self.0.id.to_string()),
             ("label", self.0.label.clone()),
@@ -139,6 +165,12 @@ impl ScheduleView {
             ("recurs", self.0.recurrence.clone()),
             ("time zone", self.0.time_zone.clone()),
             ("type", self.0.backup_type.clone()),
+            (
+                "incrementals",
+                incremental
+                    .map(Self::describe_incrementals)
+                    .unwrap_or_default(),
+            ),
             ("source", self.0.source.clone()),
             ("only", self.covers()),
             ("collection", self.0.into.clone()),
@@ -163,7 +195,7 @@ impl ScheduleView {
             ("options", options.unwrap_or_default().given().join(", ")),
             ("encrypted with", keys),
             ("workers in", self.0.execution_locality.clone()),
-            ("paired with", nonzero(self.0.partner)),
+            ("paired with", partner),
             ("after a failure", self.0.on_execution_failure.clone()),
             ("on overlap", self.0.on_previous_running.clone()),
             ("owner", self.0.owner.clone()),
@@ -175,7 +207,7 @@ impl ScheduleView {
             ("overdue since", self.0.overdue_since.clone()),
             ("running", self.running()),
             ("restore test", test.recurrence.clone()),
-            ("scratch source", test.into_source.clone()),
+            ("tested on", test.into_source.clone()),
             ("next test", test.next_run.clone()),
             ("test overdue", test.overdue_since.clone()),
             ("test running", nonzero(test.running)),
@@ -185,6 +217,44 @@ impl ScheduleView {
         ])
         .trim_end()
         .to_owned()
+    }
+}
+
+/// A schedule, and the one that takes its incrementals.
+struct SchedulePair<'a> {
+    main: &'a ScheduleView,
+    incremental: Option<&'a ScheduleView>,
+}
+
+impl SchedulePair<'_> {
+    /// Joins what both schedules say, without saying anything twice.
+    fn join(&self, describe: fn(&ScheduleView) -> String, separator: &str) -> String {
+        let both = [Some(self.main), self.incremental].into_iter().flatten();
+        let mut texts: Vec<String> = both.map(describe).filter_map(some).collect();
+        texts.dedup();
+        texts.join(separator)
+    }
+
+    fn list_cells(&self) -> [String; 10] {
+        let main = &self.main.0;
+        let other = self.incremental.map_or(main, |incremental| &incremental.0);
+        let next_runs = [main, other].map(|schedule| some(schedule.next_run.clone()));
+        let kind = match self.incremental {
+            Some(_) => format!("FULL {}, else incremental", main.recurrence),
+            None => main.backup_type.clone(),
+        };
+        [
+            main.id.to_string(),
+            main.label.clone(),
+            self.join(|view| view.0.status.clone(), "/"),
+            next_runs.into_iter().flatten().min().unwrap_or_default(),
+            other.recurrence.clone(),
+            kind,
+            main.source.clone(),
+            main.into.clone(),
+            self.join(ScheduleView::running, ", "),
+            self.join(ScheduleView::describe_state, "; "),
+        ]
     }
 }
 
@@ -203,10 +273,28 @@ impl From<Vec<v1::Schedule>> for SchedulesView {
 }
 
 impl SchedulesView {
+    /// Lists the schedules as users know them: a full schedule and its incremental one are one.
+    fn list_pairs(&self) -> Vec<SchedulePair<'_>> {
+        let by_id: BTreeMap<u64, &ScheduleView> = self
+            .schedules
+            .iter()
+            .map(|view| (view.0.id, view))
+            .collect();
+        let mut pairs = Vec::new();
+        for main in &self.schedules {
+            let incremental = by_id.get(&main.0.partner).copied();
+            if incremental.is_none() || main.0.layer() == ScheduledLayer::Full {
+                pairs.push(SchedulePair { main, incremental });
+            }
+        }
+        pairs
+    }
+
     /// Formats each schedule in full detail.
     pub(crate) fn sheets(&self) -> String {
-        let sheets: Vec<String> = self.schedules.iter().map(ScheduleView::text).collect();
-        sheets.join("\n\n")
+        let pairs = self.list_pairs().into_iter();
+        let sheets = pairs.map(|pair| pair.main.describe_with(pair.incremental));
+        sheets.collect::<Vec<_>>().join("\n\n")
     }
 
     pub(crate) fn text(&self) -> String {
@@ -226,20 +314,8 @@ impl SchedulesView {
             "state",
         ];
         let mut table = Table::new(&header);
-        for view in &self.schedules {
-            let schedule = &view.0;
-            table.row([
-                schedule.id.to_string(),
-                schedule.label.clone(),
-                schedule.status.clone(),
-                schedule.next_run.clone(),
-                schedule.recurrence.clone(),
-                schedule.backup_type.clone(),
-                schedule.source.clone(),
-                schedule.into.clone(),
-                view.running(),
-                view.describe_state(),
-            ]);
+        for pair in self.list_pairs() {
+            table.row(pair.list_cells());
         }
         table.to_string()
     }

@@ -79,7 +79,7 @@ impl SourcesView {
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut table = Table::new(&["source", "kind", "member", "locality", "address", "limits"]);
+        let mut table = Table::new(&["source", "kind", "server", "locality", "address", "limits"]);
         for SourceView { source, .. } in &self.sources {
             for member in &source.members {
                 table.row([

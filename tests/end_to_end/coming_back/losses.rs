@@ -154,10 +154,7 @@ async fn the_last_state_before_a_loss_includes_the_collected_log() {
     shop.sql("INSERT INTO orders SELECT generate_series(5001, 8000)");
     machine.expect("holdfast point add filled", 0, "filled");
     let accident = shop.sql("BEGIN; TRUNCATE orders; SELECT pg_current_xact_id(); COMMIT");
-    let incremental = "holdfast schedule list | awk '/INCREMENTAL/ { print $1 }'";
-    machine
-        .types(&format!("holdfast schedule run $({incremental})"))
-        .assert_ok();
+    machine.types("holdfast schedule run shop").assert_ok();
     let advice = "restore --as-of before:TRANSACTION";
     eventually(advice, || async {
         machine

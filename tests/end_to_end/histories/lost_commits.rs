@@ -157,10 +157,7 @@ async fn a_restore_to_an_earlier_time_is_named_as_the_cause_of_a_loss() {
     let many = shop.sql(
         "WITH new AS (INSERT INTO orders SELECT generate_series(1000, 6000)) SELECT txid_current()",
     );
-    let incremental = "holdfast schedule list | awk '/INCREMENTAL/ { print $1 }'";
-    machine
-        .types(&format!("holdfast schedule run $({incremental})"))
-        .assert_ok();
+    machine.types("holdfast schedule run shop").assert_ok();
     wait_for_text(&machine, "holdfast backups show $C", "incremental").await;
     let last = insert(&shop.server, 102);
     wait_for_point(&machine).await;

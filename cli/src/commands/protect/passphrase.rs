@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::args::{KeyArgs, ProtectArgs};
 use crate::context::Context;
-use crate::keys::read_keys;
+use crate::keys::{name_passphrase_file, read_keys};
 use crate::own_cluster::{OwnCluster, can_write_in};
 use crate::text_file::read_passphrase;
 
@@ -45,7 +45,7 @@ impl KeyChoice {
             .unwrap_or(".");
         let given = read_keys(context, keys, None, true).await?;
         Ok(given.map_or_else(
-            || Self::File(format!("{directory}/holdfast-{name}.passphrase")),
+            || Self::File(name_passphrase_file(directory, name)),
             Self::Given,
         ))
     }

@@ -1,7 +1,7 @@
 //! Asks at a terminal before a restore leaves out the collected log.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{AsOf, Timestamp};
+use holdfast_types::{AsOf, TableName, Timestamp};
 use std::io::{BufRead, Write, stderr, stdin};
 
 use super::RestoreInvocation;
@@ -9,12 +9,12 @@ use crate::args::RestoreTime;
 use crate::context::Context;
 
 impl RestoreInvocation {
-    /// Offers to restore whole databases as of `latest`, if the command gives no time and the log
+    /// Offers to restore as of `latest`, if the command gives no time and the log
     /// continues after the last backup.
     pub(crate) async fn offer_later_log(&mut self, context: &Context, api: &dyn ControlApi) {
         let arguments = &self.arguments;
-        let is_open = arguments.as_of.is_none() && arguments.target.table.is_empty();
-        if !is_open || arguments.dry_run || arguments.schema_only || !context.output.can_ask() {
+        let is_open = arguments.as_of.is_none() && !arguments.dry_run && !arguments.schema_only;
+        if !is_open || !context.output.can_ask() {
             return;
         }
         let request = v1::ShowBackupRequest {
@@ -23,12 +23,16 @@ impl RestoreInvocation {
         };
         // The restore itself reports a chain that cannot be read.
         let shown = api.show_backup(request).await.unwrap_or_default();
-        let Some((end, until)) = find_later_log(&shown, &arguments.target.database) else {
+        let tables = arguments.target.table.iter();
+        let tables = tables.filter_map(|name| name.parse::<TableName>().ok());
+        let mut databases = arguments.target.database.clone();
+        databases.extend(tables.map(|table| table.database));
+        let Some((end, until)) = find_later_log(&shown, &databases) else {
             return;
         };
         let _ = write!(
             stderr().lock(),
-            "The last backup ended at {end}, and the collected log continues until {until}.\nRestore those commits too? [Y/n] "
+            "The last backup ended at {end}, and Holdfast has saved the commits until {until}.\nRestore those commits too? [Y/n] "
         );
         let mut answer = String::new();
         let _ = stdin().lock().read_line(&mut answer);

@@ -100,7 +100,7 @@ fn check_fields(request: &v1::SubmitBackupRequest) -> Result<(), Fault> {
         Some((what, _)) => Err(Fault::invalid(format!(
             "a compaction merges existing backups, and does not accept {what}"
         ))
-        .hint("leave it out: the new layer has the same contents as the merged layers")),
+        .hint("leave it out: the new backup has the same contents as the merged backups")),
     }
 }
 
@@ -150,7 +150,7 @@ async fn submit(
     check_free(core, collection, &path).await.map_err(|fault| {
         match fault.code {
             ErrorCode::AlreadyExists => fault.hint(
-                "these layers were already merged, or an earlier compaction left its claim: compact again after the next incremental",
+                "these backups were already merged, or an earlier compaction left its claim: compact again after the next incremental",
             ),
             _ => fault,
         }

@@ -228,8 +228,9 @@ pub(crate) fn find_named(
         .find(|(_, chain)| chain.full == full)
     else {
         let message = format!("there is no chain \"{}\"", full.escape_debug());
-        return Err(Fault::not_found(message)
-            .hint("name a subdirectory that `holdfast backups list` shows"));
+        return Err(
+            Fault::not_found(message).hint("name a chain that `holdfast backups list` shows")
+        );
     };
     if let Some(why) = chain
         .pin

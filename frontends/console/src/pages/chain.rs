@@ -114,7 +114,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
     };
     let (layers, pager) = ui::paged(&cx, &chain.layers);
     let columns = [
-        "Layer",
+        "Backup",
         "End",
         "Rows|num wide-only",
         "Data|num wide-only",
@@ -155,7 +155,7 @@ pub(super) async fn layers(cx: Context) -> Reply {
         @for problem in &chain.problems {
             (ui::report(Tone::Bad, problem, html! {}))
         }
-        div.card { (ui::table("Layers", &columns, rows)) }
+        div.card { (ui::table("Backups", &columns, rows)) }
         (pager)
         (ui::equivalent(&format!("SHOW {of_chain}"), ""))
     };

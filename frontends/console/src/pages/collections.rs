@@ -97,7 +97,7 @@ pub(super) async fn chains(cx: Context) -> Reply {
         "Source|wide-only",
         "From|wide-only",
         "Until",
-        "Layers|num wide-only",
+        "Backups|num wide-only",
         "Size|num wide-only",
         "Expires|wide-only",
         "Actions|unseen",

@@ -205,7 +205,7 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
     };
     let until = "Restorable until|num";
     let columns = [
-        "Member",
+        "Server",
         "Database",
         until,
         "Lag|num",
@@ -304,11 +304,11 @@ fn members(job: &v1::Job) -> Markup {
             }
         }
     };
-    let member_columns = ["Member", "Locality|wide-only", "Progress", "Tasks|num"];
+    let member_columns = ["Server", "Locality|wide-only", "Progress", "Tasks|num"];
     let task_columns = ["Task", "Activity", "Worker", "Last progress|num wide-only"];
     html! {
         @if !job.members.is_empty() && job.kind() != Some(JobKind::Follow) {
-            div.card { (ui::table("Members", &member_columns, member_rows)) }
+            div.card { (ui::table("Servers", &member_columns, member_rows)) }
         }
         @if !task_rows.0.is_empty() { div.card { (ui::table("Tasks", &task_columns, task_rows)) } }
     }

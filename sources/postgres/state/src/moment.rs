@@ -128,7 +128,7 @@ impl TableStates {
                 let entries = self.state.newest()?.catalog.relations.iter();
                 let copied = entries.filter(|entry| entry.content != Content::Continued);
                 let copied: BTreeSet<_> = copied.map(|entry| entry.layout.oid).collect();
-                let why = "its layer has a copy of it, and no history";
+                let why = "its backup has a copy of it, and no history";
                 self.give_up(|oid| copied.contains(&oid).then_some(why))
             }
         }

@@ -5,7 +5,7 @@ start_single
 holdfast source add shop postgres://admin@db1.example/shop
 
 # The incremental schedule becomes active first, and gets its next run a moment later.
-wait_for_first_backup() { wait_until prints "ACTIVE +[0-9].* INCREMENTAL" holdfast schedule list; }
+wait_for_first_backup() { wait_until prints "incrementals:.* next at" holdfast schedule show nightly; }
 deploy_a_mistake() { psql -d shop -c "UPDATE orders SET price = 0 WHERE id <= 10"; }
 check_state_before_deploy() { says shop_before "SELECT sum(price) FROM orders" 5005000; }
 wait_for_restore_test() { wait_until prints "last test: *passed" holdfast schedule show nightly; }

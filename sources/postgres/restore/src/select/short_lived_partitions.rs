@@ -254,14 +254,17 @@ pub fn findings(selected: &SelectedDatabase) -> Result<Vec<Finding>, Fault> {
     }
     if selected.chosen().is_none() {
         findings.push(Finding::remark(
-            "objects created and dropped within one layer",
+            "objects created and dropped within one incremental",
             "no backup contains them",
         ));
     }
-    findings.extend(find_unseen_partitions(selected, "within the last layer")?);
+    findings.extend(find_unseen_partitions(
+        selected,
+        "within the last incremental",
+    )?);
     let then = before(&selected.state.layers)?.catalog.definitions.as_ref();
     if let Some((then, now)) = then.zip(selected.newest()?.catalog.definitions.as_ref()) {
-        let when = "within the last layer";
+        let when = "within the last incremental";
         findings.extend(find_hidden_changes(
             selected,
             &then.objects,

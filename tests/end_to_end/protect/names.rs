@@ -1,0 +1,110 @@
+//! A newcomer's day: an address as a framework prints it, the source's name in every command, and the removal.
+
+use holdfast_postgres_testing::Server;
+use holdfast_tests::{ShopServer, TestDirectory};
+
+use super::machine::Machine;
+
+const ORDERS: &str = "CREATE TABLE orders AS SELECT generate_series(1, 100) AS id;
+    ALTER TABLE orders ADD PRIMARY KEY (id)";
+
+fn list_leftovers(server: &Server) -> String {
+    let names =
+        "SELECT slot_name FROM pg_replication_slots UNION ALL SELECT pubname FROM pg_publication";
+    server.psql("shop", names)
+}
+
+fn protect(machine: &Machine<'_>, shop: &ShopServer) {
+    let port = shop.server.port();
+    let address =
+        format!("'jdbc:postgresql://127.0.0.1:{port}/shop?user=postgres&currentSchema=x'");
+    let line = machine.protect_at(&address, "--name prod --recovery-point 1s --prove never");
+    machine.expect(&line, 0, "prod is protected");
+}
+
+#[test]
+fn the_name_of_a_source_stands_for_its_collection() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect(&machine, &shop);
+    let accident = shop.sql("WITH gone AS (DELETE FROM orders WHERE id < 9) SELECT txid_current()");
+    let server = format!(
+        "postgresql+psycopg2://postgres@127.0.0.1:{}",
+        shop.server.port()
+    );
+
+    for (line, expected) in [
+        ("point add deleted prod", "deleted"),
+        ("point list prod", "deleted"),
+        ("backups list prod", "CHAIN"),
+        ("backups show prod", "shop.public.orders"),
+        ("backups pin prod LATEST --reason audit", "pinned"),
+        ("backups expire prod --keep-fulls 1 --dry-run", "0 chains"),
+        ("keys show prod", "passphrase"),
+        ("verify prod", "succeeded"),
+        ("copy prod ./second", "succeeded"),
+        ("restore prod --table orders", "leaves out up to"),
+        (
+            &format!("restore prod --as-of latest --to {server}/copy"),
+            "shop as copy: 92 rows",
+        ),
+        (
+            &format!("undo prod --transaction {accident} --to {server}/shop --sql -"),
+            "INSERT",
+        ),
+        (
+            &format!("undo prod --transaction {accident} --yes"),
+            "8 rows written",
+        ),
+        ("job list", " UNDO "),
+    ] {
+        machine.expect(&format!("holdfast {line}"), 0, expected);
+    }
+    machine.expect("holdfast verify staging", 2, "holdfast source list");
+    let schedules = machine.types("holdfast schedule list").stdout;
+    assert_eq!(schedules.matches(" ACTIVE ").count(), 1, "{schedules}");
+    let full = "$(holdfast schedule list | awk '/FULL/ { print $1 }')";
+    let pause = format!("holdfast schedule pause {full}");
+    machine.expect(&pause, 0, "holdfast schedule pause prod");
+    machine.expect("holdfast schedule list", 0, "PAUSED/ACTIVE");
+}
+
+#[test]
+fn unprotecting_all_cleans_each_server_or_says_how() {
+    let [shop, lost] = [(); 2].map(|()| ShopServer::new(ORDERS));
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    protect(&machine, &shop);
+    let address = lost.server.dsn("shop");
+    for line in [
+        format!("source add lost {address}"),
+        "backup lost INTO ./lost --database shop --publication".to_owned(),
+        "schedule update prod --prove @yearly --prove-into lost".to_owned(),
+    ] {
+        machine.types(&format!("holdfast {line}")).assert_ok();
+    }
+    machine.expect("holdfast unprotect --all --dry-run", 0, "the source lost");
+    machine.expect("holdfast unprotect --all", 4, "nothing was changed");
+    assert_ne!(list_leftovers(&shop.server), "");
+
+    lost.server.stop();
+    let removal = machine.types("holdfast unprotect --all --yes --server-is-lost");
+    assert_eq!(removal.code, 8, "{removal:?}");
+    assert_eq!(list_leftovers(&shop.server), "");
+
+    lost.server.launch();
+    assert_ne!(list_leftovers(&lost.server), "");
+    let statements = removal
+        .stdout
+        .lines()
+        .filter(|line| line.starts_with("    "));
+    let cleanup = statements.collect::<Vec<_>>().join("\n");
+    std::fs::write(home.path("cleanup.sql"), cleanup).expect("a file");
+    machine
+        .types(&format!("psql {address} -f cleanup.sql"))
+        .assert_ok();
+    assert_eq!(list_leftovers(&lost.server), "");
+}
