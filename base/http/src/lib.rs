@@ -5,12 +5,14 @@
 //! each redirect, and in each answer of the resolver. It connects only to addresses that it has
 //! checked, so a name cannot change between the check and the connection.
 //!
-//! A process fetches its own credentials with `object_store`'s client instead, because they come
-//! from the metadata service.
+//! A process fetches its own credentials without the policy, because they come from the metadata
+//! service.
 
 #![warn(missing_debug_implementations)]
 
+pub mod aws;
 mod progress;
+mod renewal;
 mod transfer;
 
 pub use progress::{SLOWEST_RATE, Stall, TransferProgress, unless_stalled};
@@ -58,6 +60,26 @@ impl GuardedConnector {
             clock: Arc::clone(&env.clock),
             entropy: Arc::clone(&env.entropy),
             certificates,
+        }
+    }
+
+    /// Returns a connector that also trusts these certificates (PEM).
+    #[must_use]
+    pub fn trusting(&self, pem: &[u8]) -> Self {
+        let known = self.certificates.as_deref().unwrap_or_default();
+        Self {
+            certificates: Some([known, b"\n", pem].concat().into()),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a connector that may reach the metadata service. Never use it for an address from a
+    /// request.
+    #[must_use]
+    pub fn for_own_credentials(&self) -> Self {
+        Self {
+            policy: AddressPolicy::refusing([]),
+            ..self.clone()
         }
     }
 
@@ -178,11 +200,30 @@ impl HttpService for GuardedClient {
     }
 }
 
-/// Returns the error of a policy, if one is among the causes of `error`.
+/// Returns the error of a policy or of a login, if one is among the causes of `error`.
 #[must_use]
 pub fn policy_error(error: &(dyn Error + 'static)) -> Option<Fault> {
-    let mut causes = std::iter::successors(Some(error), |&error| error.source());
-    causes.find_map(|cause| cause.downcast_ref().cloned())
+    list_causes(error).find_map(|cause| cause.downcast_ref().cloned())
+}
+
+/// Formats an error with its causes, which carry the details.
+#[must_use]
+pub fn describe_causes(error: &(dyn Error + 'static)) -> String {
+    let mut text = error.to_string();
+    for cause in list_causes(error) {
+        let more = cause.to_string();
+        if !text.contains(&more) {
+            text = format!("{text}: {more}");
+        }
+    }
+    text
+}
+
+/// Returns an error and its causes.
+fn list_causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
 }
 
 /// Resolves a host to its allowed addresses, for protocols other than HTTP.

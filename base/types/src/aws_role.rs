@@ -1,11 +1,6 @@
-//! The request and response of AWS STS `AssumeRole`, for object stores and key management services.
-//! Each of them sends the request with its own HTTP client.
+//! The AWS roles that the URIs of stores and key management services name.
 
-use serde::Deserialize;
 use std::fmt;
-
-/// The session name that AWS shows in its logs.
-const SESSION_NAME: &str = "holdfast";
 
 /// A role to assume.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,59 +38,10 @@ impl AwsRole {
         parts.next().is_none().then_some(Self { arn, external_id })
     }
 
-    /// The form fields that request a session of `seconds`, not yet percent-encoded.
+    /// Returns the value that the role's trust policy may demand.
     #[must_use]
-    pub fn request_fields<'a>(&'a self, seconds: &'a str) -> Vec<(&'static str, &'a str)> {
-        let mut fields = vec![
-            ("Action", "AssumeRole"),
-            ("Version", "2011-06-15"),
-            ("RoleArn", self.arn.as_str()),
-            ("RoleSessionName", SESSION_NAME),
-            ("DurationSeconds", seconds),
-        ];
-        fields.extend(self.external_id.as_deref().map(|id| ("ExternalId", id)));
-        fields
-    }
-}
-
-/// The XML response to `AssumeRole`.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct AssumeRoleResponse {
-    assume_role_result: AssumeRoleResult,
-}
-
-impl AssumeRoleResponse {
-    /// The credentials of the new session.
-    #[must_use]
-    pub fn into_credentials(self) -> RoleCredentials {
-        self.assume_role_result.credentials
-    }
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct AssumeRoleResult {
-    credentials: RoleCredentials,
-}
-
-/// The temporary credentials of an assumed role. Debug output omits them.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct RoleCredentials {
-    /// The ID of the access key.
-    pub access_key_id: String,
-    /// The secret of the access key.
-    pub secret_access_key: String,
-    /// The token that accompanies every request.
-    pub session_token: String,
-    /// The end of the session, in RFC 3339 format.
-    pub expiration: Option<String>,
-}
-
-impl fmt::Debug for RoleCredentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RoleCredentials").finish_non_exhaustive()
+    pub fn external_id(&self) -> Option<&str> {
+        self.external_id.as_deref()
     }
 }
 

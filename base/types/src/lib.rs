@@ -82,7 +82,7 @@ mod verifier;
 pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
 pub use alert_rule::{AlertRule, DeletionBurst, LargeChange};
 pub use aws_partition::aws_domain;
-pub use aws_role::{AssumeRoleResponse, AwsRole, RoleCredentials};
+pub use aws_role::AwsRole;
 pub use cause::Cause;
 pub use chain_key::{ChainKey, KeyId};
 pub use comparison::{Comparison, LayerEnd, Mismatch, NextFull};

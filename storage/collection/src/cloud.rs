@@ -2,7 +2,6 @@
 //!
 //! `object_store` does its own network I/O, retries and backoff. Only this module allows it to.
 
-mod assume_role;
 mod azure;
 mod azure_store;
 mod google;
@@ -11,7 +10,7 @@ mod object_lock;
 mod s3;
 mod s3_store;
 
-use holdfast_env::{Clock, Env};
+use holdfast_env::{Clock, Disk, Env};
 use holdfast_http::{CONNECT_TIMEOUT, GuardedConnector, READ_TIMEOUT};
 use holdfast_types::Fault;
 use object_store::client::{HttpClient, HttpConnector};
@@ -40,6 +39,7 @@ const IMPLICIT: &str = "implicit";
 #[derive(Debug, Clone)]
 pub(crate) struct ClientContext {
     pub(crate) clock: Arc<dyn Clock>,
+    disk: Arc<dyn Disk>,
     /// Every client uses it, except those that fetch the process's own credentials.
     connector: GuardedConnector,
     options: StoreOptions,
@@ -49,8 +49,17 @@ impl ClientContext {
     pub(crate) fn new(env: &Env, options: &StoreOptions) -> Self {
         Self {
             clock: Arc::clone(&env.clock),
+            disk: Arc::clone(&env.disk),
             connector: GuardedConnector::new(env, options.certificates.clone()),
             options: options.clone(),
+        }
+    }
+
+    /// Returns a context whose clients also trust these certificates (PEM).
+    fn trusting(&self, pem: &[u8]) -> Self {
+        Self {
+            connector: self.connector.trusting(pem),
+            ..self.clone()
         }
     }
 
@@ -80,6 +89,13 @@ impl ClientContext {
     /// A client for the requests that `object_store` does not make itself.
     fn http(&self, uri: &CollectionUri, endpoint: Option<&str>) -> Result<HttpClient, Fault> {
         let client = self.connector.connect(&self.client(endpoint)?);
+        client.map_err(|error| refused(uri, &error))
+    }
+
+    /// A client for the process's own credentials, which may come from the metadata service.
+    fn login_client(&self, uri: &CollectionUri) -> Result<HttpClient, Fault> {
+        let options = self.client(None)?.with_allow_http(true);
+        let client = self.connector.for_own_credentials().connect(&options);
         client.map_err(|error| refused(uri, &error))
     }
 

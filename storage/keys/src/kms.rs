@@ -10,7 +10,6 @@ mod parameters;
 #[cfg(feature = "pkcs11")]
 mod pkcs11;
 mod response;
-mod sts;
 mod uri;
 mod vault;
 

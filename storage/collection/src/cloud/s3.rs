@@ -1,14 +1,13 @@
 //! Amazon S3 and compatible services.
 
+use holdfast_http::aws::{AwsLogin, AwsProfile, AwsService, RoleChain, read_ca_bundle_variable};
 use holdfast_types::{AwsRole, Fault, aws_domain};
-use object_store::StaticCredentialProvider;
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, Checksum,
 };
 use std::sync::Arc;
 use url::Url;
 
-use super::assume_role::{AssumedRole, Sts};
 use super::object_lock::{LockingConnector, ObjectLock};
 use super::s3_store::S3Store;
 use super::{ClientContext, check_host_part, is_implicit, is_plain, missing, refused, retry};
@@ -18,7 +17,6 @@ use crate::uri::parameters::{Parameters, invalid, name};
 /// The client's configuration key for server-side encryption.
 const ENCRYPTION_SETTING: &str = "aws_server_side_encryption";
 const DEFAULT_REGION: &str = "us-east-1";
-const REGION_VARIABLES: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
 /// The domain that the client assumes for every region.
 const CLIENT_DOMAIN: &str = "amazonaws.com";
 const MANAGED_KEYS: &str = "aws:kms";
@@ -43,10 +41,10 @@ const MAX_LOCK_DAYS: u64 = 36_500;
 #[derive(Debug)]
 pub(super) struct S3Settings<'a> {
     implicit: bool,
-    region: String,
-    endpoint: Option<&'a str>,
-    sts: Option<&'a str>,
-    path_style: bool,
+    region: Option<String>,
+    endpoint: Option<String>,
+    sts: Option<String>,
+    path_style: Option<bool>,
     encryption: Option<(&'static str, Option<&'a str>)>,
     checksum: Option<Checksum>,
     /// The checksums to try if the service rejects the first.
@@ -68,17 +66,15 @@ impl<'a> S3Settings<'a> {
             given.word(class, &CLASSES)?;
         }
         let endpoint = given.endpoint(name::AWS_ENDPOINT)?;
+        // A self-hosted service has its own token service, usually at the same address.
+        let sts = given.endpoint(name::STS_ENDPOINT)?.or(endpoint);
         let lock = lock(given)?;
         Ok(Self {
             implicit,
-            region: choose_region(given, implicit, |variable| std::env::var(variable).ok()),
-            endpoint,
-            sts: given.endpoint(name::STS_ENDPOINT)?,
-            // Self-hosted services rarely have a host name for each bucket. Amazon's certificate
-            // does not cover a host prefix with dots.
-            path_style: given
-                .switch(name::PATH_STYLE)?
-                .unwrap_or(endpoint.is_some() || uri.bucket().contains('.')),
+            region: given.get(name::REGION).map(str::to_owned),
+            endpoint: endpoint.map(str::to_owned),
+            sts: sts.map(str::to_owned),
+            path_style: given.switch(name::PATH_STYLE)?,
             encryption: encryption(given)?,
             checksum: checksum(given, lock.is_some())?,
             other_checksums: list_other_checksums(given, lock.is_some()),
@@ -95,18 +91,43 @@ impl<'a> S3Settings<'a> {
         })
     }
 
+    /// Takes the region and the endpoints that the URI leaves open from the process's settings.
+    fn complete_from(&mut self, profile: &AwsProfile) -> Result<(), Fault> {
+        if self.region.is_none() {
+            self.region = profile.find_region();
+        }
+        if self.endpoint.is_none() {
+            self.endpoint = profile.find_endpoint(AwsService::S3)?;
+        }
+        if self.sts.is_none() && !self.roles.is_empty() {
+            self.sts = profile.find_endpoint(AwsService::Sts)?;
+        }
+        Ok(())
+    }
+
+    fn region(&self) -> &str {
+        self.region.as_deref().unwrap_or(DEFAULT_REGION)
+    }
+
+    /// Self-hosted services rarely have a host name for each bucket. Amazon's certificate does not
+    /// cover a host prefix with dots.
+    fn uses_path_style(&self, bucket: &str) -> bool {
+        let by_default = self.endpoint.is_some() || bucket.contains('.');
+        self.path_style.unwrap_or(by_default)
+    }
+
     /// Returns the bucket's endpoint, if it differs from the client's default.
     fn bucket_endpoint(&self, bucket: &str) -> Result<Option<String>, Fault> {
         let amazon;
-        let endpoint = match (self.endpoint, aws_domain(&self.region)) {
+        let endpoint = match (self.endpoint.as_deref(), aws_domain(self.region())) {
             (Some(endpoint), _) => endpoint,
             (None, CLIENT_DOMAIN) => return Ok(None),
             (None, domain) => {
-                amazon = format!("https://s3.{}.{domain}", self.region);
+                amazon = format!("https://s3.{}.{domain}", self.region());
                 &amazon
             }
         };
-        if self.path_style {
+        if self.uses_path_style(bucket) {
             return Ok(Some(endpoint.to_owned()));
         }
         let unfit = || {
@@ -121,22 +142,6 @@ impl<'a> S3Settings<'a> {
         url.set_host(Some(&host)).map_err(|_| unfit())?;
         Ok(Some(url.as_str().trim_end_matches('/').to_owned()))
     }
-}
-
-/// Returns the bucket's region. A URI that takes its credentials from the environment takes that too.
-fn choose_region(
-    given: &Parameters,
-    is_implicit: bool,
-    read_variable: impl Fn(&str) -> Option<String>,
-) -> String {
-    if let Some(region) = given.get(name::REGION) {
-        return region.to_owned();
-    }
-    let variables = REGION_VARIABLES.into_iter().filter(|_| is_implicit);
-    let mut regions = variables.filter_map(read_variable);
-    regions
-        .find(|region| !region.is_empty())
-        .unwrap_or_else(|| DEFAULT_REGION.to_owned())
 }
 
 fn encryption(given: &Parameters) -> Result<Option<(&'static str, Option<&str>)>, Fault> {
@@ -211,18 +216,33 @@ fn lock(given: &Parameters) -> Result<Option<ObjectLock>, Fault> {
 
 /// Creates a client for the bucket.
 pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Store, Fault> {
-    let settings = S3Settings::read(uri)?;
-    context.check_endpoint(settings.endpoint.or(settings.sts))?;
-    check_host_part(name::REGION, &settings.region)?;
+    let mut settings = S3Settings::read(uri)?;
+    let profile = if settings.implicit {
+        context.check_implicit()?;
+        Some(AwsProfile::load()?)
+    } else {
+        None
+    };
+    let ca_bundle = match &profile {
+        Some(profile) => {
+            settings.complete_from(profile)?;
+            profile.read_ca_bundle(&*context.disk)?
+        }
+        None => read_ca_bundle_variable(&*context.disk),
+    };
+    let context = &context.trusting(&ca_bundle);
+    context.check_endpoint(settings.endpoint.as_deref())?;
+    context.check_endpoint(settings.sts.as_deref())?;
+    check_host_part(name::REGION, settings.region())?;
     check_host_part("the bucket name", uri.bucket())?;
     let endpoint = settings.bucket_endpoint(uri.bucket())?;
     let is_plain_http = endpoint.as_deref().is_some_and(is_plain);
     let client = context.client(endpoint.as_deref())?;
-    let credentials = credentials(uri, context, &settings)?;
+    let credentials = credentials(uri, context, &settings, profile.as_ref())?;
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(uri.bucket())
-        .with_region(&settings.region)
-        .with_virtual_hosted_style_request(!settings.path_style)
+        .with_region(settings.region())
+        .with_virtual_hosted_style_request(!settings.uses_path_style(uri.bucket()))
         .with_client_options(client)
         .with_http_connector(context.connector.clone())
         .with_retry(retry())
@@ -249,7 +269,7 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
             context.connector.clone(),
             lock,
             credentials,
-            &settings.region,
+            settings.region(),
             Arc::clone(&context.clock),
         );
         builder = builder.with_http_connector(connector);
@@ -258,82 +278,48 @@ pub(super) fn open(uri: &CollectionUri, context: &ClientContext) -> Result<S3Sto
         .map_err(|error| refused(uri, &error))
 }
 
-/// Returns the signing credentials: the given keys or those of the environment, or the last role of
-/// the chain that is assumed with them.
+/// Returns the signing credentials: the given keys or the process's own, or the last role of the
+/// chain that is assumed with them.
 fn credentials(
     uri: &CollectionUri,
     context: &ClientContext,
     settings: &S3Settings<'_>,
+    profile: Option<&AwsProfile>,
 ) -> Result<AwsCredentialProvider, Fault> {
     let given = uri.parameters();
-    let base: AwsCredentialProvider = match (given.get(name::ACCESS_KEY), settings.implicit) {
-        (Some(key_id), _) => Arc::new(StaticCredentialProvider::new(AwsCredential {
+    let region = settings.region();
+    let login = match (given.get(name::ACCESS_KEY), profile) {
+        (Some(key_id), _) => AwsLogin::Keys(AwsCredential {
             key_id: key_id.to_owned(),
             secret_key: given.get(name::SECRET_KEY).unwrap_or_default().to_owned(),
             token: given.get(name::SESSION_TOKEN).map(str::to_owned),
-        })),
-        (None, true) => environment(uri, context, settings)?,
-        (None, false) => {
+        }),
+        (None, Some(profile)) => AwsLogin::Implicit {
+            region: profile.find_region().unwrap_or_else(|| region.to_owned()),
+            client: context.login_client(uri)?,
+        },
+        (None, None) => {
             return Err(missing(
                 uri,
                 "give AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AUTH=implicit",
             ));
         }
     };
+    let clock = Arc::clone(&context.clock);
     if settings.roles.is_empty() {
-        return Ok(base);
+        return Ok(login.into_provider(None, clock));
     }
-    // A self-hosted service has its own token service, usually at the same address.
-    let address = match settings.sts.or(settings.endpoint) {
-        Some(address) => address.to_owned(),
-        None => amazon_sts(&settings.region),
+    let endpoint = match &settings.sts {
+        Some(endpoint) => endpoint.clone(),
+        None => format!("https://sts.{region}.{}", aws_domain(region)),
     };
-    let client = context.http(uri, Some(&address))?;
-    let sts = Arc::new(Sts::new(address, &settings.region, client));
-    let mut credentials = base;
-    for role in &settings.roles {
-        credentials = Arc::new(AssumedRole::new(
-            Arc::clone(&sts),
-            role.clone(),
-            credentials,
-            Arc::clone(&context.clock),
-        ));
-    }
-    Ok(credentials)
-}
-
-/// Returns the address of Amazon's token service for a region.
-fn amazon_sts(region: &str) -> String {
-    format!("https://sts.{region}.{}", aws_domain(region))
-}
-
-/// Returns implicit credentials from the environment, a web identity, the task or the machine, in
-/// this order.
-fn environment(
-    uri: &CollectionUri,
-    context: &ClientContext,
-    settings: &S3Settings<'_>,
-) -> Result<AwsCredentialProvider, Fault> {
-    context.check_implicit()?;
-    let mut from_env = AmazonS3Builder::from_env();
-    let sts = AmazonS3ConfigKey::StsEndpoint;
-    if from_env.get_config_value(&sts).is_none() {
-        // A web identity is exchanged in the region of the process, or else in the bucket's.
-        let region = from_env.get_config_value(&AmazonS3ConfigKey::Region);
-        let region = region.unwrap_or_else(|| settings.region.clone());
-        from_env = from_env.with_config(sts, amazon_sts(&region));
-    }
-    let from_env = from_env
-        .with_bucket_name(uri.bucket())
-        .with_client_options(context.client(None)?)
-        .with_retry(retry());
-    let found = from_env.build().map_err(|error| {
-        Fault::precondition(format!(
-            "{uri}: no AWS credentials were found in this process's environment: {error}"
-        ))
-        .hint("docs/reference/STORAGE.md lists the credentials that AUTH=implicit uses")
-    })?;
-    Ok(Arc::clone(found.credentials()))
+    let roles = RoleChain {
+        roles: settings.roles.clone(),
+        region: region.to_owned(),
+        client: context.http(uri, Some(&endpoint))?,
+        endpoint,
+    };
+    Ok(login.into_provider(Some(roles), clock))
 }
 
 #[cfg(test)]
@@ -367,11 +353,6 @@ mod tests {
         let plain = uri("s3://b");
         let settings = S3Settings::read(&plain).expect("legal");
         assert_eq!(settings.bucket_endpoint("b").expect("none"), None);
-        assert!(
-            S3Settings::read(&uri("s3://b.c"))
-                .expect("legal")
-                .path_style
-        );
         let china = uri("s3://b?AWS_REGION=cn-north-1");
         let settings_of_china = S3Settings::read(&china).expect("legal");
         let endpoint = settings_of_china.bucket_endpoint("b").expect("an address");
@@ -379,22 +360,20 @@ mod tests {
             endpoint.as_deref(),
             Some("https://b.s3.cn-north-1.amazonaws.com.cn")
         );
-        assert!(!settings.path_style && settings.region == DEFAULT_REGION);
+        assert!(!settings.uses_path_style("b") && settings.region() == DEFAULT_REGION);
     }
 
     #[test]
-    fn only_implicit_credentials_take_the_region_of_the_environment() {
-        let region = |text: &str, is_implicit| {
-            let read_variable =
-                |name: &str| (name == "AWS_DEFAULT_REGION").then(|| "eu-west-1".to_owned());
-            choose_region(uri(text).parameters(), is_implicit, read_variable)
+    fn a_bucket_with_dots_stands_in_the_path_unless_the_uri_says_otherwise() {
+        let uses_path_style = |text: &str| {
+            let uri = uri(text);
+            let settings = S3Settings::read(&uri).expect("legal");
+            settings.uses_path_style(uri.bucket())
         };
-        assert_eq!(region("s3://b?AUTH=implicit", true), "eu-west-1");
-        assert_eq!(
-            region("s3://b?AUTH=implicit&AWS_REGION=us-east-2", true),
-            "us-east-2"
-        );
-        assert_eq!(region("s3://b", false), DEFAULT_REGION);
+        assert!(uses_path_style("s3://backups.acme.example"));
+        assert!(!uses_path_style(
+            "s3://backups.acme.example?AWS_USE_PATH_STYLE=false"
+        ));
     }
 
     #[test]

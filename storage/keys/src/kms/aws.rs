@@ -3,10 +3,11 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
+use holdfast_http::aws::{AwsLogin, AwsProfile, AwsService, RoleChain, read_ca_bundle_variable};
+use holdfast_http::policy_error;
 use holdfast_types::{AwsRole, Fault, Secret, aws_domain};
 use http::Method;
-use object_store::aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider};
-use object_store::client::StaticCredentialProvider;
+use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use serde::Deserialize;
 use serde_json::json;
 use std::fmt;
@@ -21,11 +22,10 @@ use super::exchange::{
 };
 use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
-use super::sts::{assume, read_roles};
 use super::{Kms, UnwrapOutcome};
 
-/// The timeout for fetching the machine's credentials.
-const CREDENTIALS_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout for fetching credentials and assuming roles.
+const CREDENTIALS_WITHIN: Duration = Duration::from_secs(30);
 /// The encryption context key that binds a wrap to its chain.
 const CONTEXT: &str = "holdfast-chain";
 
@@ -33,9 +33,10 @@ const CONTEXT: &str = "holdfast-chain";
 #[derive(Clone)]
 pub(super) struct AwsKey {
     key: String,
-    region: String,
-    endpoint: String,
-    sts_endpoint: String,
+    /// With the process's own credentials, the process's settings replace any `None` of these three.
+    region: Option<String>,
+    endpoint: Option<String>,
+    sts_endpoint: Option<String>,
     /// The access key, secret key and session token; `None` uses the machine's credentials.
     credentials: Option<(String, Secret, Option<Secret>)>,
     roles: Vec<AwsRole>,
@@ -52,12 +53,16 @@ fn visible(name: &str, text: &str) -> Result<(), Fault> {
 
 impl AwsKey {
     pub(super) fn read(key: String, parameters: &mut KmsParameters) -> Result<Self, Fault> {
-        let region = parameters.need("REGION")?;
-        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
-        if !region.chars().all(is_name) {
-            return Err(invalid("REGION must be a region name, such as eu-west-1"));
+        let is_implicit = parameters.is_implicit()?;
+        let region = if is_implicit {
+            parameters.take("REGION")
+        } else {
+            Some(parameters.need("REGION")?)
+        };
+        if let Some(region) = &region {
+            check_region(region)?;
         }
-        let credentials = if parameters.is_implicit()? {
+        let credentials = if is_implicit {
             parameters.refuse_with_implicit(&[
                 "AWS_ACCESS_KEY_ID",
                 "AWS_SECRET_ACCESS_KEY",
@@ -77,13 +82,12 @@ impl AwsKey {
             }
             Some((id, secret, token))
         };
-        let domain = aws_domain(&region);
-        let mut address = |name: &str, service: &str| {
-            let given = parameters.take(name).map(|text| endpoint(name, &text));
-            given.unwrap_or_else(|| Ok(format!("https://{service}.{region}.{domain}")))
+        let mut take_endpoint = |name: &str| {
+            let given = parameters.take(name);
+            given.map(|text| endpoint(name, &text)).transpose()
         };
-        let kms = address("AWS_ENDPOINT", "kms")?;
-        let sts = address("AWS_STS_ENDPOINT", "sts")?;
+        let kms = take_endpoint("AWS_ENDPOINT")?;
+        let sts = take_endpoint("AWS_STS_ENDPOINT")?;
         let roles = parameters.take("ASSUME_ROLE");
         Ok(Self {
             key,
@@ -96,7 +100,10 @@ impl AwsKey {
     }
 
     pub(super) fn label(&self) -> String {
-        format!("aws:///{}?REGION={}", self.key, self.region)
+        match &self.region {
+            Some(region) => format!("aws:///{}?REGION={region}", self.key),
+            None => format!("aws:///{}", self.key),
+        }
     }
 
     pub(super) fn connect(
@@ -104,33 +111,73 @@ impl AwsKey {
         environment: &KmsEnvironment,
         env: &Env,
     ) -> Result<Box<dyn Kms>, Fault> {
-        let credentials: AwsCredentialProvider = match &self.credentials {
-            Some((id, secret, token)) => {
-                let credential = AwsCredential {
-                    key_id: id.clone(),
-                    secret_key: secret.expose().to_owned(),
-                    token: token.as_ref().map(|token| token.expose().to_owned()),
-                };
-                Arc::new(StaticCredentialProvider::new(credential))
-            }
-            // Use the S3 client's credential chain. Its builder requires a bucket name, but never
-            // accesses the bucket.
-            None => {
-                let builder = AmazonS3Builder::from_env()
-                    .with_region(&self.region)
-                    .with_bucket_name("none");
-                let client = builder
-                    .build()
-                    .map_err(|error| Fault::precondition(format!("no AWS credentials: {error}")))?;
-                Arc::clone(client.credentials())
-            }
+        let is_implicit = self.credentials.is_none();
+        let profile = is_implicit.then(AwsProfile::load).transpose()?;
+        let own_region = profile.as_ref().and_then(AwsProfile::find_region);
+        let region = self.region.as_ref().or(own_region.as_ref());
+        let region = region.ok_or_else(|| {
+            Fault::precondition("neither the URI nor the coordinator's AWS settings name a region")
+                .hint("add REGION to the URI")
+        })?;
+        check_region(region)?;
+        let ca_bundle = match &profile {
+            Some(profile) => profile.read_ca_bundle(&*env.disk)?,
+            None => read_ca_bundle_variable(&*env.disk),
+        };
+        let certificates = (!ca_bundle.is_empty()).then_some(ca_bundle.as_slice());
+        let kms_client = environment.kms_client(env, certificates)?;
+        let login = match &self.credentials {
+            Some((id, secret, token)) => AwsLogin::Keys(AwsCredential {
+                key_id: id.clone(),
+                secret_key: secret.expose().to_owned(),
+                token: token.as_ref().map(|token| token.expose().to_owned()),
+            }),
+            None => AwsLogin::Implicit {
+                region: own_region.as_ref().unwrap_or(region).clone(),
+                client: environment
+                    .metadata_client(env, certificates)?
+                    .to_http_client(),
+            },
+        };
+        let choose_endpoint = |given: &Option<String>, service, host: &str| {
+            let custom = match (given, &profile) {
+                (None, Some(profile)) => profile.find_endpoint(service)?,
+                _ => given.clone(),
+            };
+            let amazon = format!("https://{host}.{region}.{}", aws_domain(region));
+            Ok::<_, Fault>(custom.unwrap_or(amazon))
+        };
+        let roles = RoleChain {
+            roles: self.roles.clone(),
+            endpoint: choose_endpoint(&self.sts_endpoint, AwsService::Sts, "sts")?,
+            region: region.clone(),
+            client: kms_client.to_http_client(),
         };
         Ok(Box::new(Aws {
             key: self.clone(),
-            kms_client: environment.kms_client(env, None)?,
-            credentials,
+            endpoint: choose_endpoint(&self.endpoint, AwsService::Kms, "kms")?,
+            region: region.clone(),
+            kms_client,
+            credentials: login.into_provider(Some(roles), Arc::clone(&env.clock)),
         }))
     }
+}
+
+/// Checks a region, which becomes part of a host name.
+fn check_region(region: &str) -> Result<(), Fault> {
+    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '-';
+    if region.chars().all(is_name) {
+        Ok(())
+    } else {
+        Err(invalid("REGION must be a region name, such as eu-west-1"))
+    }
+}
+
+/// Parses the `ASSUME_ROLE` parameter.
+fn read_roles(text: &str) -> Result<Vec<AwsRole>, Fault> {
+    AwsRole::parse_chain(text).ok_or_else(|| {
+        invalid("ASSUME_ROLE must be ROLE[;external_id=ID], or a comma-separated list of these")
+    })
 }
 
 /// Validates an endpoint URL and strips trailing slashes.
@@ -150,6 +197,8 @@ pub(super) fn endpoint(name: &str, text: &str) -> Result<String, Fault> {
 
 struct Aws {
     key: AwsKey,
+    region: String,
+    endpoint: String,
     kms_client: KmsClient,
     credentials: AwsCredentialProvider,
 }
@@ -177,29 +226,14 @@ struct AwsDecryptResponse {
 impl Aws {
     async fn credential(&self) -> Result<Arc<AwsCredential>, Fault> {
         let getting = self.credentials.get_credential();
-        let got = tokio::time::timeout(CREDENTIALS_WITHIN, getting).await;
-        let mut credential = match got {
-            Ok(Ok(credential)) => credential,
+        let fault = match tokio::time::timeout(CREDENTIALS_WITHIN, getting).await {
+            Ok(Ok(credential)) => return Ok(credential),
             Ok(Err(error)) => {
-                return Err(Fault::unavailable(format!(
-                    "the coordinator has no AWS credentials of its own: {error}"
-                ))
-                .hint(
-                    "assign a role to the coordinator's machine, or use AUTH=specified with keys",
-                ));
+                policy_error(&error).unwrap_or_else(|| Fault::unavailable(error.to_string()))
             }
-            Err(_) => {
-                return Err(Fault::unavailable(
-                    "the coordinator has no AWS credentials of its own: the lookup timed out",
-                ));
-            }
+            Err(_) => Fault::unavailable("the lookup of AWS credentials timed out"),
         };
-        for role in &self.key.roles {
-            let endpoint = &self.key.sts_endpoint;
-            let region = &self.key.region;
-            credential = assume(&self.kms_client, endpoint, region, &credential, role).await?;
-        }
-        Ok(credential)
+        Err(fault.context(self.key.label()))
     }
 
     async fn call(&self, action: &str, body: serde_json::Value) -> Result<KmsResponse, Fault> {
@@ -212,9 +246,9 @@ impl Aws {
                 ("content-type", "application/x-amz-json-1.1"),
                 ("x-amz-target", target.as_str()),
             ];
-            let uri = format!("{}/", self.key.endpoint);
+            let uri = format!("{}/", self.endpoint);
             let mut request = request(Method::POST, &uri, &headers, body.as_str().to_owned())?;
-            sign(&mut request, &credential, "kms", &self.key.region)?;
+            sign(&mut request, &credential, &self.region)?;
             Ok(request)
         };
         self.kms_client.send_request(&label, &AWS_KMS, make).await

@@ -144,7 +144,7 @@ impl AzureKey {
         Ok(Box::new(Azure {
             key: self.clone(),
             login_client: match self.login {
-                AzureLogin::Implicit => environment.metadata_client()?,
+                AzureLogin::Implicit => environment.metadata_client(env, None)?,
                 AzureLogin::Client { .. } => kms_client.clone(),
             },
             kms_client,

@@ -56,15 +56,6 @@ pub(super) const AWS_KMS: ErrorTable = ErrorTable {
     ],
 };
 
-/// AWS STS: XML with a `Code`.
-pub(super) const AWS_STS: ErrorTable = ErrorTable {
-    code: KmsResponse::describe,
-    rows: &[
-        (400, "<Code>Throttling", ErrorClass::Busy),
-        (400, "<Code>IDPCommunicationError", ErrorClass::Busy),
-    ],
-};
-
 /// Google Cloud KMS: the name of a `google.rpc.Code`. Several of them share a status.
 pub(super) const GOOGLE_KMS: ErrorTable = ErrorTable {
     code: |answer| answer.text_at("/error/status"),
@@ -145,22 +136,11 @@ mod tests {
         assert_eq!(google("INVALID_ARGUMENT"), ErrorClass::NotMine);
         assert_eq!(google("FAILED_PRECONDITION"), ErrorClass::KeyUnusable);
         assert_eq!(google("OUT_OF_RANGE"), ErrorClass::Refused);
-        assert_eq!(
-            meaning(&AWS_STS, 400, "<E><Code>Throttling</Code></E>"),
-            ErrorClass::Busy
-        );
     }
 
     #[test]
     fn http_statuses_mean_the_same_for_every_service() {
-        for answers in [
-            &AWS_KMS,
-            &AWS_STS,
-            &GOOGLE_KMS,
-            &AZURE_VAULT,
-            &AZURE_LOGIN,
-            &VAULT,
-        ] {
+        for answers in [&AWS_KMS, &GOOGLE_KMS, &AZURE_VAULT, &AZURE_LOGIN, &VAULT] {
             assert_eq!(meaning(answers, 429, "no JSON"), ErrorClass::Busy);
             assert_eq!(meaning(answers, 503, ""), ErrorClass::Busy);
             assert_eq!(meaning(answers, 403, ""), ErrorClass::Refused);

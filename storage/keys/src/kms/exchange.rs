@@ -6,12 +6,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
 use holdfast_env::Env;
-use holdfast_http::{GuardedConnector, policy_error};
+use holdfast_http::{GuardedConnector, describe_causes, policy_error};
 use holdfast_types::{Fault, Secret};
 use object_store::ClientOptions;
-use object_store::client::{
-    HttpClient, HttpConnector, HttpRequest, HttpRequestBody, HttpResponse, ReqwestConnector,
-};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpRequestBody, HttpResponse};
 use parking_lot::Mutex;
 use std::error::Error;
 use std::fmt;
@@ -91,11 +89,16 @@ impl KmsEnvironment {
 
     /// A client that may reach the machine's metadata service. Never use it for an address from a
     /// URI.
-    pub(crate) fn metadata_client(&self) -> Result<KmsClient, Fault> {
-        match &self.fixed {
-            Some(client) => Ok(KmsClient(client.clone())),
-            None => connect(&ReqwestConnector::default()).map(KmsClient),
+    pub(crate) fn metadata_client(
+        &self,
+        env: &Env,
+        certificate: Option<&[u8]>,
+    ) -> Result<KmsClient, Fault> {
+        if let Some(client) = &self.fixed {
+            return Ok(KmsClient(client.clone()));
         }
+        let connector = GuardedConnector::new(env, certificate.map(Into::into));
+        connect(&connector.for_own_credentials()).map(KmsClient)
     }
 }
 
@@ -119,6 +122,11 @@ impl fmt::Debug for KmsClient {
 }
 
 impl KmsClient {
+    /// Returns the client for requests that a library makes.
+    pub(super) fn to_http_client(&self) -> HttpClient {
+        self.0.clone()
+    }
+
     /// Sends a request, and retries if there is no response or a transient error. Calls `request`
     /// for each attempt.
     pub(super) async fn send_request(
@@ -142,7 +150,7 @@ impl KmsClient {
                 Ok(answer) => format!("it responded with {} {}", answer.status, answer.describe()),
                 Err(error) => match policy_error(&*error) {
                     Some(fault) => return Err(fault.context(who)),
-                    None => chain(&*error),
+                    None => describe_causes(&*error),
                 },
             };
             if attempt == ATTEMPTS {
@@ -179,20 +187,6 @@ impl KmsClient {
             body: Zeroizing::new(body.to_vec()),
         })
     }
-}
-
-/// Formats an error with its causes, which carry the details.
-fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let more = error.to_string();
-        if !text.contains(&more) {
-            text = format!("{text}: {more}");
-        }
-        cause = error.source();
-    }
-    text
 }
 
 /// Builds a request. An invalid request is reported as an error in the KMS URI.

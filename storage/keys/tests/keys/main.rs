@@ -1,4 +1,5 @@
 //! Tests of keys that need no server.
 
 mod compat;
+mod credentials;
 mod stubs;

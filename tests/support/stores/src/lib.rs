@@ -12,6 +12,7 @@
 
 mod azurite;
 mod child;
+mod cloud;
 mod proxy;
 mod seaweed;
 mod signed;
@@ -20,6 +21,7 @@ pub mod conformance;
 pub mod faulty;
 
 pub use azurite::Azurite;
+pub use cloud::{CloudRequest, MockCloud};
 pub use proxy::{Act, Behaviour, Faults, GoogleAdapter, Proxy};
 pub use seaweed::{Seaweed, SeaweedOptions};
 
