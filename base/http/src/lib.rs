@@ -11,6 +11,7 @@
 #![warn(missing_debug_implementations)]
 
 pub mod aws;
+pub mod google;
 mod progress;
 mod renewal;
 mod transfer;

@@ -3,6 +3,7 @@
 mod aws;
 mod aws_signature;
 mod azure;
+mod azure_login;
 mod error_tables;
 mod exchange;
 mod gcp;

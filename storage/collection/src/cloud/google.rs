@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_http::google::find_exchanged_credentials;
 use holdfast_types::Fault;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use std::sync::Arc;
@@ -56,10 +57,12 @@ impl<'a> GoogleSettings<'a> {
 /// The credential type of workload identity federation.
 const FEDERATED: &str = "external_account";
 
+/// Such credentials name files and programs, so a URI must not carry them.
 fn federated() -> Fault {
-    Fault::unsupported(format!("the credentials are of type {FEDERATED}: workload identity federation is not supported"),
+    let message = format!("{} cannot be of type {FEDERATED}", name::CREDENTIALS);
+    Fault::unsupported(message).hint(
+        "use AUTH=implicit, and name the file in GOOGLE_APPLICATION_CREDENTIALS of every process",
     )
-    .hint("give a service account key in CREDENTIALS or a token in BEARER_TOKEN, or run on a machine or pod that has its own service account")
 }
 
 /// Decodes a service account key, which is base64-encoded JSON. Errors never include the key.
@@ -112,7 +115,12 @@ pub(super) fn open(
         Ok(match (&settings.account, settings.token) {
             (Some(account), _) => builder.with_service_account_key(account),
             (None, Some(token)) => builder.with_bearer_token(token),
-            (None, None) if settings.implicit => builder,
+            (None, None) if settings.implicit => {
+                match find_exchanged_credentials(&*context.disk, &context.clock) {
+                    Some(credentials) => builder.with_credentials(credentials),
+                    None => builder,
+                }
+            }
             (None, None) => {
                 return Err(missing(
                     uri,
@@ -128,13 +136,7 @@ pub(super) fn open(
     } else {
         guarded()?
     };
-    let store = first.build().map_err(|error| {
-        if error.to_string().contains(FEDERATED) {
-            federated()
-        } else {
-            refused(uri, &error)
-        }
-    })?;
+    let store = first.build().map_err(|error| refused(uri, &error))?;
     if settings.roles.is_empty() && !settings.implicit {
         return Ok(store);
     }

@@ -4,6 +4,7 @@ use holdfast_collection::{CollectionStore, StoreOptions, StoreProvider, SystemSt
 use holdfast_env::Env;
 use holdfast_store_testing::{MockCloud, Seaweed, encoded};
 use holdfast_types::Fault;
+use serde_json::json;
 use std::sync::Arc;
 
 const IMPLICIT: &str = "s3://bucket/x?AUTH=implicit";
@@ -223,4 +224,42 @@ async fn a_store_with_a_private_authority_is_trusted_through_aws_ca_bundle() {
     variables[0].1 = "gone.pem";
     let output = list(&cloud, &implicit, &variables).await;
     assert!(output.contains("gone.pem cannot be read"), "{output}");
+}
+
+#[tokio::test]
+async fn google_exchanges_federated_and_impersonated_credentials() {
+    let cloud = MockCloud::start().await;
+    let endpoint = &cloud.endpoint;
+    let uri = format!(
+        "gs://b/x?AUTH=implicit&HOLDFAST_ENDPOINT={}",
+        encoded(endpoint)
+    );
+    let federated = json!({
+        "type": "external_account",
+        "audience": "//iam.invalid/pool",
+        "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
+        "token_url": format!("{endpoint}/google/token"),
+        "credential_source": { "file": cloud.write_file("token", "jwt") },
+    });
+    let impersonated = json!({
+        "type": "impersonated_service_account",
+        "service_account_impersonation_url": format!("{endpoint}/v1/projects/-/serviceAccounts/a:generateAccessToken"),
+        "source_credentials": {
+            "type": "authorized_user",
+            "client_id": "c",
+            "client_secret": "s",
+            "refresh_token": "r",
+            "token_uri": format!("{endpoint}/google/token"),
+        },
+    });
+    let gcloud_file = ".config/gcloud/application_default_credentials.json";
+    cloud.write_file(gcloud_file, &impersonated.to_string());
+    assert_eq!(authorize(&cloud, &uri, &[]).await, "Bearer IMPERSONATED");
+    let file = cloud.write_file("federated.json", &federated.to_string());
+    let named = [("GOOGLE_APPLICATION_CREDENTIALS", file.as_str())];
+    assert_eq!(authorize(&cloud, &uri, &named).await, "Bearer EXCHANGED");
+    cloud.write_file("federated.json", r#"{"type":"external_account"}"#);
+    let output = list(&cloud, &uri, &named).await;
+    assert!(output.contains("FailedPrecondition"), "{output}");
+    assert!(output.contains(&file), "{output}");
 }

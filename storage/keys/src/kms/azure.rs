@@ -13,17 +13,15 @@ use serde_json::json;
 use std::fmt;
 use zeroize::Zeroizing;
 
-use super::error_tables::{AZURE_LOGIN, AZURE_MACHINE, AZURE_VAULT, ErrorClass};
-use super::exchange::{KmsClient, KmsEnvironment, encode_form, refused, request};
+use super::azure_login::{AzureApplication, AzureLogin};
+use super::error_tables::{AZURE_VAULT, ErrorClass};
+use super::exchange::{KmsClient, KmsEnvironment, refused, request};
 use super::parameters::{KmsParameters, invalid};
 use super::response::KmsResponse;
 use super::{Kms, UnwrapOutcome};
 
 const ALGORITHM: &str = "RSA-OAEP-256";
 const API: &str = "api-version=7.4";
-/// The URL from which an Azure machine gets its token.
-const MACHINE: &str =
-    "http://169.254.169.254/metadata/identity/oauth2/token?api-version=2018-02-01&resource=";
 
 /// The Azure clouds: name, vault domain and login URL.
 const CLOUDS: [(&str, &str, &str); 3] = [
@@ -52,19 +50,8 @@ pub(super) struct AzureKey {
     vault: String,
     domain: &'static str,
     login_address: &'static str,
-    login: AzureLogin,
-}
-
-/// How to authenticate to Azure.
-#[derive(Clone)]
-enum AzureLogin {
-    /// The machine's own identity.
-    Implicit,
-    Client {
-        tenant: String,
-        client: String,
-        secret: Secret,
-    },
+    /// `None` uses the process's own identity.
+    login: Option<AzureLogin>,
 }
 
 fn is_name(text: &str) -> bool {
@@ -103,7 +90,7 @@ impl AzureKey {
         let names = ["AZURE_TENANT_ID", "AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET"];
         let login = if parameters.is_implicit()? {
             parameters.refuse_with_implicit(&names)?;
-            AzureLogin::Implicit
+            None
         } else {
             let tenant = parameters.need("AZURE_TENANT_ID")?;
             if !tenant
@@ -112,11 +99,13 @@ impl AzureKey {
             {
                 return Err(invalid("AZURE_TENANT_ID must be a tenant id or domain"));
             }
-            AzureLogin::Client {
+            let application = AzureApplication {
+                authority: login_address.to_owned(),
                 tenant,
                 client: parameters.need("AZURE_CLIENT_ID")?,
-                secret: parameters.need_secret("AZURE_CLIENT_SECRET")?,
-            }
+            };
+            let secret = parameters.need_secret("AZURE_CLIENT_SECRET")?;
+            Some(AzureLogin::ClientSecret(application, secret))
         };
         Ok(Self {
             key: key.to_owned(),
@@ -141,12 +130,18 @@ impl AzureKey {
         env: &Env,
     ) -> Result<Box<dyn Kms>, Fault> {
         let kms_client = environment.kms_client(env, None)?;
+        let (login, login_client) = match &self.login {
+            Some(login) => (login.clone(), kms_client.clone()),
+            None => (
+                AzureLogin::choose_own(self.login_address, |name| environment.read_variable(name)),
+                environment.metadata_client(env, None)?,
+            ),
+        };
         Ok(Box::new(Azure {
             key: self.clone(),
-            login_client: match self.login {
-                AzureLogin::Implicit => environment.metadata_client(env, None)?,
-                AzureLogin::Client { .. } => kms_client.clone(),
-            },
+            env: env.clone(),
+            login,
+            login_client,
             kms_client,
         }))
     }
@@ -154,6 +149,8 @@ impl AzureKey {
 
 struct Azure {
     key: AzureKey,
+    env: Env,
+    login: AzureLogin,
     login_client: KmsClient,
     kms_client: KmsClient,
 }
@@ -179,41 +176,14 @@ impl Azure {
     async fn token(&self) -> Result<Secret, Fault> {
         let label = self.key.label();
         let resource = format!("https://{}", self.key.domain);
-        let response = match &self.key.login {
-            AzureLogin::Implicit => {
-                let uri = format!("{MACHINE}{resource}");
-                let headers = [("metadata", "true")];
-                let make = || request(Method::GET, &uri, &headers, String::new());
-                self.login_client
-                    .send_request(
-                        "the identity of the coordinator's machine",
-                        &AZURE_MACHINE,
-                        make,
-                    )
-                    .await?
-            }
-            AzureLogin::Client {
-                tenant,
-                client,
-                secret,
-            } => {
-                let uri = format!("{}/{tenant}/oauth2/v2.0/token", self.key.login_address);
-                let scope = format!("{resource}/.default");
-                let body = encode_form(&[
-                    ("grant_type", "client_credentials"),
-                    ("client_id", client),
-                    ("client_secret", secret.expose()),
-                    ("scope", &scope),
-                ]);
-                let headers = [("content-type", "application/x-www-form-urlencoded")];
-                let make = || request(Method::POST, &uri, &headers, body.as_str().to_owned());
-                self.login_client
-                    .send_request(&label, &AZURE_LOGIN, make)
-                    .await?
-            }
-        };
+        let request = self.login.prepare_request(&self.env, &resource).await?;
+        let response = self
+            .login_client
+            .send_request(request.service, request.errors, || request.build())
+            .await
+            .map_err(|fault| fault.context(&label))?;
         if !response.is_success() {
-            return Err(refused(&label, "log in", &AZURE_LOGIN, &response));
+            return Err(refused(&label, "log in", request.errors, &response));
         }
         Ok(response.json::<AzureToken>(&label)?.access_token)
     }

@@ -61,6 +61,14 @@ impl KmsEnvironment {
         }
     }
 
+    /// Returns a variable of the process. A test with its own client sees none.
+    pub(crate) fn read_variable(&self, name: &str) -> Option<String> {
+        match self.fixed {
+            Some(_) => None,
+            None => std::env::var(name).ok(),
+        }
+    }
+
     /// Returns a client that trusts the system's certificates, and `certificate` (PEM) if given.
     pub(crate) fn kms_client(
         &self,

@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
-use holdfast_http::GuardedConnector;
+use holdfast_http::google::find_exchanged_credentials;
+use holdfast_http::{GuardedConnector, policy_error};
 use holdfast_types::{Fault, Secret};
 use http::Method;
 use object_store::client::StaticCredentialProvider;
@@ -120,12 +121,15 @@ impl GcpKey {
             let client = builder.with_bucket_name("none").build().map_err(|_| {
                 Fault::invalid("the Google Cloud credentials cannot be used",
                 )
-                .hint("CREDENTIALS must be a service account's JSON key, in base64; workload identity federation (type external_account) is not supported")
+                .hint("CREDENTIALS must be a service account's JSON key, in base64; workload identity federation (type external_account) needs AUTH=implicit")
             })?;
             Ok::<_, Fault>(Arc::clone(client.credentials()))
         };
         let credentials: GcpCredentialProvider = match &self.login {
-            GcpLogin::Implicit => built(GoogleCloudStorageBuilder::from_env())?,
+            GcpLogin::Implicit => match find_exchanged_credentials(&*env.disk, &env.clock) {
+                Some(credentials) => credentials,
+                None => built(GoogleCloudStorageBuilder::from_env())?,
+            },
             GcpLogin::Account(json) => {
                 let builder = GoogleCloudStorageBuilder::new()
                     .with_http_connector(GuardedConnector::new(env, None));
@@ -176,6 +180,9 @@ impl Gcp {
         let getting = self.credentials.get_credential();
         let credential = match tokio::time::timeout(CREDENTIALS_WITHIN, getting).await {
             Ok(Ok(credential)) => credential,
+            Ok(Err(error)) if let Some(fault) = policy_error(&error) => {
+                return Err(fault.context(self.label()));
+            }
             Ok(Err(_)) | Err(_) => {
                 return Err(Fault::unavailable(format!(
                     "{}: cannot get a Google Cloud access token",
