@@ -9,6 +9,9 @@ use crate::error_response::{ErrorResponse, ResponseClass};
 /// The only action that a store may refuse without failing a job.
 pub(crate) const REMOVING: &str = "removing";
 
+/// The hint for a request that a store does not take as it is.
+const CHECK_PARAMETERS: &str = "check that the store, and any proxy before it, supports the URI's parameters, such as HOLDFAST_CHECKSUM, the storage class, encryption and object lock; docs/reference/STORAGE.md lists them";
+
 /// Converts a store's error. `action` is the failed operation: `writing`, `reading`, `listing` or
 /// `removing`.
 pub(crate) fn fault(action: &str, place: &str, error: &Error) -> Fault {
@@ -80,7 +83,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
         ResponseClass::Rejected => (
             ErrorCode::FailedPrecondition,
             "the store rejects the request",
-            "check that the store, and any proxy before it, supports the URI's parameters, such as HOLDFAST_CHECKSUM, the storage class, encryption and object lock; docs/reference/STORAGE.md lists them",
+            CHECK_PARAMETERS,
         ),
         ResponseClass::Denied => (
             ErrorCode::FailedPrecondition,
@@ -120,7 +123,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
         ResponseClass::NotOffered if action == "writing" => (
             ErrorCode::Unsupported,
             "the store does not support this operation",
-            "Holdfast needs conditional writes (If-None-Match), which some stores lack, such as Backblaze B2, Garage and Hetzner's versioned buckets: use another store",
+            CHECK_PARAMETERS,
         ),
         ResponseClass::NotOffered => (
             ErrorCode::Unsupported,

@@ -36,9 +36,11 @@ impl CollectionStore {
         }
         let at = layout::claim(path);
         let body = Bytes::from(claim.encode());
-        match self.default_store().put_once(&at, vec![body]).await {
-            // Check once per chain, because the store or the route to it may have changed.
-            Ok(_) if path.incremental.is_none() => self.default_store().check_put_once(&at).await?,
+        let store = self.default_store().needing_conditions();
+        // Check at least once per chain, because the store or the route to it may have changed.
+        let is_checked = path.incremental.is_none() || store.may_ignore_conditions();
+        match store.put_once(&at, vec![body]).await {
+            Ok(_) if is_checked => store.check_put_once(&at).await?,
             Ok(_) => {}
             Err(fault) if fault.code == ErrorCode::AlreadyExists => {
                 let found = self.read_claim(path).await?;

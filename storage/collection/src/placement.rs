@@ -227,7 +227,7 @@ impl CollectionStore {
             let store = self.numbered(number)?;
             let key = layout::descriptor(path, number, &description.tier);
             let body = vec![Bytes::from(description.encode())];
-            match store.put_once(&key, body).await {
+            match store.needing_conditions().put_once(&key, body).await {
                 Ok(_) => {}
                 Err(fault) if fault.code == ErrorCode::AlreadyExists => {
                     return Err(description.taken_error(&store));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::is_refused_removal;
 use crate::layout;
-use crate::store::{CollectionStore, damaged};
+use crate::store::{CollectionStore, WAY_WITHOUT_CONDITIONS, damaged};
 
 /// The size of one chunk of a probe, in bytes.
 const PIECE: usize = 64 << 10;
@@ -56,7 +56,7 @@ impl CollectionStore {
         let (chunks, digest) = self.env().blocking(content).await;
         let clock = std::sync::Arc::clone(&self.env().clock);
         let started = clock.monotonic();
-        self.put_once(at, chunks).await?;
+        self.needing_conditions().put_once(at, chunks).await?;
         let written = clock.monotonic();
         let found = self.get_whole(at, bytes).await?;
         let read = clock.monotonic();
@@ -100,7 +100,7 @@ impl CollectionStore {
                         self.store_uri()
                     ),
                 )
-                .hint("use a store or version that supports conditional writes; if there is a proxy, make it forward the header"))
+                .hint(WAY_WITHOUT_CONDITIONS))
             }
         }
     }

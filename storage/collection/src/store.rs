@@ -2,6 +2,8 @@
 
 mod write;
 
+pub(crate) use write::{OptionalCondition, WAY_WITHOUT_CONDITIONS};
+
 use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_env::Env;
@@ -51,6 +53,8 @@ pub struct CollectionStore {
     /// The number under which errors name its default store.
     first_number: usize,
     calls: OpenCalls,
+    /// Whether its writes fail in a store that refuses conditional writes.
+    needs_conditions: bool,
 }
 
 impl fmt::Debug for CollectionStore {
@@ -140,6 +144,7 @@ impl CollectionStore {
             envelope: Envelope::Clear,
             first_number: 0,
             calls: OpenCalls::new(Arc::clone(&env.clock)),
+            needs_conditions: false,
         })
     }
 

@@ -1,6 +1,6 @@
 //! An S3 client that deletes one object by a plain request, and several in bulk. Some services and
 //! proxies lack bulk deletes, whose errors also say less. It also finds a checksum that the service
-//! supports.
+//! supports, and does without the condition of a write where the writer allows that.
 
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -8,12 +8,15 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetRange, GetResult, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult,
+    Result,
 };
 use std::fmt::{self, Display};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error_response::{ErrorResponse, ResponseClass};
+use crate::store::OptionalCondition;
 
 /// The number of objects that one request may delete.
 const MAX_BULK: usize = 1000;
@@ -29,6 +32,8 @@ pub(super) struct S3Store {
     other_checksums: Vec<Option<Checksum>>,
     /// The client whose checksum the service has accepted.
     writer: Arc<OnceLock<AmazonS3>>,
+    /// Whether the service has accepted a write only without its condition.
+    refuses_conditions: Arc<AtomicBool>,
 }
 
 impl S3Store {
@@ -45,7 +50,43 @@ impl S3Store {
             checksum,
             other_checksums,
             writer: Arc::default(),
+            refuses_conditions: Arc::default(),
         })
+    }
+
+    async fn put_as_asked(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        opts: PutOptions,
+    ) -> Result<PutResult> {
+        match self.writer.get() {
+            Some(writer) => writer.put_opts(location, payload, opts).await,
+            None => self.put_with_any_checksum(location, payload, opts).await,
+        }
+    }
+
+    /// Writes an object if its name is unused. Two writers at the same moment can both succeed.
+    async fn put_after_lookup(
+        &self,
+        location: &Path,
+        payload: PutPayload,
+        mut opts: PutOptions,
+    ) -> Result<PutResult> {
+        match self.head(location).await {
+            Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(error),
+            Ok(_) => {
+                return Err(Error::AlreadyExists {
+                    path: location.to_string(),
+                    source: "the name is in use".into(),
+                });
+            }
+        }
+        opts.mode = PutMode::Overwrite;
+        let written = self.put_as_asked(location, payload, opts).await?;
+        self.refuses_conditions.store(true, Ordering::Relaxed);
+        Ok(written)
     }
 
     /// Writes with each checksum in turn. Services word their refusals differently, so only a write
@@ -92,6 +133,11 @@ fn is_rejection(error: &Error) -> bool {
     )
 }
 
+fn is_not_offered(error: &Error) -> bool {
+    let class = ErrorResponse::of(error).and_then(|response| response.meaning());
+    class == Some(ResponseClass::NotOffered)
+}
+
 impl Display for S3Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.fmt(f)
@@ -106,10 +152,18 @@ impl ObjectStore for S3Store {
         payload: PutPayload,
         opts: PutOptions,
     ) -> Result<PutResult> {
-        match self.writer.get() {
-            Some(writer) => writer.put_opts(location, payload, opts).await,
-            None => self.put_with_any_checksum(location, payload, opts).await,
+        if opts.extensions.get::<OptionalCondition>().is_none() {
+            return self.put_as_asked(location, payload, opts).await;
         }
+        if !self.refuses_conditions.load(Ordering::Relaxed) {
+            let outcome = self
+                .put_as_asked(location, payload.clone(), opts.clone())
+                .await;
+            if !outcome.as_ref().is_err_and(is_not_offered) {
+                return outcome;
+            }
+        }
+        self.put_after_lookup(location, payload, opts).await
     }
 
     async fn put_multipart_opts(

@@ -24,7 +24,7 @@ impl CollectionStore {
     /// Prepares bytes that are stored as they are.
     pub(super) async fn prepare_upload(&self, at: Path, bytes: Bytes) -> PreparedObject {
         let upload = LogUpload {
-            store: self.clone(),
+            store: self.needing_conditions(),
             at,
             stored: self.digested(std::slice::from_ref(&bytes)).await,
         };

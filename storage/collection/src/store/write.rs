@@ -1,4 +1,8 @@
 //! Writes objects once.
+//!
+//! Two backups or followers may want one name for different bytes, and only the store's condition
+//! can choose between them. So their claims and logs need it. A copy writes the bytes that
+//! the first collection has under the same name, so a store without conditions can hold one.
 
 use bytes::Bytes;
 use holdfast_format::FramedObject;
@@ -10,11 +14,32 @@ use std::time::Duration;
 
 use super::{CollectionStore, ObjectPurpose, StoredObject};
 use crate::deadline::{CALL_DEADLINE, allow_unseen_transfer, within};
+use crate::uri::Scheme;
 
 /// The least deadline for writing one object into a directory, which includes its sync.
 const FILE_DEADLINE: Duration = Duration::from_secs(300);
 
+/// The hint for a store that refuses or ignores conditional writes.
+pub(crate) const WAY_WITHOUT_CONDITIONS: &str = "backups need conditional writes (If-None-Match), which some stores and proxies lack, such as Backblaze B2 and Garage: back up into another store, and keep a second copy in this one with `holdfast copy` or --copy-to";
+
+/// Marks a write that may look for its name instead, if the service refuses the condition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OptionalCondition;
+
 impl CollectionStore {
+    /// Returns a handle for writes that choose between two writers.
+    pub(crate) fn needing_conditions(&self) -> Self {
+        Self {
+            needs_conditions: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether a chain may have come here as a copy, although the store ignores conditions.
+    pub(crate) fn may_ignore_conditions(&self) -> bool {
+        self.uri().scheme() == Scheme::S3
+    }
+
     pub(crate) async fn digested(&self, chunks: &[Bytes]) -> StoredObject {
         let chunks = chunks.to_vec();
         let digesting = move || {
@@ -80,7 +105,7 @@ impl CollectionStore {
         };
         let put = self
             .retrying(|| {
-                let options = PutOptions {
+                let mut options = PutOptions {
                     mode: if fail_point::is_active("overwrites") {
                         PutMode::Overwrite
                     } else {
@@ -89,6 +114,9 @@ impl CollectionStore {
                     attributes: attributes.clone(),
                     ..PutOptions::default()
                 };
+                if !self.needs_conditions {
+                    options.extensions.insert(OptionalCondition);
+                }
                 let put = self.objects().put_opts(at, payload.clone(), options);
                 within(deadline, "writing", at, async move {
                     if !is_cloud {
@@ -120,6 +148,9 @@ impl CollectionStore {
                     .await
                     .map_err(|fault| self.attribute_error(fault))?;
                 Ok(stored)
+            }
+            Err(fault) if fault.code == ErrorCode::Unsupported && self.needs_conditions => {
+                Err(fault.hint(WAY_WITHOUT_CONDITIONS))
             }
             Err(fault) => Err(fault),
         }

@@ -6,9 +6,12 @@ use holdfast_collection::{
 };
 use holdfast_env::Env;
 use holdfast_format::{SpanFileOptions, SpanFileSummary, SpanFileWriter};
-use holdfast_store_testing::{Act, Azurite, Behaviour, Faults, Proxy, Seaweed, SeaweedOptions};
+use holdfast_store_testing::{
+    Act, Azurite, Behaviour, Faults, NoConditions, Proxy, Seaweed, SeaweedOptions,
+};
 use holdfast_types::{
     ClusterId, Epoch, ErrorCode, Hlc, JobId, LayerPath, TaskId, Timestamp, full_subdir,
+    incremental_subdir,
 };
 use http::{Method, StatusCode};
 use std::sync::Arc;
@@ -24,17 +27,6 @@ impl Behaviour for Deletes {
             (&Method::DELETE, Some((status, code))) => Act::Refuse(status, code),
             _ => Act::Pass,
         }
-    }
-}
-
-/// A proxy that drops the condition of a write.
-#[derive(Debug)]
-struct LosesConditions;
-
-impl Behaviour for LosesConditions {
-    fn request(&self, request: &mut http::request::Parts) -> Act {
-        request.headers.remove("if-none-match");
-        Act::Pass
     }
 }
 
@@ -158,18 +150,47 @@ async fn a_conflict_stored_nothing_and_is_tried_again() {
 }
 
 #[tokio::test]
-async fn a_store_that_ignores_the_condition_of_a_write_is_refused() {
-    // Use an anonymous server, because signatures cover the dropped header.
+async fn a_store_without_conditions_takes_no_backup() {
     let weed = Seaweed::start(SeaweedOptions { anonymous: true });
-    let proxy = Proxy::start(weed.port(), Arc::new(LosesConditions)).await;
+    for service in [NoConditions::Refuses, NoConditions::Ignores] {
+        let proxy = Proxy::start(weed.port(), Arc::new(service)).await;
+        let store = open(&weed.uri_at(&proxy.endpoint(), &weed.bucket(), "")).await;
+        let full = path().full;
+        let now = Timestamp::from_millis(1_790_000_060_000);
+        // A copy's writes must not open the way for those of a backup.
+        store
+            .set_pin(&full, Some("audit"), now)
+            .await
+            .expect("pinned");
+        let incremental = LayerPath {
+            incremental: Some(incremental_subdir(now, now)),
+            ..path()
+        };
+        for outcome in [
+            store.write_probe("w1", 1000).await.map(drop),
+            store.claim(&path(), CLAIM).await,
+            store.claim(&incremental, CLAIM).await,
+        ] {
+            let fault = outcome.expect_err("refused");
+            assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
+            assert!(fault.hint.is_some_and(|hint| hint.contains("--copy-to")));
+        }
+        assert!(!store.sees_probe("w1").await.expect("asked"), "removed");
+        assert_eq!(store.read_claim(&path()).await.expect("read"), None);
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_refuses_conditions_keeps_the_first_object_of_a_name() {
+    let weed = Seaweed::shared();
+    let proxy = Proxy::start(weed.port(), Arc::new(NoConditions::Refuses)).await;
     let store = open(&weed.uri_at(&proxy.endpoint(), &weed.bucket(), "")).await;
-    let fault = store.write_probe("w1", 1000).await.expect_err("refused");
-    assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
-    assert!(fault.message.contains("If-None-Match"), "{fault}");
-    assert!(!store.sees_probe("w1").await.expect("asked"), "removed");
-    let fault = store.claim(&path(), CLAIM).await.expect_err("refused");
-    assert_eq!(fault.code, ErrorCode::Unsupported, "{fault}");
-    assert_eq!(store.read_claim(&path()).await.expect("read"), None);
+    let full = path().full;
+    let put = |bytes| store.put_key_info(&full, 1, Bytes::from_static(bytes));
+    put(b"first").await.expect("written");
+    let fault = put(b"other").await.expect_err("the name is in use");
+    assert_eq!(fault.code, ErrorCode::AlreadyExists, "{fault}");
+    put(b"first").await.expect("the same bytes");
 }
 
 #[tokio::test]

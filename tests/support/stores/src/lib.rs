@@ -22,7 +22,7 @@ pub mod faulty;
 
 pub use azurite::Azurite;
 pub use cloud::{CloudRequest, MockCloud};
-pub use proxy::{Act, Behaviour, Faults, GoogleAdapter, Proxy};
+pub use proxy::{Act, Behaviour, Faults, GoogleAdapter, NoConditions, Proxy};
 pub use seaweed::{Seaweed, SeaweedOptions};
 
 /// Encodes a value for a query string.

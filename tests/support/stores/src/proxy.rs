@@ -92,6 +92,24 @@ impl Behaviour for Faults {
     }
 }
 
+/// An S3 service without conditional writes.
+#[derive(Debug, Clone, Copy)]
+pub enum NoConditions {
+    /// Answers 501, as Backblaze B2 does.
+    Refuses,
+    /// Drops the condition, as Garage does. Signatures cover it, so the server must be anonymous.
+    Ignores,
+}
+
+impl Behaviour for NoConditions {
+    fn request(&self, request: &mut http::request::Parts) -> Act {
+        match (request.headers.remove("if-none-match"), self) {
+            (Some(_), Self::Refuses) => Act::Refuse(StatusCode::NOT_IMPLEMENTED, "NotImplemented"),
+            _ => Act::Pass,
+        }
+    }
+}
+
 /// Adapts requests from Google's clients for an S3 server. It translates the "must not exist"
 /// condition into Amazon's form, and adds the generation that those clients expect to each
 /// response.
