@@ -20,6 +20,19 @@ use std::time::UNIX_EPOCH;
 
 use crate::renewal::{Session, SessionCache, SessionSource};
 
+/// The cause of an error with which a service calls a session token expired.
+#[derive(Debug, Clone, Copy)]
+pub struct ExpiredToken;
+
+/// Returns whether the process's own credentials are a session token in its environment.
+#[must_use]
+pub fn has_token_variable() -> bool {
+    let variables = ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN"];
+    variables
+        .into_iter()
+        .all(|name| profile::read_variable(name).is_some())
+}
+
 /// The identity with which a URI starts, before it assumes any role.
 #[derive(Debug)]
 pub enum AwsLogin {

@@ -11,6 +11,7 @@ mod s3;
 mod s3_store;
 
 use holdfast_env::{Clock, Disk, Env};
+use holdfast_http::aws::has_token_variable;
 use holdfast_http::{CONNECT_TIMEOUT, GuardedConnector, READ_TIMEOUT};
 use holdfast_types::Fault;
 use object_store::client::{HttpClient, HttpConnector};
@@ -185,6 +186,27 @@ pub(crate) fn open(
     } else {
         Arc::new(PrefixStore::new(store, prefix))
     })
+}
+
+/// Returns the way out if a store's session token has expired, and nothing renews it. With
+/// `can_uri_change`, a running job gets new secrets from an external connection.
+pub(crate) fn advise_on_fixed_token(
+    uri: &CollectionUri,
+    can_uri_change: bool,
+) -> Option<&'static str> {
+    let given = uri.parameters();
+    let uses_variables = uri.scheme() == Scheme::S3 && is_implicit(given, &[]) == Ok(true);
+    if given.get(name::SESSION_TOKEN).is_some() && !can_uri_change {
+        Some(
+            "nothing renews the AWS_SESSION_TOKEN of a URI: give a new one, or lasting keys, or use AUTH=implicit with a profile or a role",
+        )
+    } else if uses_variables && has_token_variable() {
+        Some(
+            "nothing renews the AWS_SESSION_TOKEN of a process: start it with a new one, or with AWS_PROFILE or a role instead",
+        )
+    } else {
+        None
+    }
 }
 
 /// Returns whether credentials come from the environment. If so, none of the `given` parameters may

@@ -1,6 +1,7 @@
 //! Converts store errors to our own errors.
 
-use holdfast_types::{ErrorCode, Fault, Party};
+use holdfast_http::aws::ExpiredToken;
+use holdfast_types::{Cause, ErrorCode, Fault, Party};
 use object_store::Error;
 use std::io;
 
@@ -75,10 +76,15 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "the store is busy and asks for a retry",
             "",
         ),
+        ResponseClass::Expired => (
+            ErrorCode::Unavailable,
+            "the session token has expired",
+            "renew it in the AWS profile, or with `holdfast connection update`",
+        ),
         ResponseClass::Outdated => (
             ErrorCode::Unavailable,
-            "the store takes the credentials or the request for expired",
-            "renew the session token, or correct this machine's clock",
+            "the store takes the request for expired",
+            "correct this machine's clock",
         ),
         ResponseClass::Rejected => (
             ErrorCode::FailedPrecondition,
@@ -131,7 +137,10 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "",
         ),
     };
-    let fault = Fault::new(code, format!("{action} {place}: {what}{words}"));
+    let mut fault = Fault::new(code, format!("{action} {place}: {what}{words}"));
+    if meaning == ResponseClass::Expired {
+        fault = fault.caused_by(Cause::new(ExpiredToken));
+    }
     match hint {
         "" => fault,
         hint => fault.hint(hint),

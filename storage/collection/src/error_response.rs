@@ -19,7 +19,9 @@ pub(crate) enum ResponseClass {
     Exists,
     /// The request had no effect, and a retry may succeed.
     Busy,
-    /// The session has expired or a clock is wrong. Both may be corrected while a job waits.
+    /// The session token has expired.
+    Expired,
+    /// A clock is wrong, which may be corrected while a job waits.
     Outdated,
     /// The credentials are valid, but do not permit the operation.
     Denied,
@@ -39,7 +41,7 @@ pub(crate) enum ResponseClass {
 }
 
 /// The error codes of all services. No code has different meanings in two services.
-const CODES: [(ResponseClass, &[&str]); 11] = [
+const CODES: [(ResponseClass, &[&str]); 12] = [
     (
         ResponseClass::Exists,
         &[
@@ -86,14 +88,16 @@ const CODES: [(ResponseClass, &[&str]); 11] = [
         ],
     ),
     (
-        ResponseClass::Outdated,
+        ResponseClass::Expired,
         &[
             "ExpiredToken",
             "ExpiredTokenException",
-            "RequestExpired",
-            "RequestTimeTooSkewed",
             "TokenRefreshRequired",
         ],
+    ),
+    (
+        ResponseClass::Outdated,
+        &["RequestExpired", "RequestTimeTooSkewed"],
     ),
     (
         ResponseClass::Denied,
@@ -278,7 +282,7 @@ mod tests {
             (403, "AccessDenied", ResponseClass::Denied),
             (403, "InvalidObjectState", ResponseClass::Archived),
             (403, "RequestTimeTooSkewed", ResponseClass::Outdated),
-            (400, "ExpiredToken", ResponseClass::Outdated),
+            (400, "ExpiredToken", ResponseClass::Expired),
             (
                 400,
                 "AuthorizationHeaderMalformed",

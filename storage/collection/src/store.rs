@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use holdfast_env::Env;
 use holdfast_format::{Envelope, Manifest};
-use holdfast_types::{ByteCount, Digest, ErrorCode, Fault, Hasher};
+use holdfast_http::aws::ExpiredToken;
+use holdfast_types::{ByteCount, ConnectionName, Digest, ErrorCode, Fault, Hasher};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt};
 use std::fmt;
@@ -17,6 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cloud::advise_on_fixed_token;
 use crate::deadline::{CALL_DEADLINE, within};
 use crate::error::{REMOVING, is_transient_store_error, of_store};
 use crate::open_calls::{OpenCall, OpenCalls};
@@ -55,6 +57,8 @@ pub struct CollectionStore {
     calls: OpenCalls,
     /// Whether its writes fail in a store that refuses conditional writes.
     needs_conditions: bool,
+    /// Whether a running job may get new secrets for its URIs.
+    can_uris_change: bool,
 }
 
 impl fmt::Debug for CollectionStore {
@@ -145,6 +149,7 @@ impl CollectionStore {
             first_number: 0,
             calls: OpenCalls::new(Arc::clone(&env.clock)),
             needs_conditions: false,
+            can_uris_change: true,
         })
     }
 
@@ -187,6 +192,16 @@ impl CollectionStore {
     #[must_use]
     pub fn with_open_calls(self, calls: OpenCalls) -> Self {
         Self { calls, ..self }
+    }
+
+    /// Returns a handle that knows the external connections behind its URIs. Without any, nothing
+    /// can renew a session token in a URI, so its expiry is no reason to wait.
+    #[must_use]
+    pub fn with_connections(self, connections: &[ConnectionName]) -> Self {
+        Self {
+            can_uris_change: !connections.is_empty(),
+            ..self
+        }
     }
 
     /// Records a call to this handle's store, until the result is dropped.
@@ -470,6 +485,17 @@ impl CollectionStore {
         of_store(self.first_number + self.at, fault)
     }
 
+    /// Makes an expired session token a lasting error, if nothing renews it.
+    fn judge_expiry(&self, mut fault: Fault) -> Fault {
+        if fault.cause.get::<ExpiredToken>().is_some()
+            && let Some(advice) = advise_on_fixed_token(self.store_uri(), self.can_uris_change)
+        {
+            fault.code = ErrorCode::FailedPrecondition;
+            return fault.hint(advice);
+        }
+        fault
+    }
+
     /// Retries an idempotent operation while its error is transient.
     pub(crate) async fn retrying<T, F>(&self, operation: impl Fn() -> F) -> Result<T, Fault>
     where
@@ -480,7 +506,8 @@ impl CollectionStore {
         let mut damages = 1;
         let call = self.begin_call();
         loop {
-            let fault = match call.attempt(Box::pin(operation())).await {
+            let outcome = call.attempt(Box::pin(operation())).await;
+            let fault = match outcome.map_err(|fault| self.judge_expiry(fault)) {
                 Err(fault) if is_transient_store_error(&fault) => self.attribute_error(fault),
                 other => return other.map_err(|fault| self.attribute_error(fault)),
             };

@@ -5,10 +5,11 @@ use aws_config::{BehaviorVersion, Region};
 use aws_credential_types::Credentials;
 use aws_sdk_sts::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_sts::operation::assume_role::AssumeRoleError;
-use holdfast_types::{AwsRole, Fault};
+use holdfast_types::{AwsRole, Cause, Fault};
 use object_store::client::HttpClient;
 use std::time::SystemTime;
 
+use super::ExpiredToken;
 use super::transport::adapt_client;
 use crate::{describe_causes, policy_error};
 
@@ -103,6 +104,10 @@ fn explain_failure(error: &SdkError<AssumeRoleError>) -> Fault {
     let words = error.message().unwrap_or_default();
     let answer = format!("{status} {code} {words}");
     let answer = answer.trim_end();
+    if code.starts_with("ExpiredToken") {
+        return Fault::unavailable(format!("the session token has expired: {answer}"))
+            .caused_by(Cause::new(ExpiredToken));
+    }
     let may_pass = PASSING_CODES.contains(&code) || matches!(status.as_u16(), 408 | 429 | 500..);
     if may_pass {
         return Fault::unavailable(format!("the token service is busy: {answer}"));

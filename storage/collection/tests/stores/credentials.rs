@@ -3,7 +3,7 @@
 use holdfast_collection::{CollectionStore, StoreOptions, StoreProvider, SystemStores};
 use holdfast_env::Env;
 use holdfast_store_testing::{MockCloud, Seaweed, encoded};
-use holdfast_types::Fault;
+use holdfast_types::{ErrorCode, Fault};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ async fn list_chains(uri: &str) -> Result<(), Fault> {
     };
     let provider: Arc<dyn StoreProvider> = Arc::new(SystemStores::with_options(&env, options));
     let store = CollectionStore::open(&provider, &uri.parse()?, &env).await?;
-    store.list_chains().await.map(drop)
+    store.with_connections(&[]).list_chains().await.map(drop)
 }
 
 async fn start_cloud() -> MockCloud {
@@ -262,4 +262,32 @@ async fn google_exchanges_federated_and_impersonated_credentials() {
     let output = list(&cloud, &uri, &named).await;
     assert!(output.contains("FailedPrecondition"), "{output}");
     assert!(output.contains(&file), "{output}");
+}
+
+#[tokio::test]
+async fn an_expired_token_fails_at_once_unless_something_can_renew_it() {
+    let cloud = start_cloud().await;
+    let uri = format!(
+        "s3://bucket/x?AWS_ACCESS_KEY_ID=EXPIRED&AWS_SECRET_ACCESS_KEY=s&AWS_SESSION_TOKEN=t&AWS_ENDPOINT={}",
+        encoded(&cloud.endpoint)
+    );
+    for uri in [uri.clone(), format!("{uri}&ASSUME_ROLE=backup")] {
+        let fault = list_chains(&uri).await.expect_err("expired");
+        assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
+        assert!(fault.message.contains("token has expired"), "{fault}");
+    }
+    let connection = "vault".parse().expect("a name");
+    let store = crate::answers::open(&uri).await;
+    let store = store.with_connections(&[connection]);
+    let fault = store.list_chains().await.expect_err("expired");
+    assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
+
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", "EXPIRED"),
+        ("AWS_SECRET_ACCESS_KEY", "s"),
+        ("AWS_SESSION_TOKEN", "t"),
+    ];
+    let output = list(&cloud, IMPLICIT, &variables).await;
+    assert!(output.contains("FailedPrecondition"), "{output}");
+    assert!(output.contains("TOKEN of a process"), "{output}");
 }

@@ -3,7 +3,9 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_env::Env;
-use holdfast_http::aws::{AwsLogin, AwsProfile, AwsService, RoleChain, read_ca_bundle_variable};
+use holdfast_http::aws::{
+    AwsLogin, AwsProfile, AwsService, ExpiredToken, RoleChain, read_ca_bundle_variable,
+};
 use holdfast_http::policy_error;
 use holdfast_types::{AwsRole, Fault, Secret, aws_domain};
 use http::Method;
@@ -233,6 +235,10 @@ impl Aws {
             }
             Err(_) => Fault::unavailable("the lookup of AWS credentials timed out"),
         };
+        if fault.cause.get::<ExpiredToken>().is_some() {
+            let message = format!("{}: {}", self.key.label(), fault.message);
+            return Err(Fault::precondition(message).hint("renew AWS_SESSION_TOKEN"));
+        }
         Err(fault.context(self.key.label()))
     }
 

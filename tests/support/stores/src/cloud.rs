@@ -32,7 +32,7 @@ pub struct CloudRequest {
 }
 
 /// Plays the token and metadata services of AWS and Google, an empty bucket and a key service. The
-/// name of each access key or token says where it came from.
+/// name of each access key or token says where it came from. The key `EXPIRED` is refused.
 #[derive(Debug)]
 pub struct MockCloud {
     /// Its URL.
@@ -157,6 +157,12 @@ async fn serve(
 
 fn answer(request: &CloudRequest) -> (StatusCode, String) {
     let path = request.target.split('?').next().unwrap_or_default();
+    if request.authorization.contains("Credential=EXPIRED/") {
+        return (
+            StatusCode::BAD_REQUEST,
+            describe_error("ExpiredToken", "too late"),
+        );
+    }
     let body = match path {
         "/latest/api/token" => "token".to_owned(),
         "/latest/meta-data/iam/security-credentials/" => "machine".to_owned(),
@@ -177,6 +183,12 @@ fn answer(request: &CloudRequest) -> (StatusCode, String) {
     (StatusCode::OK, body)
 }
 
+fn describe_error(code: &str, message: &str) -> String {
+    format!(
+        "<ErrorResponse><Error><Code>{code}</Code><Message>{message}</Message></Error></ErrorResponse>"
+    )
+}
+
 fn describe_keys(name: &str) -> String {
     format!(
         r#"{{"Code":"Success","AccessKeyId":"{name}","SecretAccessKey":"{SECRET}","Token":"t","Expiration":"{EXPIRY}"}}"#
@@ -194,9 +206,10 @@ fn assume_role(form: &str) -> (StatusCode, String) {
     let role = field("RoleArn");
     let expiry = match role.as_str() {
         "denied" => {
-            let error = "<Error><Code>AccessDenied</Code><Message>not you</Message></Error>";
-            let body = format!("<ErrorResponse>{error}</ErrorResponse>");
-            return (StatusCode::FORBIDDEN, body);
+            return (
+                StatusCode::FORBIDDEN,
+                describe_error("AccessDenied", "not you"),
+            );
         }
         "garbled" => "soon",
         _ => EXPIRY,
