@@ -3,7 +3,7 @@
 use holdfast_env::Env;
 use holdfast_postgres_log::hold::{PREFIX, is_standbys_own};
 use holdfast_postgres_log::standby::{DECODES_ON_STANDBY, check_recovered};
-use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::dsn::{Dsn, Host};
 use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::provider::{Provider, Takes};
 use holdfast_postgres_server::replication::{ReplicationSession, SystemIdentity};
@@ -124,10 +124,21 @@ pub(super) async fn try_replication(
     match identifying.await {
         Ok(identity) => Some(identity),
         Err(fault) => {
-            let remedy = "connect to the server directly: a pooler or proxy might not forward the replication protocol";
             let finding = Finding::new(Severity::NoLog, "replication connection", fault.message);
-            findings.push(finding.with_remedy(remedy));
+            findings.push(finding.with_remedy(advise_on_replication(&dsn.host)));
             None
+        }
+    }
+}
+
+/// Returns the remedy for a host that takes ordinary connections, but none for replication.
+fn advise_on_replication(host: &Host) -> &'static str {
+    match host {
+        Host::Tcp(name) if name.contains(".rds.") && name.contains(".amazonaws.") => {
+            "if the role logs in with an IAM token, set rds.iam_auth_for_replication to 1 in the parameter group; and connect to the instance or the writer, not to RDS Proxy"
+        }
+        _ => {
+            "connect to the server directly: a pooler or proxy might not forward the replication protocol"
         }
     }
 }
@@ -370,4 +381,20 @@ format!("find out who reads it; only if nobody does: {drop}")
             .with_remedy(remedy)
         })
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_replication_connection_at_rds_names_the_iam_parameter() {
+        let names_parameter = |name: &str| {
+            let advice = advise_on_replication(&Host::Tcp(name.to_owned()));
+            advice.contains("rds.iam_auth_for_replication")
+        };
+        assert!(names_parameter("shop.abc123.eu-west-1.rds.amazonaws.com"));
+        assert!(names_parameter("shop.abc.rds.cn-north-1.amazonaws.com.cn"));
+        assert!(!names_parameter("pooler.example"));
+    }
 }
