@@ -1,14 +1,19 @@
 //! Logging to stderr, as text or JSON. `HOLDFAST_LOG` sets the filter (`info`,
 //! `holdfast_raft=debug`), with `RUST_LOG` as the fallback.
 //!
-//! Two libraries log routine events repeatedly: openraft every refused vote and unresponsive peer,
-//! and object_store every retry. Holdfast logs the consequences itself, once, so both are silenced
-//! unless the filter names them. `HOLDFAST_LOG=info,object_store=info` restores their output.
+//! Some libraries log routine events repeatedly: openraft every refused vote and unresponsive peer,
+//! object_store every retry, and the AWS SDK every login. Holdfast logs the consequences itself,
+//! once, so they are silenced unless the filter names them. `HOLDFAST_LOG=info,object_store=info`
+//! restores that library's output.
 
 use tracing_subscriber::EnvFilter;
 
 /// The log levels of noisy libraries, unless the filter names them.
-const QUIET: [(&str, &str); 2] = [("openraft", "off"), ("object_store", "warn")];
+const QUIET: [(&str, &str); 3] = [
+    ("openraft", "off"),
+    ("object_store", "warn"),
+    ("aws_", "off"),
+];
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -85,6 +90,7 @@ mod tests {
             tracing::error!(target: "openraft::core::raft_core", "vote refused");
             tracing::warn!(target: "openraft::network", "peer does not answer");
             tracing::info!(target: "object_store::client::retry", "backing off");
+            tracing::warn!(target: "aws_config::profile", "no base credentials");
             tracing::warn!(target: "holdfast_raft::start", "the disk is nearly full");
             tracing::debug!(target: "holdfast_raft::start", "detail");
         });
@@ -100,6 +106,7 @@ mod tests {
             assert!(!text.contains("vote refused"), "{asked:?}: {text}");
             assert!(!text.contains("does not answer"), "{asked:?}: {text}");
             assert!(!text.contains("backing off"), "{asked:?}: {text}");
+            assert!(!text.contains("credentials"), "{asked:?}: {text}");
         }
         let text = logged(Some("info,object_store=info"));
         assert!(text.contains("backing off") && !text.contains("vote refused"));
