@@ -200,11 +200,9 @@ impl Core {
         let location = self
             .replica
             .read(|ledger| location_of(ledger, key, address, access))?;
-        self.bounded(
-            format!("opening {address}"),
-            CollectionStore::open_all(&self.stores, &location, &self.env),
-        )
-        .await
+        let opening = CollectionStore::open_all(&self.stores, &location, &self.env);
+        let store = self.bounded(format!("opening {address}"), opening).await?;
+        Ok(store.with_connections(&access.connections))
     }
 
     /// Opens a collection that must exist.
@@ -212,10 +210,11 @@ impl Core {
         &self,
         collection: &Collection,
     ) -> Result<CollectionStore, Fault> {
-        self.bounded(
-            format!("opening {collection}"),
-            CollectionStore::open_all_existing(&self.stores, collection.location(), &self.env),
-        )
-        .await
+        let opening =
+            CollectionStore::open_all_existing(&self.stores, collection.location(), &self.env);
+        let store = self
+            .bounded(format!("opening {collection}"), opening)
+            .await?;
+        Ok(store.with_connections(&collection.connections))
     }
 }

@@ -24,7 +24,8 @@ impl Core {
         access: &CollectionAccess,
     ) -> Result<CollectionStore, Fault> {
         let location = self.location(address, access)?;
-        CollectionStore::open_all(&self.stores, &location, &self.env).await
+        let store = CollectionStore::open_all(&self.stores, &location, &self.env).await?;
+        Ok(store.with_connections(&access.connections))
     }
 
     /// Opens a collection that must exist.
@@ -34,6 +35,7 @@ impl Core {
         access: &CollectionAccess,
     ) -> Result<CollectionStore, Fault> {
         let location = self.location(address, access)?;
-        CollectionStore::open_all_existing(&self.stores, &location, &self.env).await
+        let store = CollectionStore::open_all_existing(&self.stores, &location, &self.env).await?;
+        Ok(store.with_connections(&access.connections))
     }
 }
