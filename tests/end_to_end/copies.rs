@@ -1,7 +1,7 @@
 //! Second collections, and chains that are kept by the calendar or by a pin.
 
 use holdfast_postgres_testing::{Options, Server};
-use holdfast_store_testing::Seaweed;
+use holdfast_store_testing::{NoConditions, Proxy, Seaweed, SeaweedOptions};
 use holdfast_tests::{
     Cluster, Output, Shape, TestDirectory, backup_line, eventually, find_files, holdfast_binary,
     register_servers, run, server_with_bank,
@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 use std::fs;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::exactness::followed_database::{FollowedDatabase, ORDERS};
@@ -219,6 +220,88 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
             .stdout
             .contains("copied to")
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_without_conditional_writes_holds_a_copy_and_takes_no_backup() {
+    let shop = FollowedDatabase::new("SELECT 1").await;
+    shop.run_to_point("UPDATE orders SET state = 'copied'")
+        .await;
+    let expected = shop.server.psql(&shop.database, ORDERS);
+    let first = shop.followed.system.cluster.collection();
+    let weed = Seaweed::start(SeaweedOptions { anonymous: true });
+    let place = TestDirectory::create();
+    let state = place.path("state");
+    let dsn = shop.server.dsn(&shop.database);
+    let newer = place.collection();
+    for _ in 0..2 {
+        run(&backup_line(&dsn, &newer, &state, &[])).assert_ok();
+    }
+    for (service, name) in [
+        (NoConditions::Refuses, "refuses"),
+        (NoConditions::Ignores, "ignores"),
+    ] {
+        let proxy = Proxy::start(weed.port(), Arc::new(service)).await;
+        let second = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
+        for _ in 0..2 {
+            run(&["copy", &first, &second, "--local"]).assert_ok();
+        }
+        run(&["verify", &second, "--local"]).assert_ok();
+        let target = shop.server.dsn(name);
+        let from = ["restore", "FROM", &second, "--database", &shop.database];
+        let to = ["--as-of", "latest", "--to", &target, "--state-dir", &state];
+        run(&[from.as_slice(), &to].concat()).assert_ok();
+        assert_eq!(shop.server.psql(name, ORDERS), expected);
+
+        let kept = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
+        run(&["copy", &newer, &kept, "--local"]).assert_ok();
+        run(&["backups", "expire", &kept, "--keep-fulls", "1", "--local"]).assert_ok();
+        run(&["copy", &newer, &kept, "--local"]).assert_ok();
+        assert_eq!(list_chains(&kept).len(), 1);
+
+        let refused = run(&backup_line(&dsn, &second, &state, &[]));
+        assert_ne!(refused.code, 0);
+        assert!(refused.stderr.contains("--copy-to"), "{}", refused.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn a_schedule_keeps_its_copy_in_a_store_that_refuses_conditional_writes() {
+    let cluster = Cluster::start(Shape {
+        coordinators: 1,
+        zones: 1,
+        workers_per_zone: 1,
+        slots: 3,
+    })
+    .await;
+    let server = Server::start(Options::default());
+    server.psql("postgres", "CREATE DATABASE shop");
+    server.psql("shop", "CREATE TABLE orders (id int PRIMARY KEY)");
+    register_servers(&cluster, "shop", &[("main", &server, 0)]).await;
+    let weed = Seaweed::shared();
+    let proxy = Proxy::start(weed.port(), Arc::new(NoConditions::Refuses)).await;
+    let first = cluster.collection();
+    let second = weed.uri_at(&proxy.endpoint(), &weed.bucket(), "");
+    let add = format!(
+        "schedule add shop INTO {first} --database shop --recurring @yearly --first-run now --recovery-point 2s --copy-to {second}"
+    );
+    cluster
+        .command(&add.split(' ').collect::<Vec<_>>())
+        .assert_ok();
+    let dsn = server.dsn("postgres");
+    let count = "SELECT count(*) FROM orders";
+    let query = [
+        "query", &second, "--as-of", "latest", "--server", &dsn, "--json", count,
+    ];
+    for rows in 1..=2 {
+        server.psql("shop", &format!("INSERT INTO orders VALUES ({rows})"));
+        eventually("the row arrives in the copy", || async {
+            let output = cluster.command(&query);
+            (output.code == 0 && output.json()[0]["count"] == rows).then_some(())
+        })
+        .await;
+    }
 }
 
 #[test]

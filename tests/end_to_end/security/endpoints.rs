@@ -197,7 +197,8 @@ async fn the_process_gets_its_own_credentials_from_a_refused_address() {
         }
         return;
     }
-    let metadata = MockService::start("127.0.0.1", "200 OK", CREDENTIALS).await;
+    let head = "200 OK\r\nx-aws-ec2-metadata-token-ttl-seconds: 21600";
+    let metadata = MockService::start("127.0.0.1", head, CREDENTIALS).await;
     // If a provider ignored its variable, its request would end here instead of leaving the test.
     let proxy = MockService::start("127.0.0.1", DENIED, "").await;
     let host = metadata.url.trim_start_matches("http://");
