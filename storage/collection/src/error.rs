@@ -1,6 +1,7 @@
 //! Converts store errors to our own errors.
 
-use holdfast_types::{ErrorCode, Fault, Party};
+use holdfast_http::aws::ExpiredToken;
+use holdfast_types::{Cause, ErrorCode, Fault, Party};
 use object_store::Error;
 use std::io;
 
@@ -8,6 +9,9 @@ use crate::error_response::{ErrorResponse, ResponseClass};
 
 /// The only action that a store may refuse without failing a job.
 pub(crate) const REMOVING: &str = "removing";
+
+/// The hint for a request that a store does not take as it is.
+const CHECK_PARAMETERS: &str = "check that the store, and any proxy before it, supports the URI's parameters, such as HOLDFAST_CHECKSUM, the storage class, encryption and object lock; docs/reference/STORAGE.md lists them";
 
 /// Converts a store's error. `action` is the failed operation: `writing`, `reading`, `listing` or
 /// `removing`.
@@ -72,15 +76,20 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "the store is busy and asks for a retry",
             "",
         ),
+        ResponseClass::Expired => (
+            ErrorCode::Unavailable,
+            "the session token has expired",
+            "renew it in the AWS profile, or with `holdfast connection update`",
+        ),
         ResponseClass::Outdated => (
             ErrorCode::Unavailable,
-            "the store takes the credentials or the request for expired",
-            "renew the session token, or correct this machine's clock",
+            "the store takes the request for expired",
+            "correct this machine's clock",
         ),
         ResponseClass::Rejected => (
             ErrorCode::FailedPrecondition,
             "the store rejects the request",
-            "check that the store, and any proxy before it, supports the URI's parameters, such as HOLDFAST_CHECKSUM, the storage class, encryption and object lock; docs/reference/STORAGE.md lists them",
+            CHECK_PARAMETERS,
         ),
         ResponseClass::Denied => (
             ErrorCode::FailedPrecondition,
@@ -120,7 +129,7 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
         ResponseClass::NotOffered if action == "writing" => (
             ErrorCode::Unsupported,
             "the store does not support this operation",
-            "Holdfast needs conditional writes (If-None-Match), which some stores lack, such as Backblaze B2, Garage and Hetzner's versioned buckets: use another store",
+            CHECK_PARAMETERS,
         ),
         ResponseClass::NotOffered => (
             ErrorCode::Unsupported,
@@ -128,7 +137,10 @@ fn fault_of(action: &str, place: &str, meaning: ResponseClass, words: &str) -> F
             "",
         ),
     };
-    let fault = Fault::new(code, format!("{action} {place}: {what}{words}"));
+    let mut fault = Fault::new(code, format!("{action} {place}: {what}{words}"));
+    if meaning == ResponseClass::Expired {
+        fault = fault.caused_by(Cause::new(ExpiredToken));
+    }
     match hint {
         "" => fault,
         hint => fault.hint(hint),

@@ -3,6 +3,7 @@
 mod aws;
 mod aws_signature;
 mod azure;
+mod azure_login;
 mod error_tables;
 mod exchange;
 mod gcp;
@@ -10,7 +11,6 @@ mod parameters;
 #[cfg(feature = "pkcs11")]
 mod pkcs11;
 mod response;
-mod sts;
 mod uri;
 mod vault;
 
