@@ -1,5 +1,7 @@
 //! The AWS roles that the URIs of stores and key management services name.
 
+pub(crate) mod assume_role;
+
 use std::fmt;
 
 /// A role to assume.

@@ -83,6 +83,8 @@ pub use access::{CollectionAccess, ConnectionRecord, LocalityStore};
 pub use alert_rule::{AlertRule, DeletionBurst, LargeChange};
 pub use aws_partition::aws_domain;
 pub use aws_role::AwsRole;
+#[expect(deprecated, reason = "released items stay")]
+pub use aws_role::assume_role::{AssumeRoleResponse, RoleCredentials};
 pub use cause::Cause;
 pub use chain_key::{ChainKey, KeyId};
 pub use comparison::{Comparison, LayerEnd, Mismatch, NextFull};
