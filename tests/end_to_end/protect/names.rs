@@ -26,7 +26,7 @@ fn protect(machine: &Machine<'_>, shop: &ShopServer) {
 fn the_name_of_a_source_stands_for_its_collection() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();
-    let collection = home.path("backups");
+    let collection = home.path("backups/prod");
     let machine = Machine::new(&home, &collection);
     protect(&machine, &shop);
     let accident = shop.sql("WITH gone AS (DELETE FROM orders WHERE id < 9) SELECT txid_current()");
@@ -44,8 +44,7 @@ fn the_name_of_a_source_stands_for_its_collection() {
         ("backups expire prod --keep-fulls 1 --dry-run", "0 chains"),
         ("keys show prod", "passphrase"),
         ("verify prod", "succeeded"),
-        ("copy prod ./second", "succeeded"),
-        ("restore prod --table orders", "leaves out up to"),
+        ("copy prod ./backups/second", "succeeded"),
         (
             &format!("restore prod --as-of latest --to {server}/copy"),
             "shop as copy: 92 rows",
@@ -59,6 +58,7 @@ fn the_name_of_a_source_stands_for_its_collection() {
             "8 rows written",
         ),
         ("job list", " UNDO "),
+        ("restore prod --table orders", "leaves out up to"),
     ] {
         machine.expect(&format!("holdfast {line}"), 0, expected);
     }
@@ -75,13 +75,13 @@ fn the_name_of_a_source_stands_for_its_collection() {
 fn unprotecting_all_cleans_each_server_or_says_how() {
     let [shop, lost] = [(); 2].map(|()| ShopServer::new(ORDERS));
     let home = TestDirectory::create();
-    let collection = home.path("backups");
+    let collection = home.path("backups/prod");
     let machine = Machine::new(&home, &collection);
     protect(&machine, &shop);
     let address = lost.server.dsn("shop");
     for line in [
         format!("source add lost {address}"),
-        "backup lost INTO ./lost --database shop --publication".to_owned(),
+        "backup lost INTO ./backups/lost --database shop --publication".to_owned(),
         "schedule update prod --prove @yearly --prove-into lost".to_owned(),
     ] {
         machine.types(&format!("holdfast {line}")).assert_ok();
