@@ -16,6 +16,7 @@ use crate::mask_draft;
 use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
+use crate::requests::newest_commits::wait_for_newest_commits;
 use crate::requests::table_names::complete_tables;
 use crate::roles::{interrupted, terminated};
 use crate::temporary::TemporaryDirectory;
@@ -98,6 +99,9 @@ async fn build_request(
     stores: Vec<String>,
 ) -> Result<v1::OpenExportRequest, Fault> {
     let chosen = arguments.source.resolve(context, api, stores).await?;
+    if !arguments.local {
+        wait_for_newest_commits(context, arguments.as_of.as_ref(), &chosen.stores).await;
+    }
     let (from, more_from) = chosen.stores;
     if let Some(RestoreTime::At(time)) = &arguments.as_of {
         print_resolved_time(context, "as of", Some(*time));

@@ -9,7 +9,8 @@ use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
-    BackupSpec, ErrorCode, Fault, JobSpec, LogGap, PointName, SourceName, Timestamp, printable,
+    BackupSpec, ErrorCode, Fault, JobSpec, JobState, LogGap, PointName, SourceName, Timestamp,
+    printable,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,6 +45,10 @@ pub(super) async fn create(
     core: &Core,
     request: v1::CreatePointRequest,
 ) -> Result<v1::NamedPoints, Fault> {
+    if request.unnamed {
+        collect_commits(core, &request).await?;
+        return Ok(v1::NamedPoints::default());
+    }
     let name: PointName = request.name.parse()?;
     catch_up(core).await?;
     let created = match (request.source.as_str(), request.collection.as_str()) {
@@ -63,6 +68,28 @@ pub(super) async fn create(
     Ok(named)
 }
 
+/// Waits until the collection's followers have stored the commits so far, unless they cannot.
+async fn collect_commits(core: &Core, request: &v1::CreatePointRequest) -> Result<(), Fault> {
+    catch_up(core).await?;
+    let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
+    let collection = collection.to_string();
+    let chains = open_followed(core, |spec| spec.collection == collection).await?;
+    let collecting = chains.iter().map(|chain| async move {
+        tokio::select! {
+            biased;
+            () = chain.wait_while(core, is_collecting) => Ok(()),
+            point = chain.request_point(core) => point.map(drop),
+        }
+    });
+    try_join_all(collecting).await.map(drop)
+}
+
+fn is_collecting(job: &Job) -> bool {
+    let mut databases = job.followed();
+    job.state() == JobState::Running
+        && databases.all(|(.., database)| database.error.is_none() && database.hindrance.is_none())
+}
+
 /// Creates a point in each chain that follows a source. A chain that a new full replaces in the
 /// meantime needs no point.
 async fn create_in_source(
@@ -77,7 +104,7 @@ async fn create_in_source(
             tokio::select! {
                 biased;
                 point = chain.create_point(core, name) => point.map(Some),
-                () = chain.wait_until_unfollowed(core) => Ok(None),
+                () = chain.wait_while(core, |job| !job.state().is_terminal()) => Ok(None),
             }
         });
         let created = try_join_all(creating).await?;
@@ -151,17 +178,25 @@ fn not_followed(what: &str) -> Fault {
 
 /// Opens the chains that a source's follow jobs write to.
 async fn open_source(core: &Core, source: &SourceName) -> Result<Vec<FollowedChain>, Fault> {
-    let specs: Vec<BackupSpec> = core.replica.read(|ledger| {
-        let live = ledger.open_jobs().filter(|job| !job.state().is_terminal());
-        let own = live.filter_map(|job| match job.spec().as_ref() {
-            JobSpec::Follow(spec) if spec.source == *source => Some(spec.clone()),
-            _ => None,
-        });
-        own.collect()
-    });
-    if specs.is_empty() {
+    let chains = open_followed(core, |spec| spec.source == *source).await?;
+    if chains.is_empty() {
         return Err(not_followed(&format!("source {source}")));
     }
+    Ok(chains)
+}
+
+async fn open_followed(
+    core: &Core,
+    is_meant: impl Fn(&BackupSpec) -> bool,
+) -> Result<Vec<FollowedChain>, Fault> {
+    let specs: Vec<BackupSpec> = core.replica.read(|ledger| {
+        let live = ledger.open_jobs().filter(|job| !job.state().is_terminal());
+        let meant = live.filter_map(|job| match job.spec().as_ref() {
+            JobSpec::Follow(spec) if is_meant(spec) => Some(spec.clone()),
+            _ => None,
+        });
+        meant.collect()
+    });
     let mut chains = Vec::new();
     for spec in specs {
         let store = core.open_collection(&spec.collection, &spec.access).await?;
@@ -209,8 +244,9 @@ impl FollowedChain {
         matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.path.full == self.full && spec.collection == self.collection)
     }
 
-    async fn wait_until_unfollowed(&self, core: &Core) {
-        let is_live = |job: &Job| self.is_followed_by(job) && !job.state().is_terminal();
+    /// Waits as long as a job that follows this chain meets a condition.
+    async fn wait_while(&self, core: &Core, condition: fn(&Job) -> bool) {
+        let is_live = |job: &Job| self.is_followed_by(job) && condition(job);
         while core.replica.read(|ledger| ledger.open_jobs().any(is_live)) {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
@@ -227,8 +263,20 @@ impl FollowedChain {
         }
     }
 
-    /// Waits until every database has a new point, and every log has reached the last of them.
     async fn create_point(&self, core: &Core, name: &PointName) -> Result<CreatedPoint, Fault> {
+        let (time, problems) = self.request_point(core).await?;
+        let what = format!("naming a point in {}", self.collection);
+        core.bounded(what, self.store.name_point(&self.full, name, time))
+            .await?;
+        Ok(CreatedPoint {
+            point: view(name, time, &self.collection, &self.full),
+            problems: problems.into_iter().collect(),
+        })
+    }
+
+    /// Waits until every database has a new point, and every log has reached the last of them. Returns
+    /// that time, and what the points lack.
+    async fn request_point(&self, core: &Core) -> Result<(Timestamp, BTreeSet<String>), Fault> {
         let store = &self.store;
         let what = format!("creating a point in {}", self.collection);
         let chain = core.bounded(&what, store.load_chain(&self.full)).await?;
@@ -245,14 +293,10 @@ impl FollowedChain {
         let Ok(time) = tokio::time::timeout(POINT_TIMEOUT, waiting).await else {
             return Err(self.explain_timeout(core, &logs));
         };
-        let time = time?;
-        core.bounded(&what, store.name_point(&self.full, name, time))
-            .await?;
-        let problems: BTreeSet<String> = logs.iter().flat_map(WatchedLog::list_losses).collect();
-        Ok(CreatedPoint {
-            point: view(name, time, &self.collection, &self.full),
-            problems: problems.into_iter().collect(),
-        })
+        Ok((
+            time?,
+            logs.iter().flat_map(WatchedLog::list_losses).collect(),
+        ))
     }
 
     async fn open_logs<'a>(&self, layer: &'a Manifest) -> Result<Vec<WatchedLog<'a>>, Fault> {

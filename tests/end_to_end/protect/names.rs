@@ -72,6 +72,34 @@ fn the_name_of_a_source_stands_for_its_collection() {
 }
 
 #[test]
+fn latest_has_a_migration_from_just_before_the_command() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let line = machine.protect_at(
+        &shop.server.dsn("shop"),
+        "--recovery-point 1min --prove never",
+    );
+    machine.expect(&line, 0, "shop is protected");
+
+    shop.sql("ALTER TABLE orders ADD note text DEFAULT 'new'; DELETE FROM orders WHERE id > 7");
+    let restore = format!(
+        "holdfast restore shop --as-of latest --to {}",
+        shop.server.dsn("copy")
+    );
+    machine.expect(&restore, 0, "shop as copy: 7 rows");
+    assert_eq!(
+        shop.server.psql("copy", "SELECT max(note) FROM orders"),
+        "new"
+    );
+
+    // Nothing waits for a server that is lost.
+    shop.server.stop();
+    machine.expect("holdfast export shop --as-of latest -o shop.dump", 0, "");
+}
+
+#[test]
 fn unprotecting_all_cleans_each_server_or_says_how() {
     let [shop, lost] = [(); 2].map(|()| ShopServer::new(ORDERS));
     let home = TestDirectory::create();
