@@ -75,7 +75,7 @@ pub(crate) async fn check_export(
     context
         .output
         .result(&view, || missing.draft.trim_end().to_owned());
-    let hint = "add the printed lines to the mask; they are guesses from names and types, so read each `keep`";
+    let hint = "add the printed lines to the mask, as with `>> FILE`; they are guesses from names and types, so read them";
     Err(missing.refuse().hint(hint))
 }
 

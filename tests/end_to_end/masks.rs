@@ -167,6 +167,9 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
     ] {
         std::fs::write(shop.directory.path("strict.toml"), rules).expect("a file");
         let export = "holdfast export ./c --mask strict.toml -o x.dump";
+        if rules.starts_with("[users]") {
+            assert_ends(&shop.types(export), 4, "do not exist: public.users.mail");
+        }
         assert_ends(
             &shop.types(&format!("{export} >>strict.toml; {export}")),
             2,

@@ -26,6 +26,16 @@ const PERSONAL_WORDS: &str = "birth birthdate birthday blood born card credentia
 /// The last words of the names of tables and primary keys that hold secrets.
 const SECRET_WORDS: [&str; 3] = ["secret", "session", "token"];
 
+/// The first lines of a new file.
+const LEGEND: &str = "\
+# Each column needs one of five rules. These are guesses, so read them all:
+#   keep = [...]      the real value; also choose it for texts and JSON that your code compares with constants
+#   scramble = [...]  another value of the same form; JSON keeps its keys, and a date moves by up to a year
+#   email = [...]     an address at example.invalid
+#   null = [...]
+#   set = { password_hash = \"a constant\" }
+";
+
 /// Who relies on a guess.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guess {
@@ -39,6 +49,8 @@ pub(crate) enum Guess {
 #[derive(Debug)]
 pub struct MissingRules {
     columns: Vec<String>,
+    /// The columns of the same tables that have a rule but do not exist, as after a rename.
+    gone: Vec<String>,
     /// The lines to add, with suggestions.
     pub draft: String,
 }
@@ -47,7 +59,11 @@ impl MissingRules {
     /// Returns `None` if every column has a rule.
     pub fn find(rules: &MaskRules, tables: &MaskedTables) -> Option<Self> {
         let mut columns = Vec::new();
+        let mut gone = Vec::new();
         let mut sections = Vec::new();
+        if rules.tables.is_empty() {
+            sections.push(LEGEND.to_owned());
+        }
         for (name, table) in &tables.by_name {
             let guess = |column, guess| guess_rule(rules, tables, name, column, guess);
             let mut missing = Vec::new();
@@ -66,33 +82,40 @@ impl MissingRules {
                     tables.find_column(name, column).is_none() && !table.generated.contains(column)
                 };
                 let unknown = rules.list_columns(name).filter(is_unknown);
-                sections.extend(unknown.map(|column| {
-                    format!(
-                        "# Remove the rule for {}, which is no column.\n",
-                        write_string(column)
-                    )
-                }));
+                gone.extend(unknown.map(|column| show_column(name, column)));
             }
         }
         let draft = sections.concat();
-        (!columns.is_empty()).then_some(Self { columns, draft })
+        (!columns.is_empty()).then_some(Self {
+            columns,
+            gone,
+            draft,
+        })
     }
 
     /// Returns the error, without the draft.
     pub fn refuse(&self) -> Fault {
-        let mut named: Vec<&str> = self
-            .columns
-            .iter()
-            .take(NAMED_COLUMNS)
-            .map(String::as_str)
-            .collect();
-        named.extend((self.columns.len() > NAMED_COLUMNS).then_some("…"));
         let count = count_of(self.columns.len(), "column");
-        Fault::precondition(format!(
+        let mut message = format!(
             "the mask has no rule for {count}: {}",
-            named.join(", ")
-        ))
+            list_first(&self.columns)
+        );
+        if !self.gone.is_empty() {
+            message += "; also remove the rules for these, which do not exist: ";
+            message += &list_first(&self.gone);
+        }
+        Fault::precondition(message)
     }
+}
+
+fn list_first(columns: &[String]) -> String {
+    let mut named: Vec<&str> = columns
+        .iter()
+        .take(NAMED_COLUMNS)
+        .map(String::as_str)
+        .collect();
+    named.extend((columns.len() > NAMED_COLUMNS).then_some("…"));
+    named.join(", ")
 }
 
 /// Returns a column's rule in the file, or else a guess. Returns `None` if only a person can decide.
