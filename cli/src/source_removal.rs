@@ -316,7 +316,10 @@ impl Holdings {
                 moved.place
             ));
         }
-        items.push("the role on the server, and the settings that you changed for it".to_owned());
+        items.push(
+            "any role or setting that you prepared on the server; Holdfast has created none"
+                .to_owned(),
+        );
         items
     }
 }

@@ -84,7 +84,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
 
 fn describe_files(own: &OwnCluster) -> String {
     format!(
-        "the cluster's files in {}, which no restore needs",
+        "the cluster's files in {}, which you can delete: no restore needs them",
         own.directory()
     )
 }

@@ -198,7 +198,10 @@ fn list_paths(paths: &[v1::TablePath]) -> String {
         return table.to_string();
     }
     let names: Vec<_> = unlinked.iter().map(|own| printable(&own.table)).collect();
-    format!("{table}\n\nwithout a path: {}", names.join(", "))
+    format!(
+        "{table}\n\nwithout a path to the customer: {}",
+        names.join(", ")
+    )
 }
 
 pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {

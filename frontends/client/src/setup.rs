@@ -270,8 +270,8 @@ impl Protection {
         );
         if self.recovery_point.is_some() {
             review.costs.push(format!(
-                "WAL is decoded all the time, and checks for changes that decoding misses take \
-                 up to {DEFAULT_POINT_BUDGET}% of a core"
+                "WAL is decoded all the time; looking for what WAL does not show, such as \
+                 migrations, takes up to {DEFAULT_POINT_BUDGET}% of a core"
             ));
         }
         if self.tests_itself() {

@@ -327,14 +327,22 @@ impl LinkMap {
             .hint("check the key, or choose a time at which the row existed; without --as-of latest, a copy is of the last backup"))
     }
 
-    /// Describes a link and the shortest way from its parent to the root: `task_id → tasks → projects`.
+    /// Returns the link with which a table's path goes on. A shorter way does not count if it does not decide.
+    fn find_next_link(&self, table: TableId) -> Option<&Link> {
+        let shortest = &self.links[self.roles[table].next_link?];
+        let links = self.list_deciding(table).map(|(_, link)| link);
+        let mut candidates = std::iter::once(shortest).chain(links);
+        let first = candidates.find(|link| link.rank == LinkRank::First);
+        Some(first.unwrap_or(shortest))
+    }
+
+    /// Describes a link and the way from its parent to the root: `task_id → tasks → projects`.
     fn describe_link(&self, link: &Link) -> String {
         let mut text = self.show_columns(link);
         if link.origin == LinkOrigin::Guess {
             text += " (guessed)";
         }
-        let follow =
-            |link: &&Link| Some(&self.links[self.roles[self.find_parent(link)?].next_link?]);
+        let follow = |link: &&Link| self.find_next_link(self.find_parent(link)?);
         for (number, step) in std::iter::successors(Some(link), follow).enumerate() {
             if number > MAX_PATH_TABLES {
                 return text + " → …";

@@ -156,6 +156,17 @@ const TEAMS: &str = "orgs: owner_id?>users default_project_id?>projects parent_i
     events: org_id task_id; files: holder_type holder_id; folders: project_id? parent_id?; plans: name; notes: tenant_ref";
 
 #[test]
+fn a_path_does_not_lead_over_a_link_that_does_not_decide() {
+    let schema = "orgs: name; users: org_id>orgs; projects: org_id>orgs; \
+        tasks: assignee_id?>users project_id>projects; comments: task_id>tasks";
+    let map = map_links(schema, "orgs=7").expect("a map");
+    assert_eq!(
+        describe(&map, "comments"),
+        "task_id → tasks → projects → orgs"
+    );
+}
+
+#[test]
 fn required_links_decide_and_guesses_are_marked() {
     let map = map_links(TEAMS, "orgs=7").expect("a map");
     for (table, path) in [

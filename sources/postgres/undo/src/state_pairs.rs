@@ -468,7 +468,7 @@ impl<'a> UndoneChanges<'a> {
         }
         if self.links.is_some() {
             self.customer_problems.push(format!(
-                "the log lacks the rows of {widened}, so the customer's rows there go back from {end} to {start}, and not exactly over the period; REPLICA IDENTITY FULL prevents that next time"
+                "the log lacks the rows of {widened}, so all of the customer's changes there from {start} to {end} are undone, also any just outside your period; check those rows; REPLICA IDENTITY FULL makes the next undo exact"
             ));
         } else {
             self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone, also the good ones"));
