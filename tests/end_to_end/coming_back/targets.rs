@@ -1,7 +1,7 @@
 //! Restores into a database that exists.
 
 use holdfast_postgres_testing::run_psql;
-use holdfast_tests::{ShopServer, eventually};
+use holdfast_tests::{ShopServer, wait_until};
 
 use super::{back_up, expect, list_databases};
 
@@ -105,10 +105,9 @@ fn the_database_that_was_backed_up_is_kept_when_it_is_replaced() {
     );
 }
 
-#[tokio::test]
+#[test]
 #[ignore = "long"]
-async fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_that_it_cannot_end()
-{
+fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_that_it_cannot_end() {
     let shop = ShopServer::new(WORDS);
     back_up(&shop, "");
     shop.sql("CREATE ROLE stage LOGIN CREATEDB; CREATE ROLE viewer LOGIN");
@@ -123,18 +122,23 @@ async fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_
     expect(&shop, &refresh("postgres"), 1, "restore as role stage");
 
     let viewer = shop.server.dsn_as("viewer", "staging");
-    let client = std::thread::spawn(move || run_psql(&viewer, "SELECT pg_sleep(600)"));
-    let sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-    eventually("the viewer is connected", || async {
-        (shop.sql(&format!("SELECT count(*) {sleeping}")) == "1").then_some(())
-    })
-    .await;
-    expect(
-        &shop,
-        &refresh("stage"),
-        1,
-        "role viewer is connected to it",
-    );
+    let server = shop.server.dsn("postgres");
+    let client = std::thread::spawn(move || {
+        let hidden = "SELECT 1 / count(*) FROM pg_database WHERE datname LIKE 'holdfast_restore_%'";
+        wait_until("the restore has begun", || {
+            run_psql(&server, hidden).is_ok()
+        });
+        run_psql(&viewer, "SELECT pg_sleep(600)")
+    });
+    let wait =
+        "DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_stat_activity WHERE usename = 'viewer')
+        LOOP PERFORM pg_sleep(0.1), pg_stat_clear_snapshot(); END LOOP; END $$";
+    std::fs::write(shop.directory.path("wait.sql"), wait).expect("a file");
+    let late = format!("{} --run-sql wait.sql", refresh("stage"));
+    expect(&shop, &late, 1, "role viewer is connected to it");
+    // A session that is there from the start is found before anything is loaded.
+    let early = format!("{} --dry-run", refresh("stage"));
+    expect(&shop, &early, 4, "role viewer is connected to it");
     assert!(
         !shop
             .server

@@ -26,6 +26,9 @@ const MAX_SESSION_POLLS: u32 = 100;
 /// How often a rename pauses for a session that it cannot end: for half a minute.
 const MAX_FOREIGN_SESSION_POLLS: u32 = 60;
 
+/// The same before anything is loaded, so that a pool's lasting session fails the restore early.
+const EARLY_FOREIGN_SESSION_POLLS: u32 = 6;
+
 /// The pause between two polls.
 const SESSION_POLL_PAUSE: Duration = Duration::from_millis(5);
 
@@ -91,6 +94,7 @@ impl DatabaseRestore {
             return Ok(None);
         }
         Ok(Some(if self.replaces_any {
+            wait_for_other_sessions(session, name, EARLY_FOREIGN_SESSION_POLLS).await?;
             "replaces the database of that name once it is complete, and ends its sessions"
                 .to_owned()
         } else if name == self.name {
@@ -295,7 +299,7 @@ impl DatabaseRestore {
             let mut sql = rename(self.hidden(), name);
             end_sessions(session, self.hidden()).await?;
             if self.work_db.target.has_database(session, name).await? {
-                wait_for_other_sessions(session, name).await?;
+                wait_for_other_sessions(session, name, MAX_FOREIGN_SESSION_POLLS).await?;
                 end_sessions(session, name).await?;
                 sql = rename(name, &self.replaced()) + &sql;
             }
@@ -418,13 +422,17 @@ const MAY_TERMINATE: &str = "(usesysid IS NULL AND pg_catalog.current_setting('i
 
 /// Waits for the sessions in a database that the role may not terminate. A rename that waited for them
 /// would keep the application from connecting.
-async fn wait_for_other_sessions(session: &Session, database: &str) -> Result<(), Fault> {
+async fn wait_for_other_sessions(
+    session: &Session,
+    database: &str,
+    polls: u32,
+) -> Result<(), Fault> {
     let sql = format!(
         "SELECT usename FROM pg_catalog.pg_stat_activity WHERE datname = {} AND usesysid IS NOT NULL AND NOT {MAY_TERMINATE}",
         literal(database)
     );
     let mut role = String::new();
-    for _ in 0..MAX_FOREIGN_SESSION_POLLS {
+    for _ in 0..polls {
         match query_rows(session, "cannot list a database's sessions", &sql)
             .await?
             .first()
