@@ -16,7 +16,7 @@ use crate::mask_draft;
 use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
-use crate::requests::newest_commits::wait_for_newest_commits;
+use crate::requests::newest_commits::collect_for_latest;
 use crate::requests::table_names::complete_tables;
 use crate::roles::{interrupted, terminated};
 use crate::temporary::TemporaryDirectory;
@@ -100,7 +100,7 @@ async fn build_request(
 ) -> Result<v1::OpenExportRequest, Fault> {
     let chosen = arguments.source.resolve(context, api, stores).await?;
     if !arguments.local {
-        wait_for_newest_commits(context, arguments.as_of.as_ref(), &chosen.stores).await;
+        collect_for_latest(context, arguments.as_of.as_ref(), &chosen.stores).await;
     }
     let (from, more_from) = chosen.stores;
     if let Some(RestoreTime::At(time)) = &arguments.as_of {

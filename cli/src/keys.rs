@@ -49,15 +49,18 @@ pub(crate) fn name_passphrase_file(directory: &str, source: &str) -> String {
     format!("{directory}/holdfast-{source}.passphrase")
 }
 
+/// Returns the file with a source's passphrase, if `protect` has written one for this user.
+pub(crate) fn find_passphrase_file(source: &str) -> Option<String> {
+    let file = name_passphrase_file(&std::env::var("HOME").ok()?, source);
+    std::path::Path::new(&file).is_file().then_some(file)
+}
+
 /// Reads the passphrase that `protect` has made for a collection, if it is in the home directory. A job in
 /// this process needs it, because the cluster gives out no keys.
 pub(crate) async fn read_passphrase_of_protect(
     context: &Context,
     collection: &str,
 ) -> Result<Option<v1::EncryptionKeys>, Fault> {
-    let Ok(home) = std::env::var("HOME") else {
-        return Ok(None);
-    };
     // Without an answer, the job asks for the passphrase as usual.
     let listing = async { context.client()?.list_schedules().await };
     let mut schedules = listing.await.unwrap_or_default().schedules;
@@ -65,10 +68,8 @@ pub(crate) async fn read_passphrase_of_protect(
         let keys = schedule.keys.as_ref();
         schedule.into == collection && keys.is_some_and(|keys| keys.passphrase)
     });
-    let mut files = schedules
-        .iter()
-        .map(|schedule| name_passphrase_file(&home, &schedule.source));
-    let Some(file) = files.find(|file| std::path::Path::new(file).is_file()) else {
+    let mut sources = schedules.iter().map(|schedule| schedule.source.as_str());
+    let Some(file) = sources.find_map(find_passphrase_file) else {
         return Ok(None);
     };
     context

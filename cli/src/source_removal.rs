@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::collection_uri::typed_collection;
 use crate::context::Context;
+use crate::keys::find_passphrase_file;
 use crate::typed_line;
 
 /// How long the jobs may take to end, and the server to drop its slots.
@@ -276,7 +277,12 @@ impl Holdings {
             .iter()
             .any(|schedule| schedule.keys.is_some())
         {
-            items.push("your passphrase or key: nobody can restore them without it".to_owned());
+            items.push(match find_passphrase_file(&self.source.name) {
+                Some(file) => {
+                    format!("their passphrase: restore them with --passphrase-file {file}")
+                }
+                None => "your passphrase or key: nobody can restore them without it".to_owned(),
+            });
         }
         if self
             .channels

@@ -73,7 +73,7 @@ impl CollectionArg {
         let is_word = self.is_path() && !word.contains('/') && !DIRECTORIES.contains(&word);
         if is_word && !word.is_empty() && !Path::new(word).is_dir() {
             let name = word.escape_debug();
-            return Err(invalid(&format!("there is no directory \"{name}\" here")).hint(format!(
+            return Err(invalid(&format!("there is no directory \"{name}\" here, and no source of that name")).hint(format!(
                 "write ./{name} for a new directory, external://{name} for an external connection, or the URI of a store; `holdfast source list` shows the sources"
             )));
         }

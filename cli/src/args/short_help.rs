@@ -32,6 +32,9 @@ const COMMON_COMMANDS: [&str; 17] = [
     "unprotect",
 ];
 
+/// The commands that a newcomer may see ending with problems.
+const MAY_HAVE_PROBLEMS: [&str; 6] = ["backup", "export", "health", "protect", "restore", "undo"];
+
 /// Returns the short help of the command that a command line names.
 pub(crate) fn write_short_help(arguments: &[OsString]) -> String {
     let mut root = Cli::command().term_width(WIDTH);
@@ -84,7 +87,12 @@ fn write_command(parent: Option<&Command>, command: &Command) -> String {
         })
         .help_template("{usage-heading} {usage}\n\n{all-args}")
         .render_help();
-    format!("{about}\n\n{examples}{middle}{options}\n`{name} --help` has all options.\n")
+    let exit = if MAY_HAVE_PROBLEMS.contains(&command.get_name()) && parent.is_none() {
+        "Exit code 8 means that the command has finished, but lists problems to check.\n"
+    } else {
+        ""
+    };
+    format!("{about}\n\n{examples}{middle}{options}\n{exit}`{name} --help` has all options.\n")
 }
 
 /// Returns the examples with which a command's whole help ends.

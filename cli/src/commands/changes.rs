@@ -9,6 +9,7 @@ use crate::args::ChangesArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::LOCAL_SOURCE;
+use crate::requests::newest_commits::collect_into;
 use crate::views::{transactions_text, versions_text};
 
 pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {
@@ -33,7 +34,8 @@ async fn show(
     stores: Vec<String>,
 ) -> Result<Exit, Fault> {
     let output = context.output;
-    let scope = Some(arguments.scope.wire(context, api, stores).await?);
+    let scope = arguments.scope.wire(context, api, stores).await?;
+    let stores = (scope.collection.clone(), scope.more_collections.clone());
     let source = if arguments.server.is_some() {
         LOCAL_SOURCE
     } else {
@@ -41,7 +43,7 @@ async fn show(
     };
     if !arguments.key.is_empty() {
         let request = v1::ShowRowRequest {
-            scope,
+            scope: Some(scope),
             key: arguments.key.clone(),
             source: source.to_owned(),
             limit: arguments.limit,
@@ -54,7 +56,7 @@ async fn show(
         return Ok(Exit::Ok);
     }
     let request = v1::ListChangesRequest {
-        scope,
+        scope: Some(scope),
         kinds: arguments.filter.list_kinds(),
         min_rows: arguments.filter.min_rows,
         columns: arguments.filter.column.clone(),
@@ -65,7 +67,15 @@ async fn show(
         buckets: 0,
         customer: arguments.customer.wire(&context.env).await?,
     };
-    let list = list_changes(api, request).await?;
+    let mut list = list_changes(api, request.clone()).await?;
+    // The accident may be only seconds old.
+    if list.transactions.is_empty()
+        && arguments.scope.until.is_none()
+        && !arguments.local
+        && collect_into(context, &stores).await
+    {
+        list = list_changes(api, request).await?;
+    }
     output.result(&list, || transactions_text(&list));
     for note in &list.notes {
         output.note(format!("note: {note}"));

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::export::{ExportOutput, ResultStyle, SpooledResult};
 
-const ARCHIVE_NOTE: &str = "note: load it with `pg_restore -d DATABASE`. Its rows are binary, so `pg_restore -f` cannot make a script of it; --format plain writes one.
+const ARCHIVE_NOTE: &str = "note: load it with `pg_restore -d DATABASE`, and add `--no-owner --no-acl` if you are no superuser. Its rows are binary, so `pg_restore -f` cannot make a script of it; --format plain writes one.
 note: unlike pg_restore, `holdfast restore` checks the server first, resumes after a kill, shows the database only when it is whole, \
 keeps rows that violate a constraint, and finds functions that rely on the search path.";
 /// The length of a file's name that most file systems allow, less its ending.

@@ -13,7 +13,7 @@ use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
 use crate::mask_draft;
 use crate::one_shot::{LOCAL_SOURCE, OneShot};
 use crate::requests::members::{kind_of, member_net, read_members};
-use crate::requests::newest_commits::wait_for_newest_commits;
+use crate::requests::newest_commits::collect_for_latest;
 use crate::requests::restore::destination::TargetServer;
 use crate::requests::restore::{NO_CLUSTER_HINT, RestoreInvocation, read_invocation};
 use crate::views::DryRunView;
@@ -22,7 +22,7 @@ pub(super) async fn run(context: &Context, arguments: RestoreArgs) -> Result<Exi
     let (request, server) = Box::pin(read_invocation(context, arguments)).await?;
     if !request.arguments.local && !request.arguments.dry_run {
         let time = request.arguments.as_of.as_ref();
-        wait_for_newest_commits(context, time, &request.from).await;
+        collect_for_latest(context, time, &request.from).await;
     }
     match (request, server) {
         (request, Some(server)) => Box::pin(run_here(context, request, server)).await,

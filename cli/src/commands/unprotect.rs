@@ -10,6 +10,7 @@ use crate::args::UnprotectArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::own_cluster::OwnCluster;
+use crate::requests::newest_commits::collect_from;
 use crate::source_removal::{Holdings, remove_source};
 
 /// How to drop what Holdfast has on a server that it cannot reach.
@@ -65,6 +66,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     if !arguments.yes {
         context.require_confirmation(&question).await?;
     }
+    collect_from(context, &api, name).await;
     let is_clean = Box::pin(remove_source(context, &api, name, arguments.server_is_lost)).await?;
     if !is_clean {
         left.push(describe_lost_slots(name));

@@ -1,4 +1,4 @@
-//! Lets `--as-of latest` include what was committed just before the command, such as a migration.
+//! Waits until the cluster has collected what was committed just before a command, such as a migration.
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::AsOf;
@@ -8,33 +8,60 @@ use crate::args::{RestoreTime, StoreUris};
 use crate::context::Context;
 
 /// The longest wait. A restore in an emergency must not depend on the server.
-const PATIENCE: Duration = Duration::from_secs(8);
+const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Waits for the cluster's followers of a collection, if the time is `latest`.
-pub(crate) async fn wait_for_newest_commits(
+/// Waits for the followers of a collection, if the time is `latest`.
+pub(crate) async fn collect_for_latest(
     context: &Context,
     time: Option<&RestoreTime>,
-    (first, others): &StoreUris,
+    stores: &StoreUris,
 ) {
-    let is_latest = matches!(time, Some(RestoreTime::At(AsOf::Latest)));
-    if !is_latest || !context.may_have_cluster().await {
-        return;
+    if matches!(time, Some(RestoreTime::At(AsOf::Latest))) {
+        collect_into(context, stores).await;
+    }
+}
+
+/// Waits for the followers of a collection. Returns whether there was a cluster to ask.
+pub(crate) async fn collect_into(context: &Context, (first, others): &StoreUris) -> bool {
+    if !context.may_have_cluster().await {
+        return false;
     }
     let Ok(api) = context.client() else {
-        return;
+        return false;
     };
     let request = v1::CreatePointRequest {
         collection: first.clone(),
         more_collections: others.clone(),
-        unnamed: true,
         ..v1::CreatePointRequest::default()
     };
-    // After a refusal, the command takes what is collected, and states that time as always.
-    let waited = tokio::time::timeout(PATIENCE, api.create_point(request)).await;
-    if waited.is_err() {
-        context.output.note(format!(
-            "the newest commits were not collected within {} s, so they may be missing",
+    collect_commits(context, &api, request).await;
+    true
+}
+
+/// Waits for the followers of a source.
+pub(crate) async fn collect_from(context: &Context, api: &dyn ControlApi, source: &str) {
+    let request = v1::CreatePointRequest {
+        source: source.to_owned(),
+        ..v1::CreatePointRequest::default()
+    };
+    collect_commits(context, api, request).await;
+}
+
+async fn collect_commits(context: &Context, api: &dyn ControlApi, request: v1::CreatePointRequest) {
+    let collecting = api.create_point(v1::CreatePointRequest {
+        unnamed: true,
+        ..request
+    });
+    let causes = match tokio::time::timeout(PATIENCE, collecting).await {
+        // An older cluster refuses, and so does one that does not know the collection or the caller.
+        Ok(answer) => answer.unwrap_or_default().problems,
+        Err(_) => vec![format!(
+            "they did not arrive within {} s",
             PATIENCE.as_secs()
-        ));
+        )],
+    };
+    for cause in causes {
+        let warning = format!("warning: the newest commits may be missing: {cause}");
+        context.output.warning(&warning);
     }
 }

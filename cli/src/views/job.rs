@@ -295,13 +295,23 @@ impl JobsView {
         let mut table = Table::new(&["job", "kind", "state", "done", "read", "redone", "what"]);
         for view in &self.jobs {
             let job = &view.job;
+            let [done, read, redone] = if job.kind() == Some(JobKind::Follow) {
+                // It has no end, and counts no bytes.
+                ["-"; 3].map(str::to_owned)
+            } else {
+                [
+                    format!("{:.1}%", job.fraction_completed * 100.0),
+                    ByteCount(job.bytes_read).to_string(),
+                    ByteCount(job.bytes_redone).to_string(),
+                ]
+            };
             table.row([
                 job.id.to_string(),
                 name_kind(job).to_owned(),
                 view.state_text(),
-                format!("{:.1}%", job.fraction_completed * 100.0),
-                ByteCount(job.bytes_read).to_string(),
-                ByteCount(job.bytes_redone).to_string(),
+                done,
+                read,
+                redone,
                 job.description.clone(),
             ]);
         }

@@ -9,8 +9,8 @@ use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
 use holdfast_proto::v1;
 use holdfast_types::{
-    BackupSpec, ErrorCode, Fault, JobSpec, JobState, LogGap, PointName, SourceName, Timestamp,
-    printable,
+    BackupSpec, ErrorCode, Fault, FaultKind, JobSpec, JobState, LogGap, PointName, SourceName,
+    Timestamp, printable,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,8 +46,10 @@ pub(super) async fn create(
     request: v1::CreatePointRequest,
 ) -> Result<v1::NamedPoints, Fault> {
     if request.unnamed {
-        collect_commits(core, &request).await?;
-        return Ok(v1::NamedPoints::default());
+        return Ok(v1::NamedPoints {
+            points: Vec::new(),
+            problems: collect_commits(core, &request).await?,
+        });
     }
     let name: PointName = request.name.parse()?;
     catch_up(core).await?;
@@ -68,26 +70,56 @@ pub(super) async fn create(
     Ok(named)
 }
 
-/// Waits until the collection's followers have stored the commits so far, unless they cannot.
-async fn collect_commits(core: &Core, request: &v1::CreatePointRequest) -> Result<(), Fault> {
+/// Waits until the followers have stored the commits so far. Returns why some of them cannot.
+async fn collect_commits(
+    core: &Core,
+    request: &v1::CreatePointRequest,
+) -> Result<Vec<String>, Fault> {
     catch_up(core).await?;
-    let collection = Collection::to_restore(core, &request.collection, &request.more_collections)?;
-    let collection = collection.to_string();
-    let chains = open_followed(core, |spec| spec.collection == collection).await?;
+    let chains = if request.collection.is_empty() {
+        let source: SourceName = request.source.parse()?;
+        open_followed(core, |spec| spec.source == source).await?
+    } else {
+        let stores = Collection::to_restore(core, &request.collection, &request.more_collections)?;
+        let collection = stores.to_string();
+        open_followed(core, |spec| spec.collection == collection).await?
+    };
     let collecting = chains.iter().map(|chain| async move {
         tokio::select! {
             biased;
-            () = chain.wait_while(core, is_collecting) => Ok(()),
-            point = chain.request_point(core) => point.map(drop),
+            () = chain.wait_while(core, is_collecting) => Ok(chain.find_trouble(core)),
+            point = chain.request_point(core) => point.map(|_| None),
         }
     });
-    try_join_all(collecting).await.map(drop)
+    Ok(try_join_all(collecting)
+        .await?
+        .into_iter()
+        .flatten()
+        .collect())
 }
 
 fn is_collecting(job: &Job) -> bool {
-    let mut databases = job.followed();
-    job.state() == JobState::Running
-        && databases.all(|(.., database)| database.error.is_none() && database.hindrance.is_none())
+    !job.state().is_terminal() && describe_trouble(job).is_none()
+}
+
+/// Says why a follow job may not store new commits soon.
+fn describe_trouble(job: &Job) -> Option<String> {
+    if job.state() == JobState::Paused {
+        return Some(format!("job {} is paused", job.id()));
+    }
+    job.followed().find_map(|(_, name, database)| {
+        // Other errors usually pass within a second.
+        let is_of_server = matches!(
+            database.find_error_kind(),
+            Some(FaultKind::Unreachable | FaultKind::Server { .. })
+        );
+        let why = if is_of_server {
+            database.error.as_ref()?
+        } else {
+            database.hindrance.as_ref()?
+        };
+        Some(format!("database {name}: {why}"))
+    })
 }
 
 /// Creates a point in each chain that follows a source. A chain that a new full replaces in the
@@ -220,6 +252,17 @@ async fn find_newest_log(store: &CollectionStore) -> Result<Option<String>, Faul
     Ok(None)
 }
 
+/// Returns the full of a chain that the cluster follows, although it has stored no log yet.
+fn find_new_follower(core: &Core, collection: &str) -> Option<String> {
+    core.replica.read(|ledger| {
+        let mut live = ledger.open_jobs().filter(|job| !job.state().is_terminal());
+        live.find_map(|job| match job.spec().as_ref() {
+            JobSpec::Follow(spec) if spec.collection == collection => Some(spec.path.full.clone()),
+            _ => None,
+        })
+    })
+}
+
 /// Opens the newest chain of a collection that has a log.
 async fn open_collection(
     core: &Core,
@@ -231,6 +274,7 @@ async fn open_collection(
     let full = core
         .bounded(format!("listing {collection}"), find_newest_log(&store))
         .await?
+        .or_else(|| find_new_follower(core, &collection.to_string()))
         .ok_or_else(|| not_followed(&collection.to_string()))?;
     Ok(FollowedChain {
         store: keys.open(core, &collection, &store, &full).await?.store,
@@ -250,6 +294,13 @@ impl FollowedChain {
         while core.replica.read(|ledger| ledger.open_jobs().any(is_live)) {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    fn find_trouble(&self, core: &Core) -> Option<String> {
+        core.replica.read(|ledger| {
+            let mut own = ledger.open_jobs().filter(|job| self.is_followed_by(job));
+            own.find_map(describe_trouble)
+        })
     }
 
     /// Waits until a newer chain has a log. The wait for the point reports a store that fails.

@@ -311,7 +311,7 @@ impl Endpoints {
             return Fault::unavailable(format!("cannot reach coordinator {address}: {}", fault.message),
             )
             .hint(
-                "check that `holdfast start` is running there, and give all coordinators with --coordinator or HOLDFAST_COORDINATOR",
+                "`holdfast protect` starts a cluster on this machine; otherwise check that `holdfast start` is running there, and give all coordinators with --coordinator or HOLDFAST_COORDINATOR",
             );
         }
         let fault = status_to_fault(status, idempotency.call_kind());

@@ -1,7 +1,7 @@
 //! A newcomer's day: an address as a framework prints it, the source's name in every command, and the removal.
 
 use holdfast_postgres_testing::Server;
-use holdfast_tests::{ShopServer, TestDirectory};
+use holdfast_tests::{ShopServer, TestDirectory, wait_until};
 
 use super::machine::Machine;
 
@@ -72,7 +72,7 @@ fn the_name_of_a_source_stands_for_its_collection() {
 }
 
 #[test]
-fn latest_has_a_migration_from_just_before_the_command() {
+fn commands_collect_the_commits_from_just_before_them() {
     let shop = ShopServer::new(ORDERS);
     let home = TestDirectory::create();
     let collection = home.path("backups");
@@ -94,9 +94,29 @@ fn latest_has_a_migration_from_just_before_the_command() {
         "new"
     );
 
-    // Nothing waits for a server that is lost.
+    shop.sql("UPDATE orders SET note = 'wrong'");
+    machine.expect("holdfast changes shop --kind update", 0, "public.orders");
+
     shop.server.stop();
-    machine.expect("holdfast export shop --as-of latest -o shop.dump", 0, "");
+    let export = "holdfast export shop --as-of latest -o shop.dump";
+    machine.expect(
+        export,
+        0,
+        "the newest commits may be missing: database shop",
+    );
+    shop.server.launch();
+    wait_until("the follower is back", || {
+        machine.types("holdfast point add back").code == 0
+    });
+
+    shop.sql("DELETE FROM orders WHERE id > 3");
+    let key = "--passphrase-file ";
+    machine.expect("holdfast unprotect --all --yes --data-dir one", 0, key);
+    let restore = format!(
+        "holdfast restore $C --as-of latest --to {} {key} holdfast-shop.passphrase",
+        shop.server.dsn("last")
+    );
+    machine.expect(&restore, 0, "shop as last: 3 rows");
 }
 
 #[test]

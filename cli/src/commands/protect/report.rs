@@ -94,7 +94,7 @@ fn describe_review(review: &Review) -> String {
     }
     if !review.weak_tables.is_empty() {
         text += &format!(
-            "\nHoldfast scans {} that the log cannot follow. The largest:\n",
+            "\nHoldfast scans {} that the log cannot follow, so an undo there is less exact. The largest:\n",
             count_of(review.weak_tables.len(), "table")
         );
         for table in review.weak_tables.iter().take(WEAK_TABLES_SHOWN) {

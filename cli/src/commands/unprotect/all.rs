@@ -10,6 +10,7 @@ use crate::args::UnprotectArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::own_cluster::OwnCluster;
+use crate::requests::newest_commits::collect_from;
 use crate::source_removal::{Holdings, remove_source};
 
 /// The number of sources that are removed at once. Each server that does not answer takes a minute.
@@ -92,6 +93,9 @@ async fn remove_sources<'a>(
     names: &'a [String],
     is_lost: bool,
 ) -> Vec<(&'a str, Result<bool, Fault>)> {
+    stream::iter(names)
+        .for_each_concurrent(AT_ONCE, |name| collect_from(context, api, name))
+        .await;
     // One source's schedule may test its restores on another source, which cannot go before that schedule.
     let mut outcomes = Vec::new();
     let mut stopped = Vec::new();
