@@ -99,7 +99,14 @@ async fn collect_commits(
 }
 
 fn is_collecting(job: &Job) -> bool {
-    !job.state().is_terminal() && describe_trouble(job).is_none()
+    // A database that a cutover has moved gets no further commits, and no further points.
+    let has_moved = job.followed().any(|(.., database)| {
+        matches!(
+            database.find_error_kind(),
+            Some(FaultKind::MovedDatabase(_))
+        )
+    });
+    !job.state().is_terminal() && !has_moved && describe_trouble(job).is_none()
 }
 
 /// Says why a follow job may not store new commits soon.

@@ -133,9 +133,9 @@ fn a_moved_database_is_protected_at_its_new_place_as_health_offers() {
     };
     assert_eq!(settings("shop_2"), settings("shop"));
     wait_for_moves(&machine, 1, "its old backups are still set up");
-    machine
-        .types("holdfast unprotect shop --yes --data-dir one")
-        .assert_ok();
+    let removal = machine.types("holdfast unprotect shop --yes --data-dir one");
+    removal.assert_ok();
+    assert!(!removal.stderr.contains("may be missing"), "{removal:?}");
     assert_eq!(
         old.psql("postgres", "SELECT count(*) FROM pg_replication_slots"),
         "0"
