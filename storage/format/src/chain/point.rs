@@ -232,11 +232,15 @@ pub fn describe_log_end(runs: &[DatabaseRun]) -> Option<String> {
 
 impl Manifest {
     /// Describes a database whose log goes well beyond its own end in this layer, which is restored
-    /// because another database ended later still.
+    /// because another database ended later still, or because the log has a hole. Both times are the
+    /// server's, whereas the layer's end is by Holdfast's clock, which may be ahead.
     #[must_use]
     pub fn describe_passed_log(&self, runs: &[DatabaseRun]) -> Option<String> {
         runs.iter().find_map(|run| {
             let ended = self.find_snapshot_time(&run.member, run.database)?;
+            if let Some(hole) = describe_hole(run, ended) {
+                return Some(hole);
+            }
             let until = run.until().filter(|until| *until > ended.plus(MAX_PASSED_LOG))?;
             Some(format!(
                 "{run} continues until {until}, but its backup ends at {ended}: restore that database by itself to get its later commits"
@@ -245,15 +249,17 @@ impl Manifest {
     }
 }
 
+fn describe_hole(run: &DatabaseRun, reached: Timestamp) -> Option<String> {
+    let later = run.unreachable_until().filter(|until| *until > reached)?;
+    Some(format!(
+        "a part of {run} is missing, so its segments up to {later} cannot be restored"
+    ))
+}
+
 /// Describes the parts of the log that lie after `reached`, the latest time that can be restored.
 #[must_use]
 pub fn describe_unreachable_log(runs: &[DatabaseRun], reached: Timestamp) -> Vec<String> {
-    let holes = runs.iter().filter_map(|run| {
-        let later = run.unreachable_until().filter(|until| *until > reached)?;
-        Some(format!(
-            "a part of {run} is missing, so its segments up to {later} cannot be restored"
-        ))
-    });
+    let holes = runs.iter().filter_map(|run| describe_hole(run, reached));
     let mut found: Vec<String> = holes.collect();
     let has_empty = runs.iter().any(|run| run.segments.is_empty());
     let usual = if has_empty {

@@ -275,3 +275,26 @@ fn a_database_is_named_if_its_log_ends_long_after_it_and_before_another() {
     assert!(full.describe_passed_log(&runs[20..]).is_some());
     assert_eq!(full.describe_passed_log(&runs[40..]), None);
 }
+
+#[test]
+fn a_hole_after_the_backup_is_named_although_the_clock_was_ahead() {
+    let backup = Backup {
+        pause: 10,
+        wait: 0,
+        history: false,
+    };
+    let model = Model {
+        backups: vec![backup],
+        databases: 2,
+        skew: 90,
+        tail: 8,
+        lost: None,
+    };
+    let chain = model.chain();
+    let full = chain.log_base(&PointRequest::Latest).expect("the full");
+    let run = model.runs(&chain, &PointRequest::Latest).remove(0);
+    let later = run.segments[3..].to_vec();
+    let cut = DatabaseRun::new(run.member, run.database, &run.name, run.start, later);
+    let named = full.describe_passed_log(&[cut]).unwrap_or_default();
+    assert!(named.contains("is missing"), "{named}");
+}
