@@ -43,7 +43,7 @@ fn a_vanished_standby_is_built_again_and_a_dropped_one_is_reported() {
             let jobs = machine.types("holdfast job list").stdout;
             let kept = jobs
                 .lines()
-                .filter(|line| line.contains("RESTORE") && line.contains("running"));
+                .filter(|line| line.contains("STANDBY") && line.contains("running"));
             spare.try_psql("shop", "TABLE orders").as_deref() == Ok("1")
                 && kept.count() == 1
                 && machine

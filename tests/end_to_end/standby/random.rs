@@ -4,7 +4,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::{Options, Server, Version};
-use holdfast_tests::{Cluster, Shape, eventually, register_servers};
+use holdfast_tests::{Cluster, Shape, eventually, register_servers, wait_until};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -303,11 +303,11 @@ async fn follow_events(seed: u64, mut events: Vec<Event>) {
         writer.await.expect("no write fails");
     }
     system.watch("the end").await;
-    let metrics = system.cluster.metrics(0).expect("metrics");
-    assert!(
-        metrics.contains("holdfast_standby_lag_seconds{"),
-        "{metrics}"
-    );
+    // A standby has no lag while it is being built again.
+    wait_until("the metrics have the standby's lag", || {
+        let metrics = system.cluster.metrics(0).expect("metrics");
+        metrics.contains("holdfast_standby_lag_seconds{")
+    });
     system.try_command("point add last $C").assert_ok();
     system
         .try_command("standby promote shop FROM $C --into-source spare")
