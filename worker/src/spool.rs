@@ -29,11 +29,13 @@ pub(crate) struct Spool {
     next_file: AtomicU64,
 }
 
-/// A file that one writer appends to.
+/// A file of one database. Its reader and its point maker may append at the same time.
 #[derive(Debug)]
 pub(crate) struct SpoolFile {
     spool: Arc<Spool>,
     file: Arc<dyn BlockFile>,
+    /// The offset of the next entry.
+    end: AtomicU64,
     /// The file's share of the spool's used bytes.
     used: AtomicU64,
 }
@@ -89,7 +91,7 @@ impl Spool {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = file.upgrade().map_or_else(|| self.create(), Ok)?;
-        let offset = file.file.len()?;
+        let offset = file.end.fetch_add(bytes.len() as u64, SeqCst);
         file.file.write_all_at(offset, bytes)?;
         Ok(SpoolEntry {
             file,
@@ -106,6 +108,7 @@ impl Spool {
         Ok(Arc::new(SpoolFile {
             spool: Arc::clone(self),
             file,
+            end: AtomicU64::new(0),
             used: AtomicU64::new(0),
         }))
     }
@@ -147,6 +150,34 @@ impl SpoolEntry {
 mod tests {
     use super::*;
     use holdfast_env_testing::MemoryDisk;
+    use std::sync::Barrier;
+
+    /// A file whose writes wait until two have begun.
+    #[derive(Debug)]
+    struct PairedWrites(Arc<dyn BlockFile>, Barrier);
+
+    impl BlockFile for PairedWrites {
+        fn len(&self) -> io::Result<u64> {
+            self.0.len()
+        }
+
+        fn read_exact_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+            self.0.read_exact_at(offset, buffer)
+        }
+
+        fn write_all_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+            self.1.wait();
+            self.0.write_all_at(offset, bytes)
+        }
+
+        fn set_len(&self, length: u64) -> io::Result<()> {
+            self.0.set_len(length)
+        }
+
+        fn sync(&self) -> io::Result<()> {
+            self.0.sync()
+        }
+    }
 
     fn spool(disk: &MemoryDisk, entries: u64) -> Arc<Spool> {
         let limit = entries * MIN_SPOOL_ENTRY_BYTES;
@@ -163,6 +194,22 @@ mod tests {
         assert_eq!(first.read().expect("bytes"), "first");
         assert_eq!(second.read().expect("bytes"), "second");
         assert!(disk.list("work").expect("a directory").is_empty());
+    }
+
+    #[test]
+    fn two_writers_of_one_file_do_not_overwrite_each_other() {
+        let spool = spool(&MemoryDisk::new(), 2);
+        let mut file = spool.create().expect("a file");
+        let inner = &mut Arc::get_mut(&mut file).expect("one owner").file;
+        *inner = Arc::new(PairedWrites(Arc::clone(inner), Barrier::new(2)));
+        let append = |bytes: &[u8]| spool.append(&Arc::downgrade(&file), bytes).expect("space");
+        let (segment, point) = std::thread::scope(|scope| {
+            let segment = scope.spawn(|| append(b"segment"));
+            let point = append(b"point");
+            (segment.join().expect("an entry"), point)
+        });
+        assert_eq!(segment.read().expect("bytes"), "segment");
+        assert_eq!(point.read().expect("bytes"), "point");
     }
 
     #[test]

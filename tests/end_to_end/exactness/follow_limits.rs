@@ -223,7 +223,8 @@ async fn spooled_commits_reach_the_store_after_their_server_is_lost() {
     let is_behind = format!("SELECT ({slot})::pg_lsn <= '{}'", first.position);
     assert_eq!(server.psql("postgres", &is_behind), "t");
     let files = shop.spool_files();
-    assert_eq!(files.len(), 2, "one for each database");
+    // The reader and the point maker of a database may each begin a file.
+    assert!((2..=4).contains(&files.len()), "{} files", files.len());
     assert!(files.iter().all(|file| Envelope::looks_sealed(file)));
 
     let expected = server.psql(busy, NOTES);
