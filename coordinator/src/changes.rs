@@ -117,6 +117,11 @@ pub(crate) async fn list_changes(
     })
 }
 
+/// Whether a chain may have refused a row because its table had another key then, or none.
+fn is_about_key(fault: &Fault) -> bool {
+    [ErrorCode::InvalidArgument, ErrorCode::FailedPrecondition].contains(&fault.code)
+}
+
 /// Returns the versions of a row.
 pub(crate) async fn show_row(
     core: &Core,
@@ -165,8 +170,7 @@ pub(crate) async fn show_row(
                     has_table = true;
                 }
                 Err(fault) if fault.code == ErrorCode::NotFound => missing = Some(fault),
-                // The table may have had another key in an older chain.
-                Err(fault) if has_table && fault.code == ErrorCode::InvalidArgument => {
+                Err(fault) if has_table && is_about_key(&fault) => {
                     notes.push(format!(
                         "not read in the chain of {}: {}",
                         member.start, fault.message
