@@ -446,7 +446,8 @@ impl UndoComparison<'_> {
         }
     }
 
-    /// Refuses a key or a unique column that the server [cannot compare](is_undefined_function).
+    /// Refuses a key or a unique column that the server [cannot compare](is_undefined_function), and any range whose
+    /// bounds it cannot compare, because `ANALYZE` sorts those.
     async fn check_key_order(
         &self,
         live: &LiveTable,
@@ -460,13 +461,15 @@ impl UndoComparison<'_> {
         for (place, column) in columns.columns.iter().enumerate() {
             let is_compared =
                 columns.projection.key.contains(&place) || unique.contains(&column.name);
-            let may_have_parts =
-                column.type_name.ends_with("[]") || column.type_oid >= FIRST_USER_OID;
-            if !is_compared || !may_have_parts {
+            let is_user_type = column.type_oid >= FIRST_USER_OID;
+            if !(is_user_type || is_compared && column.type_name.ends_with("[]")) {
                 continue;
             }
             let mut types = self.list_range_subtypes(&column.type_name).await?;
-            types.push(column.type_name.clone());
+            types.extend(is_compared.then(|| column.type_name.clone()));
+            if types.is_empty() {
+                continue;
+            }
             let sort =
                 |name| format!("SELECT k FROM (SELECT NULL::{name} LIMIT 0) t (k) ORDER BY k;");
             let mut sql: String = types.iter().map(sort).collect();
@@ -482,8 +485,9 @@ impl UndoComparison<'_> {
             match self.session.execute(&sql).await {
                 Err(fault) if is_undefined_function(&fault) => {
                     let name = &column.name;
+                    let kind = if is_compared { "key column" } else { "column" };
                     return Err(format!(
-                        "the server cannot compare the values of its key column {name}"
+                        "the server cannot compare the values of its {kind} {name}"
                     )
                     .into());
                 }
