@@ -154,7 +154,11 @@ impl SqlError {
 
     /// Whether the cause is in the rows: a wrong value, or a violated constraint.
     pub(crate) fn is_about_rows(&self) -> bool {
-        self.has_class("22") || self.has_class("23")
+        // A sort of records compares a field only if the fields before it are equal.
+        let is_about_tie = self
+            .message
+            .contains("could not identify a comparison function");
+        self.has_class("22") || self.has_class("23") || is_about_tie
     }
 
     /// Whether its SQLSTATE begins with these two characters.

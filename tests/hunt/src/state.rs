@@ -217,6 +217,15 @@ impl Difference {
             && expected.iter().chain(found).all(is_between)
     }
 
+    /// Whether a constraint differs only by being `NOT VALID`.
+    pub(crate) fn is_only_unvalidated(&self) -> bool {
+        let (Some(expected), Some(found)) = (&self.expected, &self.found) else {
+            return false;
+        };
+        let validated = found.iter().map(|line| line.replace(" NOT VALID;", ";"));
+        expected.iter().cloned().eq(validated)
+    }
+
     /// Says what differs, without names and values.
     pub(crate) fn summarise(&self) -> &'static str {
         match (self.object.part, &self.expected, &self.found) {

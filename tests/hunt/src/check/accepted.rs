@@ -13,6 +13,12 @@ use crate::script::{Address, Event, Job, Reader, Script, Step};
 /// Follows a table's name in the problem of an undo that repairs only the other tables.
 pub(super) const NOT_UNDONE: &str = " is not undone: ";
 
+/// The problems of an undo that are about what its rows refer to. The rows must still be right.
+pub(super) const BEYOND_ROWS: [&str; 2] = [
+    "stays behind the rows that come back",
+    "names a large object that does not exist",
+];
+
 struct Acceptance {
     reason: &'static str,
     /// The message has one of these.
@@ -20,7 +26,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 10] = [
+const ACCEPTED: [Acceptance; 11] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -48,7 +54,11 @@ const ACCEPTED: [Acceptance; 10] = [
     },
     Acceptance {
         reason: "DDL may leave a table in doubt, and an undo names it",
-        texts: &[NOT_UNDONE, "whose values in between are unknown"],
+        texts: &[
+            NOT_UNDONE,
+            "whose values in between are unknown",
+            "that it no longer has can have changed",
+        ],
         applies: |circumstances, group| {
             circumstances.reader == Reader::Undo && circumstances.has_ddl(group)
         },
@@ -70,11 +80,16 @@ const ACCEPTED: [Acceptance; 10] = [
             "one of its own values: SQLSTATE 22021",
             "one of its own values: SQLSTATE 22023",
             "one of its own values: SQLSTATE 42883",
-            "cannot compare the values of its key column",
+            "the server cannot compare the values of its ",
             "the server does not find some rows of",
             "it has no column that it had then",
             "changed none of the chosen tables",
         ],
+        applies: |check, _| check.reader == Reader::Undo,
+    },
+    Acceptance {
+        reason: "an undo cannot know whether a number came from a sequence, or named a large object",
+        texts: &BEYOND_ROWS,
         applies: |check, _| check.reader == Reader::Undo,
     },
     Acceptance {

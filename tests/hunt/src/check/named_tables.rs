@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::accepted::BEYOND_ROWS;
 use crate::Result;
 use crate::group::Group;
 use crate::session::Session;
@@ -26,6 +27,9 @@ pub(super) fn find_named_tables(
     let names: Vec<[String; 2]> = session.rows(NAMES)?;
     let mut tables = BTreeSet::new();
     for problem in problems {
+        if BEYOND_ROWS.iter().any(|text| problem.contains(text)) {
+            continue;
+        }
         for group in Group::all_named_in(problem) {
             let (named, others): (Vec<_>, Vec<_>) = names
                 .iter()

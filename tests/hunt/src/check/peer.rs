@@ -148,6 +148,10 @@ impl Peer {
             }
             // A view is refreshed from the rows that the peer lacks.
             Part::ViewRows if self.has_failed(group) && self.inexact.contains(&group) => true,
+            // The source's own rows violate the constraint, so the peer has lost it altogether.
+            Part::Definition if difference.is_only_unvalidated() => {
+                self.has_failed(group) && !self.state.0.contains_key(object)
+            }
             // An error leaves a table empty.
             Part::Rows if found.is_some_and(|rows| !rows.is_empty()) => {
                 is_same
