@@ -86,8 +86,11 @@ async fn steps_between_points_write_only_the_pages_that_have_changed() {
         let mut shop = StandbyPair::new().await;
         shop.create_still_object();
         let keeper = shop.keep(&[]);
-        shop.change_objects(&mut random);
-        shop.wait_until_equal(CONTENTS).await;
+        // The first objects come with an incremental, and the step from there to a point compares them all.
+        for _ in 0..2 {
+            shop.change_objects(&mut random);
+            shop.wait_until_equal(CONTENTS).await;
+        }
         shop.mark_still_object("drift");
         for round in 0..12 {
             shop.change_objects(&mut random);
