@@ -26,7 +26,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 11] = [
+const ACCEPTED: [Acceptance; 12] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -46,6 +46,13 @@ const ACCEPTED: [Acceptance; 11] = [
             "was added at about that time",
         ],
         applies: |check, group| check.needs_log && check.has_ddl(group),
+    },
+    Acceptance {
+        reason: "the log does not say when a sequence was set back",
+        texts: &["set back at about that time"],
+        applies: |check, group| {
+            check.needs_log && group.is_some_and(|own| check.reseeded_groups.contains(&own))
+        },
     },
     Acceptance {
         reason: "a server that ends before the follower's first round leaves no log",
@@ -129,6 +136,8 @@ pub(super) struct Circumstances {
     changed_groups: BTreeSet<Group>,
     /// The groups that have got a constraint as `NOT VALID`.
     unvalidated_groups: BTreeSet<Group>,
+    /// The groups that call `setval` between the backup before the moment, and the backup or point after it.
+    reseeded_groups: BTreeSet<Group>,
     /// Whether something in that time concerns all groups: such DDL, or a server's or follower's end.
     has_general_change: bool,
 }
@@ -153,6 +162,11 @@ impl Circumstances {
                 .is_some_and(|statement| statement.sql.contains("NOT VALID"))
         };
         let unvalidated = earlier.iter().filter(is_unvalidated);
+        let is_reseed = |step: &&Step| {
+            step.statement()
+                .is_some_and(|statement| statement.sql.contains("SETVAL"))
+        };
+        let reseeds = script.steps[start..end].iter().filter(is_reseed);
         let mut circumstances = Self {
             reader,
             needs_log: mark.needs_log(),
@@ -164,6 +178,7 @@ impl Circumstances {
             }),
             changed_groups: BTreeSet::new(),
             unvalidated_groups: unvalidated.filter_map(Step::group).collect(),
+            reseeded_groups: reseeds.filter_map(Step::group).collect(),
             has_general_change: false,
         };
         // A role can publish only the tables that it owns.
@@ -262,6 +277,7 @@ mod tests {
             written_groups: None,
             changed_groups: BTreeSet::new(),
             unvalidated_groups: BTreeSet::new(),
+            reseeded_groups: BTreeSet::new(),
             has_general_change: false,
         };
         let problem = Finding::new(FindingKind::Complaint, problem);
