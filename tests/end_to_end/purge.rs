@@ -128,8 +128,9 @@ impl Service {
 
 /// Reads a file of the package, and moves the system's directories into the test's directory.
 fn read_below(shop: &ShopServer, file: &str) -> String {
-    let mut text = fs::read_to_string(workspace_path(file)).expect("the file");
-    for top in ["etc", "home", "root", "run", "var"] {
+    let text = fs::read_to_string(workspace_path(file)).expect("the file");
+    let mut text = text.replace("~root/", "/var/superuser/");
+    for top in ["etc", "home", "run", "var"] {
         text = text.replace(&format!("/{top}/"), &format!("<root>/{top}/"));
     }
     text.replace("<root>", &shop.directory.root().to_string_lossy())
@@ -151,6 +152,22 @@ fn a_removal_cleans_the_server_and_an_upgrade_does_not() {
     assert!(!service.has_leftovers());
     let kept = list_files(&collection);
     assert!(backups.iter().all(|file| kept.contains(file)));
+}
+
+#[test]
+fn a_removal_names_the_state_that_a_user_keeps() {
+    let service = Service::start();
+    let directories =
+        ["var/superuser", "home/deploy"].map(|home| format!("{home}/.local/state/holdfast"));
+    for directory in &directories {
+        fs::create_dir_all(service.shop.directory.path(directory)).expect("a directory");
+    }
+
+    let removed = service.run_prerm("remove");
+    for directory in &directories {
+        assert_ends(&removed, 0, &format!("{directory} is not touched"));
+    }
+    assert_ends(&removed, 0, "may be left");
 }
 
 #[test]
