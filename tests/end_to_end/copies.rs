@@ -4,13 +4,13 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_store_testing::{NoConditions, Proxy, Seaweed, SeaweedOptions};
 use holdfast_tests::{
     Cluster, Output, Shape, TestDirectory, backup_line, eventually, find_files, holdfast_binary,
-    register_servers, run, server_with_bank,
+    prepare_command, register_servers, run, server_with_bank,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn a_copy_that_is_killed_again_and_again_outlives_the_first_store() {
     for pair in stores.windows(2) {
         let line = ["copy", &pair[0], &pair[1], "--local"];
         for _ in 0..5 {
-            let mut child = Command::new(holdfast_binary())
+            let mut child = prepare_command(&holdfast_binary())
                 .args(line)
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())

@@ -2,8 +2,8 @@
 
 use holdfast_postgres_testing::{Server, local_binaries};
 use holdfast_tests::{
-    Output, ShopServer, TestDirectory, backup_line, eventually, holdfast_binary, run, run_with,
-    search_path, wait_for_sql,
+    Output, ShopServer, TestDirectory, backup_line, eventually, holdfast_binary, prepare_command,
+    run, run_with, search_path, wait_for_sql,
 };
 use serde_json::json;
 use std::fs;
@@ -74,7 +74,7 @@ impl Backup {
     fn open(&self, more: &[&str]) -> (Child, String) {
         fs::create_dir_all(self.place.path("tmp")).expect("a directory");
         fs::set_permissions(self.place.root(), fs::Permissions::from_mode(0o755)).expect("our own");
-        let mut command = Command::new(holdfast_binary());
+        let mut command = prepare_command(&holdfast_binary());
         command
             .args(self.line("open", more))
             .arg("--address")

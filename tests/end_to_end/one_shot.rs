@@ -4,7 +4,7 @@
 use holdfast_postgres_testing::{Options, Pooler, Server};
 use holdfast_tests::{
     Process, SmallDisk, TestDirectory, backup_line, content, find_files, holdfast_binary,
-    left_behind, run, server_with_bank,
+    left_behind, prepare_command, run, server_with_bank,
 };
 use std::path::Path;
 use std::process::Command;
@@ -246,7 +246,7 @@ fn authorities_of_the_system_and_the_manuals_certificates_are_enough() {
         );
         let into = format!("{}/{into}", place.collection());
         let state = place.path("state");
-        let output = Command::new(holdfast_binary())
+        let output = prepare_command(&holdfast_binary())
             .args([
                 "backup",
                 "--source",

@@ -3,6 +3,7 @@
 use holdfast_postgres_testing::local_binaries;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Returns the `holdfast` binary: `HOLDFAST_BIN` if set, otherwise the one that cargo has built for
 /// this test. The end-to-end tests are targets of `holdfast-cli`, so that one is never stale.
@@ -16,6 +17,15 @@ pub fn holdfast_binary() -> PathBuf {
         .find_map(std::env::var_os)
         .expect("run this test with cargo, or name the binary in HOLDFAST_BIN")
         .into()
+}
+
+/// Prepares a run of `binary` that neither reads nor writes the state of the user who runs the
+/// tests, where a cluster of `holdfast protect` may live.
+#[must_use]
+pub fn prepare_command(binary: &Path) -> Command {
+    let mut command = Command::new(binary);
+    command.env("XDG_STATE_HOME", workspace_path("target/tmp/state"));
+    command
 }
 
 /// Returns the `PATH` for the binary. It starts with the test servers' programs, so that the binary
@@ -33,5 +43,5 @@ pub fn search_path() -> OsString {
 /// Returns the location of a path that is relative to the root of the workspace.
 #[must_use]
 pub fn workspace_path(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(path)
 }

@@ -15,7 +15,7 @@ mod shop_server;
 mod small_disk;
 mod waiting;
 
-pub use binary::{holdfast_binary, search_path, workspace_path};
+pub use binary::{holdfast_binary, prepare_command, search_path, workspace_path};
 pub use cluster::{Cluster, Shape, is_over, whole_database};
 pub use data::{Accounts, Writers, create_database, databases};
 pub use files::{find_files, list_files};

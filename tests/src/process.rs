@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::binary::{holdfast_binary, search_path};
+use crate::binary::{holdfast_binary, prepare_command, search_path};
 use crate::waiting::wait_until;
 
 /// The result of a completed command.
@@ -72,7 +72,7 @@ pub fn run(arguments: &[&str]) -> Output {
 /// If it cannot be started.
 #[must_use]
 pub fn run_with(arguments: &[&str], input: &str) -> Output {
-    let mut child = Command::new(holdfast_binary())
+    let mut child = prepare_command(&holdfast_binary())
         .args(arguments)
         .env("HOLDFAST_PROFILE", "")
         .env("PATH", search_path())
@@ -184,7 +184,7 @@ impl Process {
             .append(true)
             .open(&self.log)
             .expect("a log file in the test's directory");
-        let child = Command::new(&self.binary)
+        let child = prepare_command(&self.binary)
             .args(&self.arguments)
             .env("HOLDFAST_LOG", "info")
             .envs(Version::requested().map(|_| ("HOLDFAST_PG_TOOLS", client_tools_18())))
