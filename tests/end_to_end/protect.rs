@@ -2,6 +2,7 @@
 
 mod bill;
 mod life;
+mod lost_disk;
 mod machine;
 mod moved;
 mod names;

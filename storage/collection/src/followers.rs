@@ -141,8 +141,8 @@ impl CollectionStore {
             "the chain {full} was removed from {}, wholly or in part, so its log protects nothing",
             self.uri()
         );
-        let fault = Fault::new(ErrorCode::ChainRule, message)
-            .hint("check that the store is mounted; a full backup starts a new chain");
+        let fault =
+            Fault::new(ErrorCode::ChainRule, message).hint("a full backup starts a new chain");
         self.default_store().attribute_error(fault)
     }
 }

@@ -21,6 +21,8 @@ pub(crate) const CLAIM: &str = "BACKUP-LOCK";
 pub(crate) const INCREMENTALS: &str = "incrementals";
 /// The name prefix of a store's description.
 pub(crate) const PART: &str = "BACKUP_PART_";
+/// The directory of all records about the collection's chains.
+pub(crate) const METADATA: &str = "metadata";
 /// The directory of probe objects.
 pub(crate) const PROBES: &str = "metadata/probes";
 /// The directory of the index of finished layers.
@@ -28,7 +30,7 @@ pub(crate) const INDEX: &str = "metadata/index";
 /// The directory of the marks of expired chains.
 pub(crate) const EXPIRED: &str = "metadata/expired";
 /// The directory of the records of removed chains.
-const REMOVED: &str = "metadata/removed";
+pub(crate) const REMOVED: &str = "metadata/removed";
 /// The directory of the records of chains that have shed their log and incrementals.
 const SHED: &str = "metadata/shed";
 /// The directory of the pins of chains.

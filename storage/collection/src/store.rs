@@ -1,5 +1,6 @@
 //! The collection handle: write-once objects, verified reads, retries and deadlines.
 
+mod mount;
 mod write;
 
 pub(crate) use write::{OptionalCondition, WAY_WITHOUT_CONDITIONS};
@@ -69,6 +70,7 @@ impl fmt::Debug for CollectionStore {
 }
 
 /// One store of a collection.
+#[derive(Clone)]
 struct StoreHandle {
     uri: CollectionUri,
     objects: Arc<dyn ObjectStore>,

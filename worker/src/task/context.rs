@@ -7,8 +7,8 @@ use holdfast_node::ClusterKey;
 use holdfast_proto::{Grant, Lease, LeaseReportBody, Work};
 use holdfast_source::{LoggedSource, Source};
 use holdfast_types::{
-    ChainKey, ErrorCode, Fault, KeyRange, MemberRecord, Party, RowSum, SealedBytes, SourceKind,
-    fail_point,
+    ChainKey, ErrorCode, Fault, JobSpec, KeyRange, MemberRecord, Party, RowSum, SealedBytes,
+    SourceKind, fail_point,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -274,10 +274,15 @@ impl TaskContext {
     pub(crate) async fn open_for(&self, member: u32) -> Result<CollectionStore, Fault> {
         let spec = &self.grant.spec;
         let place = &self.member(member)?.locality;
-        let store = self
+        let opening = self
             .shared
             .open_collection(spec.collection(), spec.access());
-        self.framed(store.await?.for_locality(place)?)
+        let mut store = opening.await?;
+        // The server drops the WAL of whatever a follower has stored, on whichever disk.
+        if matches!(spec, JobSpec::Follow(_)) {
+            store = store.only_while_mounted();
+        }
+        self.framed(store.for_locality(place)?)
     }
 
     /// Adds the chain's key to the store, if the chain is encrypted.

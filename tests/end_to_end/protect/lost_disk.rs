@@ -1,0 +1,84 @@
+//! The disk of the backups goes away, and leaves an empty directory in its place.
+
+use holdfast_tests::{ShopServer, TestDirectory, list_files, wait_until};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::machine::Machine;
+
+const TABLES: &str = "CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE audit (what text)";
+
+/// Mounts or unmounts the disk in one step.
+fn swap_disk(home: &TestDirectory) {
+    let [disk, other] = ["disk", "other"].map(|name| home.path(name));
+    std::fs::create_dir_all(&other).expect("a directory");
+    renameat_with(CWD, disk, CWD, other, RenameFlags::EXCHANGE).expect("an exchange");
+}
+
+/// Protects the shop, takes the disk away, and waits until that is reported.
+fn protect_and_unmount(home: &TestDirectory, machine: &Machine<'_>, shop: &ShopServer) {
+    let options = "--recovery-point 1s --prove never";
+    let line = machine.protect_at(&shop.server.dsn("shop"), options);
+    machine.expect(&line, 0, "shop is protected");
+    machine.types("holdfast point add before").assert_ok();
+    swap_disk(home);
+    shop.sql("INSERT INTO orders VALUES (1); INSERT INTO audit VALUES ('ordered')");
+    wait_until("the disk is missed", || {
+        let health = machine.types("holdfast health");
+        health.code != 0 && health.stdout.contains("is its disk mounted?")
+    });
+}
+
+#[test]
+fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
+    let shop = ShopServer::new(TABLES);
+    let home = TestDirectory::create();
+    let collection = home.path("disk/shop");
+    let machine = Machine::new(&home, &collection);
+    protect_and_unmount(&home, &machine, &shop);
+    let meanwhile = shop.sql("SELECT clock_timestamp()");
+    shop.sql("INSERT INTO orders VALUES (2)");
+
+    machine.lose_power();
+    machine.types("holdfast protect --data-dir one").assert_ok();
+    let full = "$(holdfast schedule list | awk '/FULL/ { print $1 }')";
+    machine
+        .types(&format!("holdfast schedule run {full}"))
+        .assert_ok();
+    wait_until("the schedule waits for the disk", || {
+        let schedules = machine.types("holdfast schedule list --json").stdout;
+        schedules.contains("is its disk mounted?")
+    });
+    let mut strays = list_files(home.path("disk"));
+    strays.retain(|file| !file.to_string_lossy().contains("/metadata/"));
+    assert!(strays.is_empty(), "{strays:?}");
+
+    swap_disk(&home);
+    let restore = format!(
+        "holdfast restore shop --as-of '{meanwhile}' --strict --exclude-table-data audit --to {}",
+        shop.server.dsn("copy")
+    );
+    wait_until("the log has the time without the disk", || {
+        machine.types(&restore).code == 0
+    });
+    let rows = "SELECT array_agg(id), (SELECT count(*) FROM audit) FROM orders";
+    assert_eq!(shop.server.psql("copy", rows), "{1}|0");
+}
+
+#[test]
+fn the_protection_starts_anew_in_an_empty_directory_once_that_is_allowed() {
+    let shop = ShopServer::new(TABLES);
+    let home = TestDirectory::create();
+    let collection = home.path("disk/shop");
+    let machine = Machine::new(&home, &collection);
+    protect_and_unmount(&home, &machine, &shop);
+
+    machine.types("mkdir -p $C/metadata/index").assert_ok();
+    wait_until("a new chain is followed", || {
+        machine.list_chains().len() == 1 && machine.types("holdfast point add after").code == 0
+    });
+    let restore = format!(
+        "holdfast restore shop --as-of latest --to {}",
+        shop.server.dsn("copy")
+    );
+    machine.expect(&restore, 0, "shop as copy: 2 rows");
+}
