@@ -212,7 +212,17 @@ impl<'a> GapFinder<'a> {
         let relation = gap.relation.as_ref();
         let is_excluded =
             is_new && relation.is_some_and(|(schema, name)| self.is_excluded(schema, name));
-        is_needed && !is_excluded && !self.skipped.contains(&gap.key)
+        is_needed && !is_excluded && !self.skipped.contains(&gap.key) && !self.skips_rows(gap)
+    }
+
+    /// Whether a gap is only in the rows of a table that is restored empty.
+    fn skips_rows(&self, gap: &Gap) -> bool {
+        let emptied = &self.selected.without.relations;
+        gap.is_lasting
+            && gap
+                .key
+                .parts()
+                .is_some_and(|(_, oid)| emptied.contains(&oid))
     }
 
     /// Returns a gap for each sequence that was locked or set back.
