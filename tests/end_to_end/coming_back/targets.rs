@@ -178,3 +178,23 @@ fn staging_with_a_role_of_its_own_stays_closed_to_others_and_open_to_that_role()
     back_up(&shop, "");
     expect(&shop, &refresh, 8, "each policy is for other roles");
 }
+
+#[test]
+fn forced_row_security_does_not_keep_an_owner_from_validating_foreign_keys() {
+    let shop = ShopServer::new(
+        "CREATE ROLE stage LOGIN CREATEDB;
+         CREATE TABLE teams (id int PRIMARY KEY); CREATE TABLE notes (team int REFERENCES teams);
+         INSERT INTO teams VALUES (1); INSERT INTO notes VALUES (1);
+         ALTER TABLE teams ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+         ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+         CREATE POLICY own ON teams USING (id = current_setting('app.team')::int);
+         CREATE POLICY own ON notes USING (team = current_setting('app.team')::int)",
+    );
+    back_up(&shop, "");
+    let target = shop.server.dsn_as("stage", "staging");
+    let restore = format!("holdfast restore ./c --to {target} --no-owner");
+    expect(&shop, &restore, 0, "succeeded");
+    let facts = "SELECT convalidated, relrowsecurity, relforcerowsecurity
+        FROM pg_constraint JOIN pg_class ON pg_class.oid = conrelid WHERE contype = 'f'";
+    assert_eq!(shop.server.psql("staging", facts), "t|t|t");
+}

@@ -179,6 +179,8 @@ pub struct OrderedStep {
     pub step: Step,
     /// For a foreign key, the separate steps that add and validate it.
     pub validated: Option<ValidatedStep>,
+    /// Whether the step turns on a table's row security.
+    pub hides_rows: bool,
 }
 
 /// A foreign key in two steps.
@@ -360,6 +362,7 @@ fn ordered(entry: &Entry, options: &PlanOptions) -> OrderedStep {
     };
     OrderedStep {
         step: step(entry, options, "", &entry.definition),
+        hides_rows: entry.label == "ROW SECURITY",
         validated: validated.map(
             |TwoStepConstraint {
                  table,

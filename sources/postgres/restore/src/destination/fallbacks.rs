@@ -165,6 +165,11 @@ impl WorkDatabase {
                 ),
                 String::new(),
             ),
+            StepFallback::NotValid | StepFallback::Orphans if is_forbidden(&fault) => (
+                REPLACED,
+                format!("put back NOT VALID: {}: {reason}", step.name),
+                format!("as a role that may read all rows, {}", step.manual_sql()),
+            ),
             StepFallback::NotValid => (
                 LESS,
                 format!("put back NOT VALID: {}: {reason}", step.name),
@@ -526,6 +531,10 @@ fn report(
     } else {
         progress.problem(what, remedy)
     }
+}
+
+fn is_forbidden(fault: &Fault) -> bool {
+    sql_state(fault) == Some(SqlState::INSUFFICIENT_PRIVILEGE.code())
 }
 
 /// Whether a step creates an extension that needs a superuser, or comments on a missing one.

@@ -243,8 +243,11 @@ impl WorkDatabase {
         let facts = table_facts(&session, &tables).await?;
         let mut ordered = Vec::new();
         let mut checks = Vec::new();
+        let mut row_security = Vec::new();
         for step in steps {
             match &step.validated {
+                // Forced row security would hide rows from the validation.
+                None if step.hides_rows && self.validates => row_security.push(step.step.clone()),
                 // Before version 18, a partitioned table cannot have a `NOT VALID` foreign key.
                 Some(split) if !facts.get(&split.table).is_some_and(|f| f.is_partitioned) => {
                     ordered.push(split.add.clone());
@@ -285,6 +288,15 @@ impl WorkDatabase {
             StepFallback::NotValid
         };
         run_in_parallel(self, &session, limits, &checks, phase, progress, fallback).await?;
+        let phase = "row security";
+        self.in_order(
+            &session,
+            phase,
+            &row_security,
+            StepFallback::Missing,
+            progress,
+        )
+        .await?;
         self.keep_session(session);
         Ok(())
     }

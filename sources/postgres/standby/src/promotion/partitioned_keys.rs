@@ -54,6 +54,7 @@ fn move_to_partition(key: &ValidatedStep, partition: &str, oid: &str) -> Ordered
     };
     OrderedStep {
         step: retarget(&key.add),
+        hides_rows: false,
         validated: Some(ValidatedStep {
             table: partition.to_owned(),
             add: retarget(&key.add),
