@@ -102,6 +102,9 @@ pub(crate) async fn list_changes(
     found.dedup();
     notes.dedup();
     notes.extend(search.finish()?);
+    if kept_until.is_some() && parsed.transactions.is_empty() {
+        notes.extend(search.describe_gaps().await?);
+    }
     Ok(v1::ListChangesResponse {
         has_more: found.len() > limit as usize,
         transactions: found
@@ -185,6 +188,7 @@ pub(crate) async fn show_row(
         return Err(fault);
     }
     notes.dedup();
+    notes.extend(search.describe_gaps().await?);
     versions.sort_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));
     versions
         .dedup_by_key(|(member, (transaction, _))| (member.clone(), transaction.summary.commit));

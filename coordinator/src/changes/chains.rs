@@ -328,6 +328,31 @@ impl<'a> ChainSearch<'a> {
         }
     }
 
+    /// Describes the parts of the period that lie between two chains, and that neither has.
+    pub(crate) async fn describe_gaps(&self) -> Result<Vec<String>, Fault> {
+        let scope = &self.request.scope;
+        let what = format!("listing the collected log in {}", self.request.collection);
+        let mut gaps = Vec::new();
+        let mut covered_until = None;
+        for (chain, next) in self.summaries.iter().zip(self.summaries.iter().skip(1)) {
+            let mut start = chain.end.wall.max(covered_until.unwrap_or_default());
+            let end = next.start.wall;
+            let is_gap = |start| start < end && start < scope.until && scope.since < end;
+            if is_gap(start) {
+                let listing = self.store.log_until(&chain.full);
+                let log_until = self.core.bounded(&what, listing).await?;
+                start = start.max(log_until.unwrap_or_default());
+            }
+            if is_gap(start) {
+                gaps.push(format!(
+                    "the changes from {start} to {end} were not kept: one chain had ended before the next began"
+                ));
+            }
+            covered_until = Some(start);
+        }
+        Ok(gaps)
+    }
+
     /// Has a worker near a member answer a question, however long that takes.
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,

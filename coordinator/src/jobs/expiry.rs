@@ -345,6 +345,7 @@ async fn inspect_chains(
             let is_remains = remains.contains_key(full);
             let locked_until = match lock_days {
                 0 => None,
+                _ if is_remains => None,
                 days => store
                     .completed_at(full)
                     .await?
@@ -352,12 +353,12 @@ async fn inspect_chains(
                     .filter(|until| *until > now),
             };
             let log_until = store.log_until(full).await?;
-            let unfinished = store.unfinished(full).await?;
-            // A chain that was taken up comes from a lost cluster, whose jobs no longer run.
-            let foreign = if new_lineage.is_some() {
+            // A chain that was taken up comes from a lost cluster, whose jobs no longer run. And no
+            // job can add a layer to a chain without a full.
+            let foreign = if new_lineage.is_some() || is_remains {
                 None
             } else {
-                foreign_claim(known, unfinished)
+                foreign_claim(known, store.unfinished(full).await?)
             };
             Ok::<_, Fault>(StoredChain {
                 facts: ChainFacts {

@@ -31,6 +31,27 @@ fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
 }
 
 #[test]
+fn the_time_between_two_chains_is_named_and_a_chain_without_its_full_can_be_removed() {
+    let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    for id in [1, 3] {
+        backup("--start-chain --revision-history").assert_ok();
+        shop.sql(&format!("INSERT INTO orders VALUES ({id})"));
+        backup("--append --revision-history").assert_ok();
+        shop.sql(&format!("INSERT INTO orders VALUES ({id} + 1)"));
+    }
+    for question in ["", "--table orders --key id=2"] {
+        let changes = shop.types(&format!("holdfast changes ./c --local {question}"));
+        assert_ends(&changes, 0, "one chain had ended before the next began");
+    }
+
+    let removal = "first=$(cd c && ls -d 2*/*/* | head -n 1); rm -r c/$first;
+        holdfast backups remove ./c $first --local --yes";
+    shop.types(removal).assert_ok();
+    assert_eq!(shop.files("c", "MANIFEST").len(), 2);
+}
+
+#[test]
 #[ignore = "long"]
 fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
