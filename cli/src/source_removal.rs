@@ -1,7 +1,8 @@
 //! Removes a source with its schedules, jobs, holds and channels, for `unprotect` and `apply`.
 
+use holdfast_client::standbys::{is_promotion, list_standbys};
 use holdfast_client::{ControlApi, quote_text, v1};
-use holdfast_types::{ErrorCode, Fault, JobKind};
+use holdfast_types::{ErrorCode, Fault, JobKind, printable};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -316,6 +317,13 @@ impl Holdings {
                 "the former server {address}: if it comes back, drop its replication slots that begin with holdfast_"
             ));
         }
+        for (_, standby) in list_standbys(&self.jobs) {
+            items.push(format!(
+                "the standby {} on the server of {}, which is no longer kept current: promote or drop it",
+                printable(&standby.database),
+                self.source.name
+            ));
+        }
         for moved in &self.source.moved {
             items.push(format!(
                 "the moved database {}, and any backups that you have set up there",
@@ -330,7 +338,9 @@ impl Holdings {
     }
 }
 
-/// Returns whether a job is a restore or an undo that somebody asked for.
+/// Returns whether a job is a restore, an undo or a promotion that somebody waits for. The job that
+/// keeps a standby is none: it never ends.
 fn is_restore(job: &v1::Job) -> bool {
-    job.kind() == Some(JobKind::Restore) && job.restore_test_of == 0
+    let keeps_standby = job.standby.is_some() && !is_promotion(job);
+    job.kind() == Some(JobKind::Restore) && job.restore_test_of == 0 && !keeps_standby
 }

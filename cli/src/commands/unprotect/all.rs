@@ -69,7 +69,7 @@ pub(super) async fn run(
     }
     if !failed.is_empty() {
         let message = format!(
-            "the servers of these sources may still have replication slots, which keep WAL: {}",
+            "these sources were not removed, and any replication slots on their servers keep WAL: {}",
             failed.join(", ")
         );
         return Err(Fault::precondition(message).hint(format!(
