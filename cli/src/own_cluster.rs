@@ -11,6 +11,7 @@ pub(crate) use self::service::Service;
 pub(crate) use self::variables::Variables;
 
 use holdfast_collection::{Reference, Scheme};
+use holdfast_env::PathUse;
 use holdfast_postgres_local::server_address::ServerAddress;
 use holdfast_types::{ErrorCode, Fault};
 use rustix::fs::{Access, access};
@@ -19,7 +20,7 @@ use std::fs;
 use std::path::Path;
 
 use self::files::{
-    CONFIG, ENVIRONMENT, PASSWORD, SERVICE, TEMPORARY, default_directory, path_in, read_config,
+    CONFIG, ENVIRONMENT, PASSWORD, PID, SERVICE, TEMPORARY, default_directory, path_in, read_config,
 };
 use crate::args::{DEFAULT_COORDINATOR, ProtectArgs};
 use crate::context::Context;
@@ -182,6 +183,24 @@ impl OwnCluster {
             .collect();
         self.write(context, CONFIG, &format!("# `holdfast protect` wrote this file. Changes take effect at the next start.\n{config}"))?;
         self.write(context, SERVICE, &service::write_unit(&self.directory)?)
+    }
+
+    /// Replaces the advice for a path that the cluster refuses, because nobody types its flags.
+    pub(crate) fn explain_refused_path(&self, fault: Fault) -> Fault {
+        let hint = fault.hint.as_deref().unwrap_or_default();
+        let flags = [PathUse::Collection, PathUse::File].map(PathUse::flag);
+        let Some(flag) = flags.into_iter().find(|flag| hint.contains(flag)) else {
+            return fault;
+        };
+        let stop = match Service::find(&self.directory) {
+            Some(service) => format!("stop {}", service.name()),
+            None => format!("stop the process whose number is in {}", self.path(PID)),
+        };
+        fault.hint(format!(
+            "add the path to the list {} in {}, {stop}, and run this command again",
+            flag.trim_start_matches('-'),
+            self.path(CONFIG)
+        ))
     }
 
     /// Adds the environment variables that the cluster's process lacks. A running process is

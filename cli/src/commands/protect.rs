@@ -56,7 +56,12 @@ pub(super) async fn run(context: &Context, arguments: ProtectArgs) -> Result<Exi
         None => context.clone(),
     };
     let api = context.client()?;
-    if !Box::pin(set_up(&context, &api, &mut plan, new.is_some())).await? {
+    let setting_up = Box::pin(set_up(&context, &api, &mut plan, new.is_some()));
+    let is_set_up = setting_up.await.map_err(|fault| match &own {
+        Some(own) => own.explain_refused_path(fault),
+        None => fault,
+    })?;
+    if !is_set_up {
         return Ok(Exit::Ok);
     }
     let name = &plan.protection.source;
