@@ -9,8 +9,8 @@ use crate::args::ChangesArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::LOCAL_SOURCE;
-use crate::requests::newest_commits::collect_into;
-use crate::views::{transactions_text, versions_text};
+use crate::requests::newest_commits::collect_for_period;
+use crate::views::{describe_reach, transactions_text, versions_text};
 
 pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {
     if let Some(server) = &arguments.server {
@@ -35,28 +35,29 @@ async fn show(
 ) -> Result<Exit, Fault> {
     let output = context.output;
     let scope = arguments.scope.wire(context, api, stores).await?;
-    let stores = (scope.collection.clone(), scope.more_collections.clone());
+    let collect = async || !arguments.local && collect_for_period(context, &scope).await;
     let source = if arguments.server.is_some() {
         LOCAL_SOURCE
     } else {
         ""
     };
     if !arguments.key.is_empty() {
+        collect().await;
         let request = v1::ShowRowRequest {
-            scope: Some(scope),
+            scope: Some(scope.clone()),
             key: arguments.key.clone(),
             source: source.to_owned(),
             limit: arguments.limit,
         };
         let row = show_row(api, request).await?;
-        output.result(&row, || versions_text(&row.versions));
+        output.result(&row, || versions_text(&row));
         for note in &row.notes {
             output.note(format!("note: {note}"));
         }
         return Ok(Exit::Ok);
     }
     let request = v1::ListChangesRequest {
-        scope: Some(scope),
+        scope: Some(scope.clone()),
         kinds: arguments.filter.list_kinds(),
         min_rows: arguments.filter.min_rows,
         columns: arguments.filter.column.clone(),
@@ -68,17 +69,21 @@ async fn show(
         customer: arguments.customer.wire(&context.env).await?,
     };
     let mut list = list_changes(api, request.clone()).await?;
-    // The accident may be only seconds old.
-    if list.transactions.is_empty()
-        && arguments.scope.until.is_none()
-        && !arguments.local
-        && collect_into(context, &stores).await
-    {
+    if list.transactions.is_empty() && collect().await {
         list = list_changes(api, request).await?;
     }
     output.result(&list, || transactions_text(&list));
     for note in &list.notes {
         output.note(format!("note: {note}"));
+    }
+    if let Some(reach) = describe_reach(&list)
+        && scope.until.is_empty()
+        && scope.transaction.is_empty()
+    {
+        output.note(format!("note: {reach}"));
+    }
+    if list.of_customer && !list.transactions.is_empty() {
+        output.note("note: the counts are of whole transactions, with any rows of other customers");
     }
     if list.has_more {
         output.note("there are more: raise --limit, or narrow the period, the tables or the kinds");

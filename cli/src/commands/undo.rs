@@ -6,7 +6,7 @@ use holdfast_client::changes::{
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::undo::OnConflict;
-use holdfast_types::{AsOf, Fault, UndoExtent};
+use holdfast_types::{ErrorCode, Fault, UndoExtent};
 use std::io::{Write, stdout};
 
 use crate::args::UndoArgs;
@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{announce, follow_to_end};
 use crate::one_shot::LOCAL_SOURCE;
+use crate::requests::newest_commits::collect_for_period;
 use crate::views::undo_plan_text;
 
 const NO_CLUSTER_HINT: &str = "to undo without a cluster, name the collection and the server: --to postgres://ROLE@HOST/DATABASE";
@@ -28,13 +29,6 @@ pub(super) async fn run(context: &Context, mut arguments: UndoArgs) -> Result<Ex
     // --into-db shows that the user means another database. A database in the address does not,
     // because an address easily names the wrong database by mistake.
     arguments.other_database |= arguments.into_db.is_some();
-    // A plan and its job must mean the same period.
-    if !arguments.customer.rows.is_empty() && arguments.scope.since.is_some() {
-        arguments
-            .scope
-            .until
-            .get_or_insert(AsOf::Time(context.env.clock.now()));
-    }
     let Some(server) = &arguments.to else {
         let without_cluster = |fault| context.add_cluster_hint(fault, NO_CLUSTER_HINT);
         let api = context.client().map_err(without_cluster)?;
@@ -70,9 +64,19 @@ async fn plan_and_submit(
     stores: Vec<String>,
 ) -> Result<Progress, Fault> {
     let output = context.output;
+    let mut scope = arguments.scope.wire(context, api, stores).await?;
+    let now = context.env.clock.now();
+    let names_transactions = !scope.transaction.is_empty();
+    if !names_transactions {
+        collect_for_period(context, &scope).await;
+    }
+    // A plan and its job must mean the same period.
+    if !arguments.customer.rows.is_empty() && !scope.since.is_empty() && scope.until.is_empty() {
+        scope.until = now.to_string();
+    }
     let mut request = v1::UndoRequest {
         request_key: arguments.request_key.clone().unwrap_or_default(),
-        scope: Some(arguments.scope.wire(context, api, stores).await?),
+        scope: Some(scope.clone()),
         exclude_tables: arguments.exclude_table.clone(),
         on_conflict: arguments.on_conflict.as_str().to_owned(),
         fire_triggers: arguments.fire_triggers,
@@ -88,7 +92,12 @@ async fn plan_and_submit(
         customer: arguments.customer.wire(&context.env).await?,
         conflicts_after: arguments.all_conflicts.then_some(0),
     };
-    let mut plan = plan_undo(api, request.clone()).await?;
+    let mut planning = plan_undo(api, request.clone()).await;
+    let is_missing = matches!(&planning, Err(fault) if fault.code == ErrorCode::NotFound);
+    if names_transactions && is_missing && collect_for_period(context, &scope).await {
+        planning = plan_undo(api, request.clone()).await;
+    }
+    let mut plan = planning?;
     check_release(&request, &plan)?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
     let will_run = arguments.yes && obstacle.is_none() && !is_empty_plan(&plan);

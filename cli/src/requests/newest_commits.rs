@@ -21,8 +21,15 @@ pub(crate) async fn collect_for_latest(
     }
 }
 
+/// Waits for the followers of a collection, if the period has no end. An accident may be only
+/// seconds old. Returns whether a cluster was asked.
+pub(crate) async fn collect_for_period(context: &Context, scope: &v1::ChangeScope) -> bool {
+    let stores = (scope.collection.clone(), scope.more_collections.clone());
+    scope.until.is_empty() && collect_into(context, &stores).await
+}
+
 /// Waits for the followers of a collection. Returns whether there was a cluster to ask.
-pub(crate) async fn collect_into(context: &Context, (first, others): &StoreUris) -> bool {
+async fn collect_into(context: &Context, (first, others): &StoreUris) -> bool {
     if !context.may_have_cluster().await {
         return false;
     }

@@ -55,6 +55,13 @@ pub(crate) fn transactions_text(list: &v1::ListChangesResponse) -> String {
     list_transactions(&list.transactions)
 }
 
+/// Says where the collected changes end. The text of an empty list has that already.
+pub(crate) fn describe_reach(list: &v1::ListChangesResponse) -> Option<String> {
+    let is_wanted = !list.transactions.is_empty() && !list.kept_until.is_empty();
+    let until = show_time(&list.kept_until);
+    is_wanted.then(|| format!("the collection has the changes until {until}"))
+}
+
 fn list_transactions(transactions: &[v1::Transaction]) -> String {
     let has_members = has_members(transactions.iter());
     let mut table = Table::new(&[
@@ -135,7 +142,11 @@ fn list_transactions(transactions: &[v1::Transaction]) -> String {
     table.to_string()
 }
 
-pub(crate) fn versions_text(versions: &[v1::RowVersion]) -> String {
+pub(crate) fn versions_text(row: &v1::ShowRowResponse) -> String {
+    let versions = &row.versions;
+    if versions.is_empty() && !row.notes.is_empty() {
+        return "that row has no change in what was read: see the notes".to_owned();
+    }
     if versions.is_empty() {
         return "no transaction changed that row in the period; the default is the last day"
             .to_owned();

@@ -96,6 +96,17 @@ fn commands_collect_the_commits_from_just_before_them() {
 
     shop.sql("UPDATE orders SET note = 'wrong'");
     machine.expect("holdfast changes shop --kind update", 0, "public.orders");
+    machine.expect("holdfast changes shop", 0, "has the changes until");
+    shop.sql("UPDATE orders SET note = 'worse' WHERE id = 1");
+    machine.expect(
+        "holdfast changes shop --table orders --key id=1",
+        0,
+        "worse",
+    );
+    let accident = shop.sql("WITH gone AS (DELETE FROM orders WHERE id = 2) SELECT txid_current()");
+    let undo = format!("holdfast undo shop --transaction {accident} --yes");
+    machine.expect(&undo, 0, "1 row put back");
+    machine.expect("holdfast changes shop --for orders=1", 0, "other customers");
 
     shop.server.stop();
     let export = "holdfast export shop --as-of latest -o shop.dump";
@@ -117,6 +128,36 @@ fn commands_collect_the_commits_from_just_before_them() {
         shop.server.dsn("last")
     );
     machine.expect(&restore, 0, "shop as last: 3 rows");
+}
+
+#[test]
+fn a_promotion_has_the_last_commit_and_a_standby_does_not_stop_a_removal() {
+    let [shop, spare] = [(); 2].map(|()| ShopServer::new(ORDERS));
+    let home = TestDirectory::create();
+    let collection = home.path("backups/shop");
+    let machine = Machine::new(&home, &collection);
+    let address = shop.server.dsn("shop");
+    let line = machine.protect_at(&address, "--recovery-point 1min --prove never");
+    machine.expect(&line, 0, "shop is protected");
+    let elsewhere = line.replace("$C", "./elsewhere --name other");
+    machine.expect(&elsewhere, 4, "external-io-allow-dir in ");
+
+    let add = format!("holdfast source add spare {}", spare.server.dsn("postgres"));
+    machine.types(&add).assert_ok();
+    let standby = |verb: &str, name: &str| {
+        let line = format!("holdfast standby {verb} shop --into-source spare --new-db-name {name}");
+        machine.types(&line).assert_ok();
+    };
+    standby("add", "promoted");
+    standby("add", "kept");
+    shop.sql("DELETE FROM orders WHERE id > 7");
+    standby("promote", "promoted");
+    let count = "SELECT count(*) FROM orders";
+    assert_eq!(spare.server.psql("promoted", count), "7");
+
+    let removal = "holdfast unprotect --all --yes --data-dir one";
+    machine.expect(removal, 0, "the standby kept on the server of spare");
+    assert_eq!(list_leftovers(&shop.server), "");
 }
 
 #[test]
