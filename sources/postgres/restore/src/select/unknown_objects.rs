@@ -122,7 +122,9 @@ impl UnknownObjects {
             Some(until) => format!("restore AS OF {until}, the last time that covers them"),
             None => "restore the end of a backup".to_owned(),
         };
-        let hint = format!("{other}, or choose databases or tables without them, as with --table");
+        let hint = format!(
+            "{other}, or choose databases or tables without them, as with --table, or leave their rows out with --exclude-table-data"
+        );
         self.refuse(Some(as_of)).map_err(|fault| fault.hint(hint))
     }
 
