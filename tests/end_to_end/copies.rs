@@ -192,9 +192,10 @@ async fn a_schedule_keeps_its_copy_current_through_an_outage() {
     })
     .await;
 
-    // The first store is lost too. Its follower has the schedule start a new chain.
+    // The first store is lost too, and prepared anew. Its follower has the schedule start a new chain.
     let directory = first.trim_start_matches("file://");
     fs::rename(directory, format!("{directory}.lost")).expect("it moves");
+    fs::create_dir_all(format!("{directory}/metadata/index")).expect("a directory");
     server.psql("shop", "INSERT INTO orders VALUES (3)");
     until_count(&first, 3).await;
     until_count(&second, 3).await;

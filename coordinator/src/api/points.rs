@@ -3,7 +3,7 @@
 //! The request for a point and its answer both go through the collection, so the follower may be
 //! another process without a cluster.
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use holdfast_collection::{CollectionStore, DatabaseLog};
 use holdfast_format::{Manifest, Segment};
 use holdfast_ledger::Job;
@@ -76,26 +76,30 @@ async fn collect_commits(
     request: &v1::CreatePointRequest,
 ) -> Result<Vec<String>, Fault> {
     catch_up(core).await?;
-    let chains = if request.collection.is_empty() {
+    let opened = if request.collection.is_empty() {
         let source: SourceName = request.source.parse()?;
-        open_followed(core, |spec| spec.source == source).await?
+        open_followed(core, |spec| spec.source == source).await
     } else {
         let stores = Collection::to_restore(core, &request.collection, &request.more_collections)?;
         let collection = stores.to_string();
-        open_followed(core, |spec| spec.collection == collection).await?
+        open_followed(core, |spec| spec.collection == collection).await
+    };
+    let chains = match opened {
+        Ok(chains) => chains,
+        Err(fault) => return Ok(vec![fault.message]),
     };
     let collecting = chains.iter().map(|chain| async move {
         tokio::select! {
             biased;
-            () = chain.wait_while(core, is_collecting) => Ok(chain.find_trouble(core)),
-            point = chain.request_point(core) => point.map(|_| None),
+            () = chain.wait_while(core, is_collecting) => chain.find_trouble(core),
+            point = chain.request_point(core) => match point {
+                // Such a source has no points to wait for.
+                Err(fault) if fault.code == ErrorCode::Unsupported => None,
+                other => other.err().map(|fault| fault.message),
+            },
         }
     });
-    Ok(try_join_all(collecting)
-        .await?
-        .into_iter()
-        .flatten()
-        .collect())
+    Ok(join_all(collecting).await.into_iter().flatten().collect())
 }
 
 fn is_collecting(job: &Job) -> bool {
@@ -239,6 +243,7 @@ async fn open_followed(
     let mut chains = Vec::new();
     for spec in specs {
         let store = core.open_collection(&spec.collection, &spec.access).await?;
+        let store = store.only_while_mounted();
         let key = spec.encryption.as_ref();
         chains.push(FollowedChain {
             store: store.with_envelope(envelope(&core.config.cluster_key, key)?),

@@ -180,7 +180,7 @@ async fn submit_once(
     let note = if key.as_ref().is_some_and(RequestKey::is_of_a_run) {
         None
     } else {
-        fit_to_schedule(core, &mut parsed, source.kind)?
+        fit_to_schedule(core, &mut parsed, source.kind).await?
     };
     check_capabilities(source.kind, &parsed)?;
     // Take the time before reading the chain, so that any later write to it is detected when the

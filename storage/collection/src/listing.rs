@@ -43,7 +43,8 @@ const LATEST: &str = "LATEST";
 
 /// Builds the error for a collection or subdirectory without a full.
 fn no_full(message: String) -> Fault {
-    Fault::not_found(message).hint("check the location, or take a full backup into it first")
+    Fault::not_found(message)
+        .hint("check the location and its disk, or take a full backup into it first")
 }
 
 /// Builds the error for a backup that does not exist.

@@ -177,7 +177,7 @@ impl CollectionStore {
         match env.blocking(looking).await? {
             None => Self::open_all(provider, location, env).await,
             Some(uri) => Err(Fault::not_found(format!("collection {uri} does not exist"))
-                .hint("check the location; the first backup into a collection creates it")),
+                .hint("check the location and its disk; the first backup into a collection creates it")),
         }
     }
 

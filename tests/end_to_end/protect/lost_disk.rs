@@ -48,6 +48,8 @@ fn no_backup_goes_to_an_empty_mount_point_and_no_commit_is_lost() {
         let schedules = machine.types("holdfast schedule list --json").stdout;
         schedules.contains("is its disk mounted?")
     });
+    let manual = machine.types("holdfast backup shop INTO $C");
+    assert!(manual.stderr.contains("is its disk mounted?"), "{manual:?}");
     let mut strays = list_files(home.path("disk"));
     strays.retain(|file| !file.to_string_lossy().contains("/metadata/"));
     assert!(strays.is_empty(), "{strays:?}");
@@ -81,4 +83,9 @@ fn the_protection_starts_anew_in_an_empty_directory_once_that_is_allowed() {
         shop.server.dsn("copy")
     );
     machine.expect(&restore, 0, "shop as copy: 2 rows");
+
+    std::fs::remove_dir_all(home.path("other")).expect("the first disk goes");
+    swap_disk(&home);
+    let removal = "holdfast unprotect shop --yes --data-dir one";
+    machine.expect(removal, 0, "the newest commits may be missing");
 }

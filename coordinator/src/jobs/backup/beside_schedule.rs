@@ -9,13 +9,14 @@ use holdfast_types::{BackupMode, Fault, SourceKind};
 use super::BackupRequest;
 use crate::core::Core;
 use crate::encryption::read_ring;
-use crate::schedule::{former_rings, open_keys};
+use crate::schedule::{check_mounted, former_rings, open_keys};
 
 /// Adapts a manual backup to its collection's schedule. Returns a note if it changed the request.
 ///
 /// # Errors
-/// `FailedPrecondition` if the backup would end the schedule's chain.
-pub(super) fn fit_to_schedule(
+/// `FailedPrecondition` if the backup would end the schedule's chain. `Unavailable` if the schedule's
+/// disk is not mounted, because the schedule would then go on beside this backup.
+pub(super) async fn fit_to_schedule(
     core: &Core,
     parsed: &mut BackupRequest,
     kind: SourceKind,
@@ -25,6 +26,7 @@ pub(super) fn fit_to_schedule(
     };
     let id = schedule.id;
     let template = &schedule.template;
+    Box::pin(check_mounted(core, template)).await?;
     let has_own_keys = !parsed.keys.is_empty();
     let mut taken = Vec::new();
     if !has_own_keys && template.keys.is_some() {
