@@ -10,7 +10,7 @@ services:
 
   holdfast:
     <<: &holdfast
-      image: holdfast:0.6.0
+      image: holdfast:0.7.0
       volumes: [holdfast:/var/lib/holdfast, backups:/var/backups/holdfast]
       secrets: [passphrase]
       environment: [HOLDFAST_COORDINATOR=holdfast:7420, HOLDFAST_KEY_FILE=/var/lib/holdfast/cluster.key, PGPASSWORD=$POSTGRES_PASSWORD]

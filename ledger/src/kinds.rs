@@ -7,8 +7,8 @@ use crate::keep::LastExpiry;
 use crate::restore_test::RestoreTestChange;
 
 impl Action {
-    /// The command level from which every coordinator decodes the kinds of notes and errors.
-    pub const KINDS_LEVEL: u32 = 5;
+    /// The command level from which every coordinator decodes all kinds of notes and errors.
+    pub const KINDS_LEVEL: u32 = 6;
 
     /// Removes all kinds, and keeps the texts. This covers every command of a level below
     /// [`Self::KINDS_LEVEL`] that has a note or an error. A later command needs no arm here.

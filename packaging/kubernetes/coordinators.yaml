@@ -43,7 +43,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: holdfast, app.kubernetes.io/component: coordinator}
       containers:
         - name: coordinator
-          image: holdfast:0.6.0
+          image: holdfast:0.7.0
           args:
             - start
             - --role=coordinator

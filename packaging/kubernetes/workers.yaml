@@ -24,7 +24,7 @@ spec:
       containers:
         # No probes are needed. A worker exits if it cannot continue, and Kubernetes restarts it.
         - name: worker
-          image: holdfast:0.6.0
+          image: holdfast:0.7.0
           args:
             - start
             - --role=worker

@@ -60,7 +60,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ExpiredChain", &[]),
     ("ExpiringChain", &[(NULL, "end reason"), (IF_SET, "sheds")]),
     ("Fault", &[(NULL, "hint"), (IF_SET, "kind")]),
-    ("FaultKind", &[(IF_SET, "sql_state database place")]),
+    ("FaultKind", &[(IF_SET, "sql_state database place accept")]),
     ("FollowedDatabase", &[
         (NULL, "position error complete_until hindrance"),
         (IF_SET, "large_changes new_databases open_transaction error_kind"),

@@ -6,6 +6,10 @@ use crate::{MovedDatabase, released_text};
 
 /// The length of a SQLSTATE, in bytes.
 const SQL_STATE_BYTES: usize = 5;
+/// The most names of shortfalls that an error has, and that a request accepts.
+pub(crate) const MAX_SHORTFALL_NAMES: usize = 200;
+/// The length limit of such a name, in bytes. It holds the name of a column with its table and schema.
+pub(crate) const MAX_SHORTFALL_NAME_BYTES: usize = 300;
 
 /// The underlying cause of a [`Fault`](crate::Fault). It is sent and stored with the error. The ledger stores
 /// the names of the variants and their fields.
@@ -22,6 +26,11 @@ pub enum FaultKind {
     MovedDatabase(MovedDatabase),
     /// The collection has no finished full backup.
     NoFullBackup,
+    /// The result would have [shortfalls](crate::Shortfall) that the user has not accepted.
+    Shortfalls {
+        /// The names that accept them.
+        names: Vec<String>,
+    },
 }
 
 impl FaultKind {
@@ -46,6 +55,11 @@ impl FaultKind {
                 Self::Server { sql_state }
             }
             Self::MovedDatabase(moved) => Self::MovedDatabase(moved.bounded()),
+            Self::Shortfalls { mut names } => {
+                names.retain(|name| name.len() <= MAX_SHORTFALL_NAME_BYTES);
+                names.truncate(MAX_SHORTFALL_NAMES);
+                Self::Shortfalls { names }
+            }
             other => other,
         }
     }

@@ -109,6 +109,8 @@ pub struct JobOptions {
     pub run_sql: String,
     /// For a schedule, the masked copy that its restore tests refresh. Of its jobs, only those restores have it.
     pub refresh: Refresh,
+    /// For a restore or an undo, the names of the [shortfalls](crate::Shortfall) in spite of which it writes.
+    pub accept: Vec<String>,
 }
 
 /// What a job that reads a state is for. All are stored as restores, which released versions
@@ -211,6 +213,7 @@ pub(crate) enum StoredOption {
     Mask(Mask),
     RunSql(String),
     Refresh(Refresh),
+    Accept(Vec<String>),
 }
 
 impl StoredOption {
@@ -255,6 +258,7 @@ impl StoredOption {
             | Self::ProveLimitMib(_)
             | Self::Sample(_) => 4,
             Self::Customer(_) | Self::Mask(_) | Self::RunSql(_) | Self::Refresh(_) => 5,
+            Self::Accept(_) => 6,
         }
     }
 }
@@ -314,6 +318,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             options.mask.map(StoredOption::Mask),
             (!options.run_sql.is_empty()).then_some(StoredOption::RunSql(options.run_sql)),
             (!options.refresh.is_empty()).then_some(StoredOption::Refresh(options.refresh)),
+            patterns(options.accept, StoredOption::Accept),
         ];
         all.into_iter().flatten().collect()
     }
@@ -363,6 +368,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::Mask(mask) => options.mask = Some(mask),
                 StoredOption::RunSql(sql) => options.run_sql = sql,
                 StoredOption::Refresh(refresh) => options.refresh = refresh,
+                StoredOption::Accept(names) => options.accept = names,
             }
         }
         options
@@ -623,6 +629,7 @@ mod tests {
             mask: None,
             run_sql: String::new(),
             refresh: Refresh::default(),
+            accept: vec!["objects".into()],
             fallback: Some(Fallback {
                 points: Vec::new(),
                 recovery_point: Millis(10_000),
@@ -644,7 +651,7 @@ mod tests {
         assert_eq!(JobOptions::from(Vec::from(only.clone())), only);
         assert_eq!(
             all().given().join(", "),
-            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, split_tables, prove_limit_mib = '512', alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, for = ('shops=7'), links = ('jobs='), new_name_if_exists"
+            "strict, exclude_databases = ('test_*'), exclude_schemas = ('shop.audit'), exclude_tables = ('it''s.*', 't'), exclude_table_data = ('log'), globals = false, give_up_after = '2h', description = 'Zoë''s', recovery_point = '10s', point_budget = '20%', publication, compare, compact, no_chain, split_tables, prove_limit_mib = '512', alert_rows = '20%', where = 'note = ''x''', first_tables = ('orders'), replace, for = ('shops=7'), links = ('jobs='), accept = ('objects'), new_name_if_exists"
         );
     }
 

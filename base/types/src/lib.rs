@@ -64,6 +64,7 @@ mod seal;
 mod secret;
 mod server_name;
 mod settled;
+mod shortfall;
 mod source;
 mod source_kind;
 mod span;
@@ -144,6 +145,7 @@ pub use seal::{SealPurpose, SealedBytes};
 pub use secret::Secret;
 pub use server_name::{ONLY_MEMBER, name_server, reword_member};
 pub use settled::{HeldRows, MemberEnd, MissingObjects, SettledDatabase};
+pub use shortfall::{Shortfall, check_shortfalls};
 pub use source::{
     DatabaseName, MemberLimits, MemberRecord, Relation, ReplicaRecord, SourceRecord, TableName,
     Target,

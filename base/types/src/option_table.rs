@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::count_of;
 use crate::error::Fault;
+use crate::fault_kind::{MAX_SHORTFALL_NAME_BYTES, MAX_SHORTFALL_NAMES};
 use crate::interval::parse_interval;
 use crate::job::JobKind::{self, Backup, Restore};
 use crate::job_options::{Globals, JobOptions};
@@ -298,6 +299,16 @@ impl JobOption {
             field: Field::Document(|options| &mut options.run_sql),
         },
         Self {
+            name: "accept",
+            flag: "accept",
+            short: None,
+            jobs: &[Restore],
+            sources: |_| true,
+            is_recorded: false,
+            help: "Go on in spite of a shortfall, by the name that the refusal gives it",
+            field: Field::Accept,
+        },
+        Self {
             name: "refresh",
             flag: "refresh",
             short: None,
@@ -361,6 +372,7 @@ enum Field {
     Number(fn(&mut JobOptions) -> &mut Option<u32>),
     Alert,
     Condition,
+    Accept,
     /// The content of a file.
     Document(fn(&mut JobOptions) -> &mut String),
     /// The same, but an empty one is a mask too. An unset variable must not give a copy with clear values.
@@ -393,7 +405,7 @@ impl JobOption {
             Field::Switch(_) | Field::Globals(_) => ValueKind::Bool {
                 default: matches!(self.field, Field::Globals(Globals::Without)),
             },
-            Field::Patterns(_) | Field::Texts(..) => ValueKind::Patterns,
+            Field::Patterns(_) | Field::Texts(..) | Field::Accept => ValueKind::Patterns,
             Field::Duration(_) => ValueKind::Duration,
             Field::Text(_)
             | Field::Percent(_)
@@ -411,6 +423,7 @@ impl JobOption {
         match self.field {
             Field::Patterns(_) => "PATTERN",
             Field::Texts(name, _) => name,
+            Field::Accept => "NAME",
             Field::Duration(_) => "TIME",
             _ if self.is_document() => "FILE",
             _ => "TEXT",
@@ -455,6 +468,7 @@ impl JobOption {
             Field::Patterns(field) | Field::Texts(_, field) => {
                 return std::mem::take(field(options));
             }
+            Field::Accept => return std::mem::take(&mut options.accept),
             Field::Duration(field) => field(options).map(Millis::in_words),
             Field::Mask => options.mask.take().map(|mask| mask.rules),
             Field::Text(field) | Field::Document(field) => {
@@ -512,6 +526,7 @@ impl JobOption {
                     );
                 }
             }
+            Field::Accept => options.accept = read_names(values)?,
             Field::Text(field) => *field(options) = line(single()?)?,
             Field::Percent(field) => *field(options) = percent(single()?)?,
             Field::Number(field) => *field(options) = parse_number(single()?)?,
@@ -624,6 +639,18 @@ impl JobOptions {
             .map(|_| "new_name_if_exists".to_owned());
         given.chain(renames).collect()
     }
+}
+
+fn read_names(names: &[String]) -> Result<Vec<String>, Fault> {
+    let is_too_long = |name: &String| name.len() > MAX_SHORTFALL_NAME_BYTES;
+    if names.len() > MAX_SHORTFALL_NAMES || names.iter().any(is_too_long) {
+        let message = format!(
+            "the limit is {MAX_SHORTFALL_NAMES} names of {MAX_SHORTFALL_NAME_BYTES} bytes each"
+        );
+        return Err(Fault::invalid(message).hint("give only the names that the refusal has"));
+    }
+    let given = names.iter().filter(|name| !name.is_empty());
+    Ok(given.cloned().collect())
 }
 
 fn percent(text: &str) -> Result<Option<u8>, Fault> {

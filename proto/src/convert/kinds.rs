@@ -1,6 +1,6 @@
 //! The kinds of notes and errors. A kind of a newer release is read as none.
 
-use holdfast_types::{FaultKind, MovedDatabase, NoteKind};
+use holdfast_types::{FaultKind, MovedDatabase, NoteKind, Shortfall};
 
 use crate::v1;
 
@@ -14,6 +14,7 @@ const STANDBY_DROPPED: &str = "standby_dropped";
 const SERVER: &str = "server";
 const UNREACHABLE: &str = "unreachable";
 const NO_FULL_BACKUP: &str = "no_full_backup";
+const SHORTFALLS: &str = "shortfalls";
 
 impl From<&NoteKind> for v1::NoteKind {
     fn from(kind: &NoteKind) -> Self {
@@ -101,6 +102,10 @@ impl From<&FaultKind> for v1::FaultKind {
                 ..named(MOVED_DATABASE)
             },
             FaultKind::NoFullBackup => named(NO_FULL_BACKUP),
+            FaultKind::Shortfalls { names } => Self {
+                accept: names,
+                ..named(SHORTFALLS)
+            },
         }
     }
 }
@@ -119,9 +124,32 @@ impl v1::FaultKind {
                 place: self.place.clone(),
             }),
             NO_FULL_BACKUP => FaultKind::NoFullBackup,
+            SHORTFALLS => FaultKind::Shortfalls {
+                names: self.accept.clone(),
+            },
             _ => return None,
         };
         Some(kind.bounded())
+    }
+}
+
+impl From<Shortfall> for v1::Shortfall {
+    fn from(shortfall: Shortfall) -> Self {
+        Self {
+            names: shortfall.names.into_iter().collect(),
+            what: shortfall.what,
+            remedy: shortfall.remedy,
+        }
+    }
+}
+
+impl From<v1::Shortfall> for Shortfall {
+    fn from(shortfall: v1::Shortfall) -> Self {
+        Self {
+            names: shortfall.names.into_iter().collect(),
+            what: shortfall.what,
+            remedy: shortfall.remedy,
+        }
     }
 }
 
@@ -158,6 +186,9 @@ mod tests {
             FaultKind::Unreachable,
             FaultKind::MovedDatabase(moved()),
             FaultKind::NoFullBackup,
+            FaultKind::Shortfalls {
+                names: vec!["objects".to_owned()],
+            },
         ] {
             let fault = Fault::unavailable("any words").with_kind(kind);
             assert_eq!(wire_to_fault(fault_to_wire(&fault)), fault);
