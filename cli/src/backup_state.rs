@@ -16,7 +16,6 @@ use crate::mask_draft;
 use crate::one_shot::{open_server, read_server};
 use crate::output::StepDisplay;
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
-use crate::requests::newest_commits::collect_for_latest;
 use crate::requests::table_names::complete_tables;
 use crate::roles::{interrupted, terminated};
 use crate::temporary::TemporaryDirectory;
@@ -99,9 +98,6 @@ async fn build_request(
     stores: Vec<String>,
 ) -> Result<v1::OpenExportRequest, Fault> {
     let chosen = arguments.source.resolve(context, api, stores).await?;
-    if !arguments.local {
-        collect_for_latest(context, arguments.as_of.as_ref(), &chosen.stores).await;
-    }
     let (from, more_from) = chosen.stores;
     if let Some(RestoreTime::At(time)) = &arguments.as_of {
         print_resolved_time(context, "as of", Some(*time));

@@ -6,7 +6,6 @@ pub(crate) mod customer;
 pub(crate) mod fields;
 pub(crate) mod known_backups;
 pub(crate) mod members;
-pub(crate) mod newest_commits;
 pub(crate) mod repeated_add;
 pub(crate) mod restore;
 pub(crate) mod schedule_update;

@@ -1,11 +1,14 @@
 //! Removes a source with its schedules, jobs, holds and channels, for `unprotect` and `apply`.
 
+mod last_commits;
+
 use holdfast_client::standbys::{is_promotion, list_standbys};
 use holdfast_client::{ControlApi, quote_text, v1};
 use holdfast_types::{ErrorCode, Fault, JobKind, printable};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+pub(crate) use self::last_commits::store_last_commits;
 use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::keys::find_passphrase_file;

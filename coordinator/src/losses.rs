@@ -2,7 +2,7 @@
 //!
 //! Before a layer is committed, its census is compared with that of the backup before it. A loss pins the
 //! chain of that backup with a [`LossAlarm`]. Until somebody confirms the loss, no expiry removes the chain,
-//! the schedule's health is critical, and a restore of the newest state has a problem.
+//! the schedule's health is critical, and a restore of the newest state is refused.
 
 mod comparison;
 mod recovery;

@@ -1,6 +1,7 @@
 //! A restore gives what was asked for, where it was asked for, and the application's roles can use it.
 
 mod losses;
+mod newest_state;
 mod providers;
 mod requests;
 mod roles;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::released_text;
+use crate::{Timestamp, released_text};
 
 /// The result of checking a member before any work starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub struct MemberCheck {
     /// For a restore, the objects among the findings that it would leave out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_objects: Vec<String>,
+    /// For a restore, the time that its rows would have, if that is not the requested one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_as_of: Option<Timestamp>,
 }
 
 /// A schedule for whose whole life a member is checked.

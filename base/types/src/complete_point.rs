@@ -45,7 +45,7 @@ pub struct Fallback {
 pub enum TimeRequest {
     /// As a time. A state that is earlier by more than the recovery point is refused.
     Time,
-    /// As the latest one. Such a state is restored, and is a problem of the job.
+    /// As the latest one. Such a state is a shortfall.
     Latest,
     /// By the name of a point, which every database's last complete point fulfils.
     Name,

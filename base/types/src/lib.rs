@@ -38,6 +38,7 @@ mod keep;
 mod layer_path;
 mod locality;
 mod log;
+mod log_end;
 mod loss;
 mod lost_commits;
 mod lsn;
@@ -114,6 +115,7 @@ pub use log::{
     ALL_DATABASES, LogGap, LogPoint, LogReport, MAX_FOLLOWED_MEMBERS, MIN_RECOVERY_POINT,
     OpenTransaction, SegmentId,
 };
+pub use log_end::{LogEnd, LogRemainder};
 pub use loss::{LossAlarm, has_lost_most_rows};
 pub use lost_commits::LostCommits;
 pub use lsn::Lsn;

@@ -21,6 +21,9 @@ pub struct Shortfall {
 }
 
 impl Shortfall {
+    /// The name that accepts a collection without the last commits of a server.
+    pub const LAST_COMMITS: &str = "last-commits";
+
     /// Creates a shortfall with one name.
     pub fn new(
         name: impl Into<String>,
@@ -72,22 +75,46 @@ pub fn check_shortfalls(shortfalls: &[Shortfall], accepted: &[String]) -> Result
         .flat_map(|shortfall| &shortfall.names)
         .filter(|name| !accepted.contains(name))
         .collect();
-    let options: Vec<String> = names
-        .iter()
-        .map(|name| format!("--accept {}", quote_word(&printable(name))))
-        .collect();
     let remedy = described
         .iter()
         .find(|shortfall| !shortfall.remedy.is_empty())
         .map_or_else(|| "mend that".to_owned(), |first| printable(&first.remedy));
-    let hint = format!(
-        "{remedy}; or go on in spite of it with {}",
-        options.join(" ")
-    );
     let names = names.into_iter().cloned().collect();
+    let kind = FaultKind::Shortfalls { names }.bounded();
+    let hint = format!("{remedy}{}", describe_options(&kind));
     Err(Fault::precondition(causes.join("; "))
         .hint(hint)
-        .with_kind(FaultKind::Shortfalls { names }.bounded()))
+        .with_kind(kind))
+}
+
+impl Fault {
+    /// For a refusal because of shortfalls, returns its hint without the options of the command line, and the
+    /// names that accept them. Other front ends offer those names in their own way.
+    #[must_use]
+    pub fn split_shortfalls(&self) -> Option<(&str, &[String])> {
+        let kind @ FaultKind::Shortfalls { names } = self.kind.as_deref()? else {
+            return None;
+        };
+        let hint = self.hint.as_deref().unwrap_or_default();
+        Some((
+            hint.strip_suffix(&describe_options(kind)).unwrap_or(hint),
+            names,
+        ))
+    }
+}
+
+/// Words the end of a refusal's hint.
+fn describe_options(kind: &FaultKind) -> String {
+    let FaultKind::Shortfalls { names } = kind else {
+        return String::new();
+    };
+    let options = names
+        .iter()
+        .map(|name| format!(" --accept {}", quote_word(&printable(name))));
+    format!(
+        "; or go on in spite of it with{}",
+        options.collect::<String>()
+    )
 }
 
 /// Quotes a word for a shell, unless it is plain.
@@ -118,7 +145,7 @@ mod tests {
             r"app and o'neil cannot read; the zone differs (set it; or go on in spite of it with --accept 'rights:o'\''neil' --accept zone)"
         );
         let names = vec!["rights:o'neil".to_owned(), "zone".to_owned()];
-        assert_eq!(fault.find_kind(), Some(FaultKind::Shortfalls { names }));
+        assert_eq!(fault.split_shortfalls(), Some(("set it", names.as_slice())));
         assert_eq!(check(&["rights:app", "rights:o'neil", "zone"]), Ok(()));
     }
 }

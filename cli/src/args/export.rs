@@ -11,7 +11,7 @@ use crate::text_file::read_mask;
 /// Selects a state of one database.
 #[derive(Debug, Args)]
 pub struct StateArgs {
-    /// The time, as for `restore`: also latest, the name of a point, or before:TRANSACTION
+    /// The time, as for `restore`: also the name of a point, or before:TRANSACTION. Default: the newest state
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
     pub as_of: Option<RestoreTime>,
     /// The chain: LATEST, a subdirectory, or a backup id, as listed

@@ -152,14 +152,14 @@ Examples:
 pub(super) const RESTORE: &str = "\
 Examples:
   Up to the last commit, into a new database:
-    holdfast restore shop --as-of latest --to postgres://admin@db9/shop
+    holdfast restore shop --to postgres://admin@db9/shop
   One table as it was this morning, beside the live one:
     holdfast restore shop --table orders --as-of 06:00
   Staging without personal data:
-    holdfast restore shop --as-of latest --mask mask.toml --replace \\
+    holdfast restore shop --mask mask.toml --replace \\
         --to postgres://admin@staging/shop
   A lost server, with its roles, when the cluster is lost too:
-    holdfast restore FROM /backups/all --as-of latest \\
+    holdfast restore FROM /backups/all \\
         --to postgres://admin@db9 --passphrase-file holdfast-all.passphrase";
 
 pub(super) const CHANGES: &str = "\
@@ -200,7 +200,7 @@ An archive needs no server. Its rows are binary: `pg_restore -d` loads it, but \
 
 Examples:
   holdfast export /backups/shop -o shop.dump
-  holdfast export shop --as-of latest --format directory -o shop
+  holdfast export shop --format directory -o shop
   holdfast export shop --for organizations=42,57 -o sample.dump
   holdfast export /backups/shop --table orders --where 'customer_id = 7' -o orders.csv";
 

@@ -193,10 +193,10 @@ pub struct RestoreArgs {
     pub subdir: String,
     #[command(flatten)]
     pub target: TargetArgs,
-    /// `latest` for the last commit that was collected. Or any time that the chain covers, such as
+    /// Any time that the backups cover, such as
     /// "2026-12-22 06:00", 06:00 or "10 minutes ago" in this machine's time zone, the name of a point,
     /// before:ID or after:ID of a transaction, or an LSN of one PostgreSQL server, such as
-    /// 16/B374D848. Default: the end of the last backup
+    /// 16/B374D848. Default: `latest`, the newest state
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
     pub as_of: Option<RestoreTime>,
     /// Restore only this member of the backup, to the member of the same name or to MEMBER; may be

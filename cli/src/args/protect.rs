@@ -130,6 +130,9 @@ pub struct UnprotectArgs {
     /// Do not wait for a server that is lost. If it comes back, drop its slots yourself
     #[arg(long)]
     pub server_is_lost: bool,
+    /// Go on in spite of a shortfall, by the name that the refusal gives it
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// The directory of the cluster that `protect` started, if that was given one
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub data_dir: Option<String>,

@@ -9,7 +9,6 @@ use crate::args::ChangesArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::one_shot::LOCAL_SOURCE;
-use crate::requests::newest_commits::collect_for_period;
 use crate::views::{describe_reach, transactions_text, versions_text};
 
 pub(super) async fn run(context: &Context, arguments: ChangesArgs) -> Result<Exit, Fault> {
@@ -35,14 +34,12 @@ async fn show(
 ) -> Result<Exit, Fault> {
     let output = context.output;
     let scope = arguments.scope.wire(context, api, stores).await?;
-    let collect = async || !arguments.local && collect_for_period(context, &scope).await;
     let source = if arguments.server.is_some() {
         LOCAL_SOURCE
     } else {
         ""
     };
     if !arguments.key.is_empty() {
-        collect().await;
         let request = v1::ShowRowRequest {
             scope: Some(scope.clone()),
             key: arguments.key.clone(),
@@ -68,10 +65,7 @@ async fn show(
         buckets: 0,
         customer: arguments.customer.wire(&context.env).await?,
     };
-    let mut list = list_changes(api, request.clone()).await?;
-    if list.transactions.is_empty() && collect().await {
-        list = list_changes(api, request).await?;
-    }
+    let list = list_changes(api, request).await?;
     output.result(&list, || transactions_text(&list));
     for note in &list.notes {
         output.note(format!("note: {note}"));

@@ -13,17 +13,13 @@ use crate::local_cluster::{LocalCluster, LocalOptions, StateDirectory};
 use crate::mask_draft;
 use crate::one_shot::{LOCAL_SOURCE, OneShot};
 use crate::requests::members::{kind_of, member_net, read_members};
-use crate::requests::newest_commits::collect_for_latest;
 use crate::requests::restore::destination::TargetServer;
+use crate::requests::restore::standing_cluster::collect_commits;
 use crate::requests::restore::{NO_CLUSTER_HINT, RestoreInvocation, read_invocation};
 use crate::views::DryRunView;
 
 pub(super) async fn run(context: &Context, arguments: RestoreArgs) -> Result<Exit, Fault> {
     let (request, server) = Box::pin(read_invocation(context, arguments)).await?;
-    if !request.arguments.local && !request.arguments.dry_run {
-        let time = request.arguments.as_of.as_ref();
-        collect_for_latest(context, time, &request.from).await;
-    }
     match (request, server) {
         (request, Some(server)) => Box::pin(run_here(context, request, server)).await,
         (request, None) if request.arguments.local => Box::pin(run_local(context, request)).await,
@@ -36,7 +32,6 @@ async fn run_by_cluster(context: &Context, mut request: RestoreInvocation) -> Re
     let api = context.client().map_err(without_cluster)?;
     let completing = request.complete_tables(context, &api);
     completing.await.map_err(without_cluster)?;
-    request.offer_later_log(context, &api).await;
     let is_dry = request.arguments.dry_run;
     let detach = request.arguments.detach;
     let request = request.wire()?;
@@ -112,11 +107,11 @@ async fn restore(
     let submit = async |cluster: &LocalCluster, source: String| {
         // An unfinished job that was rolled back just now may have occupied the database.
         let database = Box::pin(database.look_again(context, address)).await?;
-        let mut request = request
+        let request = request
             .resolve_choices(context, cluster.api(), &database)
             .await?;
-        request.offer_later_log(context, cluster.api()).await;
-        let request = request.onto(source)?;
+        let mut request = request.onto(source)?;
+        collect_commits(context, &mut request).await?;
         Box::pin(mask_draft::check_restore(context, cluster.api(), &request)).await?;
         let submitted = cluster.api().submit_restore(request).await?;
         let job = submitted.job;

@@ -6,10 +6,10 @@ mod cutover;
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::ServerAddress;
-use holdfast_types::{AsOf, Fault, JobState, printable};
+use holdfast_types::{Fault, JobState, printable};
 
 use self::address::split_address;
-use crate::args::{RestoreTime, StandbyCommand};
+use crate::args::StandbyCommand;
 use crate::collection_uri::place_of;
 use crate::context::Context;
 use crate::exit::Exit;
@@ -17,7 +17,7 @@ use crate::follow::{WaitCondition, announce, detached, follow, report};
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, open_server};
 use crate::output::Table;
-use crate::requests::newest_commits::collect_for_latest;
+use crate::requests::restore::standing_cluster::collect_commits;
 use crate::requests::restore::{RestoreInvocation, read_invocation};
 
 /// What a command does with the restore that its arguments describe.
@@ -67,11 +67,6 @@ pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Ex
         }
     };
     let (request, server) = Box::pin(read_invocation(context, arguments)).await?;
-    if matches!(action, StandbyAction::Promote) {
-        let latest = RestoreTime::At(AsOf::Latest);
-        let time = request.arguments.as_of.as_ref().unwrap_or(&latest);
-        collect_for_latest(context, Some(time), &request.from).await;
-    }
     match server {
         Some(server) => Box::pin(run_here(context, &action, request, server)).await,
         None => run_by_cluster(context, &action, request).await,
@@ -164,7 +159,11 @@ async fn perform(
     let member = request.member(one_shot.cluster().api()).await?.parse()?;
     let server = open_server(context, &mut server).await?;
     let submit = async |cluster: &LocalCluster, source: String| {
-        let submitted = action.submit(cluster.api(), request.onto(source)?).await?;
+        let mut request = request.onto(source)?;
+        if matches!(action, StandbyAction::Promote) {
+            collect_commits(context, &mut request).await?;
+        }
+        let submitted = action.submit(cluster.api(), request).await?;
         let job = submitted.job;
         announce(context, submitted, false);
         Ok(job)

@@ -6,7 +6,7 @@ use holdfast_client::changes::{
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
 use holdfast_types::undo::OnConflict;
-use holdfast_types::{ErrorCode, Fault, UndoExtent};
+use holdfast_types::{Fault, UndoExtent};
 use std::io::{Write, stdout};
 
 use crate::args::UndoArgs;
@@ -14,7 +14,6 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::follow::{announce, follow_to_end};
 use crate::one_shot::LOCAL_SOURCE;
-use crate::requests::newest_commits::collect_for_period;
 use crate::views::undo_plan_text;
 
 const NO_CLUSTER_HINT: &str = "to undo without a cluster, name the collection and the server: --to postgres://ROLE@HOST/DATABASE";
@@ -66,10 +65,6 @@ async fn plan_and_submit(
     let output = context.output;
     let mut scope = arguments.scope.wire(context, api, stores).await?;
     let now = context.env.clock.now();
-    let names_transactions = !scope.transaction.is_empty();
-    if !names_transactions {
-        collect_for_period(context, &scope).await;
-    }
     // A plan and its job must mean the same period.
     if !arguments.customer.rows.is_empty() && !scope.since.is_empty() && scope.until.is_empty() {
         scope.until = now.to_string();
@@ -92,12 +87,7 @@ async fn plan_and_submit(
         customer: arguments.customer.wire(&context.env).await?,
         conflicts_after: arguments.all_conflicts.then_some(0),
     };
-    let mut planning = plan_undo(api, request.clone()).await;
-    let is_missing = matches!(&planning, Err(fault) if fault.code == ErrorCode::NotFound);
-    if names_transactions && is_missing && collect_for_period(context, &scope).await {
-        planning = plan_undo(api, request.clone()).await;
-    }
-    let mut plan = planning?;
+    let mut plan = plan_undo(api, request.clone()).await?;
     check_release(&request, &plan)?;
     let obstacle = find_obstacle(&plan, arguments.on_conflict);
     let will_run = arguments.yes && obstacle.is_none() && !is_empty_plan(&plan);

@@ -2,16 +2,15 @@
 
 mod all;
 
-use holdfast_client::ControlApi;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_client::{ControlApi, v1};
+use holdfast_types::{ErrorCode, Fault, Shortfall};
 use serde_json::json;
 
 use crate::args::UnprotectArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::own_cluster::OwnCluster;
-use crate::requests::newest_commits::collect_from;
-use crate::source_removal::{Holdings, remove_source};
+use crate::source_removal::{Holdings, remove_source, store_last_commits};
 
 /// How to drop what Holdfast has on a server that it cannot reach.
 const CLEANUP: &str = "Unless another cluster uses that server, run this in psql, in each of its databases:
@@ -66,7 +65,7 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
     if !arguments.yes {
         context.require_confirmation(&question).await?;
     }
-    collect_from(context, &api, name).await;
+    store_last_commits(context, &api, describe_removal(name, &arguments)).await?;
     let is_clean = Box::pin(remove_source(context, &api, name, arguments.server_is_lost)).await?;
     if !is_clean {
         left.push(describe_lost_slots(name));
@@ -82,6 +81,18 @@ pub(super) async fn run(context: &Context, arguments: UnprotectArgs) -> Result<E
         )
     });
     Ok(Exit::Ok)
+}
+
+fn describe_removal(source: &str, arguments: &UnprotectArgs) -> v1::SourceRemoval {
+    let mut accept = arguments.accept.clone();
+    if arguments.server_is_lost {
+        accept.push(Shortfall::LAST_COMMITS.to_owned());
+    }
+    v1::SourceRemoval {
+        source: source.to_owned(),
+        collection: String::new(),
+        accept,
+    }
 }
 
 fn describe_files(own: &OwnCluster) -> String {

@@ -2,14 +2,14 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_proto::wire_to_fault;
-use holdfast_types::{ErrorCode, Fault, ScheduledLayer};
+use holdfast_types::{ErrorCode, Fault, FaultKind, ScheduledLayer, Shortfall};
 use serde::Serialize;
 use std::time::Duration;
 
 use super::declaration::DeclaredStandby;
 use crate::context::Context;
 use crate::requests::schedule_update::update_schedule;
-use crate::source_removal::remove_source;
+use crate::source_removal::{remove_source, store_last_commits};
 use crate::views::describe_difference;
 
 /// The interval at which a new standby looks for its first backup.
@@ -158,10 +158,8 @@ impl Step {
             Call::RemoveUser => api.drop_user(name).await,
             Call::RemoveAlarm => api.drop_channel(name).await,
             Call::RemoveStandby(job) => remove_standby(api, job).await,
-            Call::RemoveSchedule(pair) => drop_schedules(api, &pair).await,
-            Call::RemoveServer => Box::pin(remove_source(context, api, name, false))
-                .await
-                .map(drop),
+            Call::RemoveSchedule(pair) => remove_schedules(context, api, &pair).await,
+            Call::RemoveServer => Box::pin(remove_server(context, api, name)).await,
             Call::RemoveHold(hold) => api
                 .drop_hold(v1::DropHoldRequest { hold, force: false })
                 .await
@@ -216,6 +214,48 @@ async fn control_schedule(api: &dyn ControlApi, schedule: u64, verb: &str) -> Re
     api.control_schedule(v1::ControlScheduleRequest { schedule, verb })
         .await
         .map(drop)
+}
+
+async fn remove_server(context: &Context, api: &dyn ControlApi, name: &str) -> Result<(), Fault> {
+    store_before_pruning(context, api, name, "").await?;
+    remove_source(context, api, name, false).await.map(drop)
+}
+
+async fn remove_schedules(
+    context: &Context,
+    api: &dyn ControlApi,
+    pair: &[u64],
+) -> Result<(), Fault> {
+    let schedules = api.list_schedules().await?.schedules;
+    if let Some(own) = schedules
+        .iter()
+        .find(|schedule| pair.contains(&schedule.id))
+    {
+        store_before_pruning(context, api, &own.source, &own.into).await?;
+    }
+    drop_schedules(api, pair).await
+}
+
+/// A file accepts no shortfall, so the hint names the command that does.
+async fn store_before_pruning(
+    context: &Context,
+    api: &dyn ControlApi,
+    source: &str,
+    collection: &str,
+) -> Result<(), Fault> {
+    let removal = v1::SourceRemoval {
+        source: source.to_owned(),
+        collection: collection.to_owned(),
+        accept: Vec::new(),
+    };
+    let stored = Box::pin(store_last_commits(context, api, removal)).await;
+    stored.map_err(|fault| match fault.find_kind() {
+        Some(FaultKind::Shortfalls { .. }) => fault.hint(format!(
+            "mend that, and apply again; or lose those commits with `holdfast unprotect {source} --accept {}`, or with --server-is-lost there",
+            Shortfall::LAST_COMMITS
+        )),
+        _ => fault,
+    })
 }
 
 async fn drop_schedules(api: &dyn ControlApi, pair: &[u64]) -> Result<(), Fault> {

@@ -2,8 +2,8 @@
 
 mod choice;
 pub(crate) mod destination;
-mod later_log;
 mod resumption;
+pub(crate) mod standing_cluster;
 
 use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
@@ -272,7 +272,7 @@ impl RestoreInvocation {
         }
     }
 
-    /// Describes the chain to restore. If the keys do not open the newest one and a time is given,
+    /// Describes the chain to restore. If the keys do not open the newest one,
     /// describes the newest that they do open.
     async fn show_chain(&self, api: &dyn ControlApi) -> Result<v1::ShowBackupResponse, Fault> {
         let show = |subdir: &str| {
@@ -300,7 +300,7 @@ impl RestoreInvocation {
 
     /// Returns whether an older chain may serve the restore, although the newest gave an error.
     fn may_read_older(&self, fault: &Fault) -> bool {
-        self.arguments.as_of.is_some() && self.arguments.subdir == LATEST && !fault.is_retryable()
+        self.arguments.subdir == LATEST && !fault.is_retryable()
     }
 
     /// Returns the member to restore: the chosen one, or the only one in the backup. The
@@ -359,7 +359,7 @@ impl RestoreInvocation {
                 && !arguments.fail_if_exists
                 && !arguments.options.parsed.strict,
             utc_offset: self.utc_offset,
-            last_state: !arguments.options.parsed.strict,
+            commits_are_collected: false,
             expected_name: String::new(),
             new_table_name: arguments.new_table_name.unwrap_or_default(),
             schema_only: arguments.schema_only,

@@ -73,6 +73,22 @@ impl ControlApi for Guard {
         self.submit(rule, self.inner.submit_verify(request)).await
     }
 
+    async fn collect_commits(
+        &self,
+        request: v1::CollectCommitsRequest,
+    ) -> Result<v1::CollectCommitsResponse, Fault> {
+        let rule = match (&request.removal, &request.restore) {
+            (Some(removal), _) => {
+                Rule::read("CollectCommits", Source(EITHER, removal.source.clone()))
+            }
+            (None, Some(restore)) => Rule::read("CollectCommits", Stores(EITHER))
+                .stores(&restore.from, &restore.more_from)
+                .keys(&restore.encryption),
+            (None, None) => return Err(Fault::invalid("name either a restore or a removal")),
+        };
+        self.run(rule, self.inner.collect_commits(request)).await
+    }
+
     async fn create_point(
         &self,
         request: v1::CreatePointRequest,

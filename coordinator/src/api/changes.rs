@@ -9,6 +9,7 @@ use super::forwarding::CHECK_TIMEOUT;
 use crate::access::call;
 use crate::changes::{self, Continuation};
 use crate::jobs::undo::{find_undo_level, plan_undo, submit_undo};
+use crate::last_commits::{wait_for_changes, with_last_changes};
 
 impl Coordinator {
     pub(super) async fn answer_changes(
@@ -35,8 +36,18 @@ impl Coordinator {
                 ..Default::default()
             })
         };
-        own.limit(changes::list_changes(self.core(), request, own), pending)
-            .await
+        let list = |request| own.limit(changes::list_changes(self.core(), request, own), pending);
+        let first = list(request.clone()).await?;
+        // An accident may be only seconds old.
+        let is_open = request
+            .scope
+            .as_ref()
+            .is_some_and(|scope| scope.until.is_empty());
+        let is_empty = first.transactions.is_empty() && first.continuation.is_empty();
+        if is_open && is_empty && wait_for_changes(self.core(), request.scope.as_ref()).await {
+            return list(request).await;
+        }
+        Ok(first)
     }
 
     pub(super) async fn answer_row(
@@ -58,8 +69,11 @@ impl Coordinator {
                 ..Default::default()
             })
         };
-        own.limit(changes::show_row(self.core(), request, own), pending)
-            .await
+        let showing = async {
+            wait_for_changes(self.core(), request.scope.as_ref()).await;
+            changes::show_row(self.core(), request, own).await
+        };
+        own.limit(showing, pending).await
     }
 
     pub(super) async fn answer_plan(
@@ -82,8 +96,8 @@ impl Coordinator {
                 ..Default::default()
             })
         };
-        own.limit(plan_undo(self.core(), request, own), pending)
-            .await
+        let plan = || own.limit(plan_undo(self.core(), request.clone(), own), pending);
+        with_last_changes(self.core(), request.scope.as_ref(), plan).await
     }
 
     pub(super) async fn accept_undo(
@@ -105,6 +119,7 @@ impl Coordinator {
             return answer;
         }
         let own = Continuation::of(self.core(), request.scope.as_ref())?;
-        Box::pin(submit_undo(self.core(), request, own)).await
+        let submit = || Box::pin(submit_undo(self.core(), request.clone(), own));
+        with_last_changes(self.core(), request.scope.as_ref(), submit).await
     }
 }

@@ -2,16 +2,16 @@
 //! only it has the workers' streams.
 
 use holdfast_proto::{CheckWhat, v1};
-use holdfast_types::check::ScheduleScope;
+use holdfast_types::check::{MemberCheck, ScheduleScope};
 use holdfast_types::{
-    Fault, JobSpec, MemberName, MemberRecord, RestoreSpec, SourceKind, SourceName, Target,
+    AsOf, Fault, JobSpec, MemberName, MemberRecord, RestoreSpec, SourceKind, SourceName, Target,
 };
 use std::collections::BTreeSet;
 
 use super::job_view::restored;
 use super::slot_holders::{holder_of, name_holders};
 use crate::core::Core;
-use crate::jobs::restore::{restore_spec, whole_chain_spec};
+use crate::jobs::restore::{StateUse, restore_spec, whole_chain_spec};
 use crate::leader_term::LeaderTerm;
 use crate::stored_location::for_worker;
 use crate::submit::read_target;
@@ -58,7 +58,7 @@ pub(super) async fn check_restore(
     let Some(present) = core.current_term.handle() else {
         return Err(no_leader());
     };
-    let (spec, notes) = restore_spec(core, request).await?;
+    let (spec, notes) = restore_spec(core, request, StateUse::DryRun).await?;
     if !spec.kind.descriptor().has_definitions {
         return Err(Fault::unsupported(format!(
                 "a restore to a source of kind {} has no dry run, because its tables have no definitions to check",
@@ -69,6 +69,14 @@ pub(super) async fn check_restore(
     }
     let members = ask_of_restore(core, &present.term, &spec, CheckWhat::Restore).await?;
     let restored = restored(&spec);
+    let times = members.iter().filter_map(|member| {
+        let report: MemberCheck = serde_json::from_str(&member.report).ok()?;
+        report.data_as_of
+    });
+    let as_of = times
+        .min()
+        .map_or(AsOf::from(spec.as_of), AsOf::Time)
+        .to_string();
     let lines: Vec<String> = std::iter::once(JobSpec::Restore(spec).describe())
         .chain(notes)
         .collect();
@@ -76,6 +84,7 @@ pub(super) async fn check_restore(
         members,
         description: lines.join("; "),
         restored,
+        as_of,
     })
 }
 

@@ -146,6 +146,13 @@ impl ControlApi for Coordinator {
         Box::pin(points::create(&self.core, request)).await
     }
 
+    async fn collect_commits(
+        &self,
+        request: v1::CollectCommitsRequest,
+    ) -> Result<v1::CollectCommitsResponse, Fault> {
+        Box::pin(self.answer_collection(request)).await
+    }
+
     async fn list_points(&self, request: v1::ListPointsRequest) -> Result<v1::NamedPoints, Fault> {
         points::list(&self.core, request).await
     }

@@ -1,39 +1,22 @@
 //! Creates and lists named points.
-//!
-//! The request for a point and its answer both go through the collection, so the follower may be
-//! another process without a cluster.
 
-use futures::future::{join_all, try_join_all};
-use holdfast_collection::{CollectionStore, DatabaseLog};
-use holdfast_format::{Manifest, Segment};
-use holdfast_ledger::Job;
+use futures::future::try_join_all;
+use holdfast_collection::CollectionStore;
 use holdfast_proto::v1;
-use holdfast_types::{
-    BackupSpec, ErrorCode, Fault, FaultKind, JobSpec, JobState, LogGap, PointName, SourceName,
-    Timestamp, printable,
-};
+use holdfast_types::{Fault, JobSpec, LogGap, PointName, SourceName, Timestamp, printable};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::encryption::envelope;
+use crate::followed_chain::{FollowedChain, LOOK_INTERVAL, WatchedLog};
 use crate::location::Collection;
 use crate::read_keys::ReadKeys;
 use crate::submit::catch_up;
 
 /// The longest wait for a point. It ends before the call's own time limit.
 const POINT_TIMEOUT: Duration = Duration::from_secs(50);
-/// The interval between two looks at a database's log.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between two looks for a newer chain.
 const SUCCESSOR_INTERVAL: Duration = Duration::from_secs(3);
-
-/// A chain that is followed, opened with its key.
-struct FollowedChain {
-    store: CollectionStore,
-    collection: String,
-    full: String,
-}
 
 /// A new point, and the tables that it lacks.
 struct CreatedPoint {
@@ -45,12 +28,6 @@ pub(super) async fn create(
     core: &Core,
     request: v1::CreatePointRequest,
 ) -> Result<v1::NamedPoints, Fault> {
-    if request.unnamed {
-        return Ok(v1::NamedPoints {
-            points: Vec::new(),
-            problems: collect_commits(core, &request).await?,
-        });
-    }
     let name: PointName = request.name.parse()?;
     catch_up(core).await?;
     let created = match (request.source.as_str(), request.collection.as_str()) {
@@ -70,69 +47,6 @@ pub(super) async fn create(
     Ok(named)
 }
 
-/// Waits until the followers have stored the commits so far. Returns why some of them cannot.
-async fn collect_commits(
-    core: &Core,
-    request: &v1::CreatePointRequest,
-) -> Result<Vec<String>, Fault> {
-    catch_up(core).await?;
-    let opened = if request.collection.is_empty() {
-        let source: SourceName = request.source.parse()?;
-        open_followed(core, |spec| spec.source == source).await
-    } else {
-        let stores = Collection::to_restore(core, &request.collection, &request.more_collections)?;
-        let collection = stores.to_string();
-        open_followed(core, |spec| spec.collection == collection).await
-    };
-    let chains = match opened {
-        Ok(chains) => chains,
-        Err(fault) => return Ok(vec![fault.message]),
-    };
-    let collecting = chains.iter().map(|chain| async move {
-        tokio::select! {
-            biased;
-            () = chain.wait_while(core, is_collecting) => chain.find_trouble(core),
-            point = chain.request_point(core) => match point {
-                // Such a source has no points to wait for.
-                Err(fault) if fault.code == ErrorCode::Unsupported => None,
-                other => other.err().map(|fault| fault.message),
-            },
-        }
-    });
-    Ok(join_all(collecting).await.into_iter().flatten().collect())
-}
-
-fn is_collecting(job: &Job) -> bool {
-    // A database that a cutover has moved gets no further commits, and no further points.
-    let has_moved = job.followed().any(|(.., database)| {
-        matches!(
-            database.find_error_kind(),
-            Some(FaultKind::MovedDatabase(_))
-        )
-    });
-    !job.state().is_terminal() && !has_moved && describe_trouble(job).is_none()
-}
-
-/// Says why a follow job may not store new commits soon.
-fn describe_trouble(job: &Job) -> Option<String> {
-    if job.state() == JobState::Paused {
-        return Some(format!("job {} is paused", job.id()));
-    }
-    job.followed().find_map(|(_, name, database)| {
-        // Other errors usually pass within a second.
-        let is_of_server = matches!(
-            database.find_error_kind(),
-            Some(FaultKind::Unreachable | FaultKind::Server { .. })
-        );
-        let why = if is_of_server {
-            database.error.as_ref()?
-        } else {
-            database.hindrance.as_ref()?
-        };
-        Some(format!("database {name}: {why}"))
-    })
-}
-
 /// Creates a point in each chain that follows a source. A chain that a new full replaces in the
 /// meantime needs no point.
 async fn create_in_source(
@@ -147,7 +61,7 @@ async fn create_in_source(
             tokio::select! {
                 biased;
                 point = chain.create_point(core, name) => point.map(Some),
-                () = chain.wait_while(core, |job| !job.state().is_terminal()) => Ok(None),
+                () = chain.wait_for_end(core) => Ok(None),
             }
         });
         let created = try_join_all(creating).await?;
@@ -221,35 +135,9 @@ fn not_followed(what: &str) -> Fault {
 
 /// Opens the chains that a source's follow jobs write to.
 async fn open_source(core: &Core, source: &SourceName) -> Result<Vec<FollowedChain>, Fault> {
-    let chains = open_followed(core, |spec| spec.source == *source).await?;
+    let chains = FollowedChain::open_own(core, |spec| spec.source == *source).await?;
     if chains.is_empty() {
         return Err(not_followed(&format!("source {source}")));
-    }
-    Ok(chains)
-}
-
-async fn open_followed(
-    core: &Core,
-    is_meant: impl Fn(&BackupSpec) -> bool,
-) -> Result<Vec<FollowedChain>, Fault> {
-    let specs: Vec<BackupSpec> = core.replica.read(|ledger| {
-        let live = ledger.open_jobs().filter(|job| !job.state().is_terminal());
-        let meant = live.filter_map(|job| match job.spec().as_ref() {
-            JobSpec::Follow(spec) if is_meant(spec) => Some(spec.clone()),
-            _ => None,
-        });
-        meant.collect()
-    });
-    let mut chains = Vec::new();
-    for spec in specs {
-        let store = core.open_collection(&spec.collection, &spec.access).await?;
-        let store = store.only_while_mounted();
-        let key = spec.encryption.as_ref();
-        chains.push(FollowedChain {
-            store: store.with_envelope(envelope(&core.config.cluster_key, key)?),
-            collection: spec.collection,
-            full: spec.path.full,
-        });
     }
     Ok(chains)
 }
@@ -296,23 +184,11 @@ async fn open_collection(
 }
 
 impl FollowedChain {
-    fn is_followed_by(&self, job: &Job) -> bool {
-        matches!(job.spec().as_ref(), JobSpec::Follow(spec) if spec.path.full == self.full && spec.collection == self.collection)
-    }
-
-    /// Waits as long as a job that follows this chain meets a condition.
-    async fn wait_while(&self, core: &Core, condition: fn(&Job) -> bool) {
-        let is_live = |job: &Job| self.is_followed_by(job) && condition(job);
-        while core.replica.read(|ledger| ledger.open_jobs().any(is_live)) {
+    /// Waits until no job of this cluster follows the chain.
+    async fn wait_for_end(&self, core: &Core) {
+        while self.read_follower(core, |_| ()).is_some() {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-    }
-
-    fn find_trouble(&self, core: &Core) -> Option<String> {
-        core.replica.read(|ledger| {
-            let mut own = ledger.open_jobs().filter(|job| self.is_followed_by(job));
-            own.find_map(describe_trouble)
-        })
     }
 
     /// Waits until a newer chain has a log. The wait for the point reports a store that fails.
@@ -340,60 +216,42 @@ impl FollowedChain {
     /// Waits until every database has a new point, and every log has reached the last of them. Returns
     /// that time, and what the points lack.
     async fn request_point(&self, core: &Core) -> Result<(Timestamp, BTreeSet<String>), Fault> {
-        let store = &self.store;
-        let what = format!("creating a point in {}", self.collection);
-        let chain = core.bounded(&what, store.load_chain(&self.full)).await?;
-        let layer = chain.last().ok_or_else(|| not_followed(&self.collection))?;
-        let mut logs = core.bounded(&what, self.open_logs(&layer.manifest)).await?;
-        let request = core.bounded(&what, store.request_point(&self.full)).await?;
-        let waiting = async {
-            let times = logs.iter_mut().map(|log| log.wait_for_point(request));
-            let time = try_join_all(times).await?.into_iter().max();
-            let time = time.ok_or_else(|| not_followed(&self.collection))?;
-            try_join_all(logs.iter_mut().map(|log| log.wait_for_time(time))).await?;
-            Ok::<_, Fault>(time)
-        };
-        let Ok(time) = tokio::time::timeout(POINT_TIMEOUT, waiting).await else {
-            return Err(self.explain_timeout(core, &logs));
-        };
-        Ok((
-            time?,
-            logs.iter().flat_map(WatchedLog::list_losses).collect(),
-        ))
-    }
-
-    async fn open_logs<'a>(&self, layer: &'a Manifest) -> Result<Vec<WatchedLog<'a>>, Fault> {
+        let layer = self.load_last_layer(core).await?;
         if !layer.kind.is_logged() {
             let message = format!("a source of kind {} has no complete points", layer.kind);
             return Err(
                 Fault::unsupported(message).hint("its log restores every time: note the time")
             );
         }
-        let mut logs = Vec::new();
-        for (index, member) in (0u16..).zip(&layer.members) {
-            let (position, databases) = layer.logs_of(member).unwrap_or_default();
-            for (database, name) in databases {
-                logs.push(WatchedLog {
-                    log: self.store.log(&layer.path, index, database).await?,
-                    database: name,
-                    position,
-                    last: None,
-                    is_awaited: false,
-                });
-            }
-        }
-        Ok(logs)
+        let what = format!("creating a point in {}", self.collection);
+        let mut logs = core.bounded(&what, self.open_logs(&layer)).await?;
+        let request = core
+            .bounded(&what, self.store.request_point(&self.full))
+            .await?;
+        let mut point_time = None;
+        let waiting = async {
+            let times = logs
+                .iter_mut()
+                .map(|log| wait_for(log, move |log| log.find_point(request)));
+            let time = try_join_all(times).await?.into_iter().max();
+            let time = time.ok_or_else(|| not_followed(&self.collection))?;
+            point_time = Some(time);
+            let reached = move |log: &WatchedLog| log.until().filter(|until| *until >= time);
+            try_join_all(logs.iter_mut().map(|log| wait_for(log, reached))).await?;
+            Ok::<_, Fault>(time)
+        };
+        let Ok(time) = tokio::time::timeout(POINT_TIMEOUT, waiting).await else {
+            let is_late =
+                |log: &&WatchedLog| log.find_point(request).is_none() || log.until() < point_time;
+            let late = logs.iter().find(is_late);
+            return Err(self.explain_timeout(core, late));
+        };
+        Ok((time?, logs.iter().flat_map(list_losses).collect()))
     }
 
-    fn explain_timeout(&self, core: &Core, logs: &[WatchedLog<'_>]) -> Fault {
-        let late = logs.iter().find(|log| log.is_awaited);
-        let database = late.map_or("", |log| log.database);
-        let is_own = |job: &&Job| self.is_followed_by(job);
-        let reported = core.replica.read(|ledger| {
-            let mut followed = ledger.open_jobs().filter(is_own).flat_map(Job::followed);
-            let (.., own) = followed.find(|(_, name, _)| *name == database)?;
-            own.error.clone().or_else(|| own.hindrance.clone())
-        });
+    fn explain_timeout(&self, core: &Core, late: Option<&WatchedLog>) -> Fault {
+        let database = late.map_or("", |log| &log.name);
+        let reported = late.and_then(|log| self.find_hindrance(core, log));
         let message = format!(
             "database {} got no complete point in {} within {} s{}",
             database.escape_debug(),
@@ -401,72 +259,35 @@ impl FollowedChain {
             POINT_TIMEOUT.as_secs(),
             reported.map(|why| format!(": {why}")).unwrap_or_default()
         );
-        Fault::new(ErrorCode::FailedPrecondition, message)
-            .hint("check that its follower is running, and what it reports")
+        Fault::precondition(message).hint("check that its follower is running, and what it reports")
     }
 }
 
-/// The end of one database's log.
-struct WatchedLog<'a> {
-    log: DatabaseLog,
-    database: &'a str,
-    position: u64,
-    last: Option<Segment>,
-    is_awaited: bool,
-}
-
-impl WatchedLog<'_> {
-    /// Returns the time of a point that was made after the request with this number.
-    async fn wait_for_point(&mut self, request: u64) -> Result<Timestamp, Fault> {
-        self.wait_for(|segment| {
-            let points = segment
-                .points
-                .as_ref()
-                .filter(|points| points.request >= request)?;
-            Some(points.newest.as_ref()?.time)
-        })
-        .await
-    }
-
-    /// Describes what was unreadable in the last segment, and the databases that no layer had yet.
-    fn list_losses(&self) -> impl Iterator<Item = String> {
-        let gaps = self.last.iter().flat_map(|segment| &segment.gaps.first);
-        gaps.filter_map(|gap| {
-            if LogGap::is_unreadable(&gap.reason) {
-                return Some(gap.describe_loss(self.database));
-            }
-            gap.is_new_database().then(|| {
-                printable(&format!(
-                    "{} is not in this point: {}; create another after the follower's incremental",
-                    gap.object, gap.reason
-                ))
-            })
-        })
-    }
-
-    async fn wait_for_time(&mut self, time: Timestamp) -> Result<(), Fault> {
-        self.wait_for(|segment| (segment.id.until >= time).then_some(()))
-            .await
-    }
-
-    async fn wait_for<T>(&mut self, find: impl Fn(&Segment) -> Option<T>) -> Result<T, Fault> {
-        self.is_awaited = true;
-        loop {
-            if let Some(found) = self.last.as_ref().and_then(&find) {
-                self.is_awaited = false;
-                return Ok(found);
-            }
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            let listed = self.log.list_from(self.position, None).await?;
-            // After a failover, the log does not continue, but starts again at the end of a new layer.
-            let newest = listed
-                .into_iter()
-                .max_by_key(|id| (id.timeline, id.end, id.until));
-            let known = self.last.as_ref().map(|segment| segment.id);
-            if let Some(id) = newest.filter(|id| Some(*id) != known) {
-                self.position = id.end;
-                self.last = Some(self.log.segment(&id).await?);
-            }
+async fn wait_for(
+    log: &mut WatchedLog,
+    find_time: impl Fn(&WatchedLog) -> Option<Timestamp>,
+) -> Result<Timestamp, Fault> {
+    loop {
+        if let Some(time) = find_time(log) {
+            return Ok(time);
         }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        log.refresh().await?;
     }
+}
+
+/// Describes what was unreadable in a log's last segment, and the databases that no layer had yet.
+fn list_losses(log: &WatchedLog) -> impl Iterator<Item = String> {
+    let gaps = log.last.iter().flat_map(|segment| &segment.gaps.first);
+    gaps.filter_map(|gap| {
+        if LogGap::is_unreadable(&gap.reason) {
+            return Some(gap.describe_loss(&log.name));
+        }
+        gap.is_new_database().then(|| {
+            printable(&format!(
+                "{} is not in this point: {}; create another after the follower's incremental",
+                gap.object, gap.reason
+            ))
+        })
+    })
 }

@@ -2,12 +2,12 @@
 
 use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
-use holdfast_types::changes::TransactionSide;
 use holdfast_types::{Fault, NoteKind, Timestamp};
 use std::time::Duration;
 
 use super::coordinator::Coordinator;
 use super::forwarding::CHECK_TIMEOUT;
+use super::restores::needs_worker;
 use super::view_context::ViewContext;
 use crate::access::call;
 use crate::jobs::standby::{self, StandbyJob};
@@ -17,8 +17,7 @@ impl Coordinator {
         &self,
         mut request: v1::SubmitRestoreRequest,
     ) -> Result<v1::SubmitJobResponse, Fault> {
-        // Only the leader has a worker to find a transaction.
-        if TransactionSide::read(&request.as_of).is_some() {
+        if needs_worker(&request) {
             self.ensure_key(&mut request.request_key);
             let forwarding = self.forward_to_leader(
                 CHECK_TIMEOUT,

@@ -7,6 +7,7 @@ mod free_names;
 mod from_log;
 mod members;
 mod names;
+mod newest_state;
 mod read_chain;
 mod request;
 mod scratch;
@@ -17,6 +18,7 @@ use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
 use holdfast_types::{
     ChainKey, Fault, JobOptions, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
+    check_shortfalls,
 };
 use std::collections::BTreeSet;
 
@@ -26,16 +28,22 @@ use self::fallback::find_fallback;
 use self::free_names::free_names;
 
 use self::members::{check_missing, choose, map_members};
+use self::newest_state::{find_current_chain, open_own_chains};
 use self::read_chain::find_chain;
-use self::request::{RestoreRequest, check_kind, non_empty, read};
+pub(crate) use self::request::StateUse;
+use self::request::{RestoreRequest, check_kind, read};
 pub(crate) use self::scratch::{ScratchRestore, submit_scratch_restore};
 use self::shortfalls::{describe_losses, find_shortfalls};
 use super::undo::resolve_side;
 use crate::access::call;
 use crate::core::Core;
+use crate::last_commits::find_promising_schedule;
 use crate::location::Collection;
 use crate::submit::sources::identify;
 use crate::submit::{catch_up, earlier_job, own_key, part_size, propose};
+
+/// The maximum number of accepted shortfalls that a job names.
+const MAX_SHORTFALLS: usize = 20;
 
 /// Accepts a restore.
 pub(crate) async fn submit_restore(
@@ -49,13 +57,12 @@ pub(crate) async fn submit_restore(
     }
     let side = Box::pin(resolve_side(core, &mut request)).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
-    let expected = non_empty(request.expected_name.clone());
     let parsed = read(request, from)?;
     let now = core.env.clock.now();
     let (spec, mut notes) = resolve(core, &parsed, now).await?;
     notes.splice(..0, side);
-    if let Some(expected) = expected {
-        check_name(&spec, &expected)?;
+    if let Some(expected) = &parsed.expected_name {
+        check_name(&spec, expected)?;
     }
     let submitted = propose(core, JobSpec::Restore(spec), parsed.request, now).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })
@@ -86,15 +93,44 @@ fn check_name(spec: &RestoreSpec, expected: &str) -> Result<(), Fault> {
 pub(crate) async fn restore_spec(
     core: &Core,
     mut request: v1::SubmitRestoreRequest,
+    state_use: StateUse,
 ) -> Result<(RestoreSpec, Vec<String>), Fault> {
     catch_up(core).await?;
     let side = Box::pin(resolve_side(core, &mut request)).await?;
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
-    let parsed = read(request, from)?;
+    let mut parsed = read(request, from)?;
+    parsed.state_use = state_use;
+    parsed.last_state &= state_use != StateUse::Standby;
     let (spec, mut notes) = resolve(core, &parsed, core.env.clock.now()).await?;
     notes.splice(..0, side);
     notes.extend(spec.job_options.shortfalls.iter().cloned());
     Ok((spec, notes))
+}
+
+/// Collects the last commits for a restore that another process runs, if this cluster protects its collection.
+pub(crate) async fn collect_for_restore(
+    core: &Core,
+    request: v1::SubmitRestoreRequest,
+) -> Result<v1::CollectCommitsResponse, Fault> {
+    let from = Collection::to_restore(core, &request.from, &request.more_from)?;
+    let mut parsed = read(request, from)?;
+    parsed.into_source = None;
+    let is_protected = !open_own_chains(core, &parsed).await?.is_empty()
+        || find_promising_schedule(core, &parsed.collection.to_string()).is_some();
+    if !is_protected || !parsed.needs_last_commits() {
+        return Ok(v1::CollectCommitsResponse::default());
+    }
+    let (_, commits) = Box::pin(find_current_chain(core, &parsed, core.env.clock.now())).await?;
+    check_shortfalls(&commits.shortfalls, &parsed.job_options.accept)?;
+    let accepted = commits
+        .shortfalls
+        .into_iter()
+        .map(|shortfall| shortfall.what);
+    Ok(v1::CollectCommitsResponse {
+        is_collected: true,
+        notes: commits.lost_servers.into_iter().chain(accepted).collect(),
+        schedules: Vec::new(),
+    })
 }
 
 /// Builds the specification of a restore of a whole chain. It is never submitted, and only defines
@@ -105,6 +141,7 @@ pub(crate) async fn whole_chain_spec(
 ) -> Result<RestoreSpec, Fault> {
     catch_up(core).await?;
     let from = Collection::to_restore(core, &request.collection, &request.more_collections)?;
+    let has_time = !request.as_of.is_empty();
     let request = v1::SubmitRestoreRequest {
         subdir: request.subdir,
         as_of: request.as_of,
@@ -114,6 +151,10 @@ pub(crate) async fn whole_chain_spec(
     let mut parsed = read(request, from)?;
     // Only layers have definitions.
     parsed.reads_log = false;
+    parsed.last_state = false;
+    if !has_time {
+        parsed.as_of = None;
+    }
     let now = core.env.clock.now();
     let found = find_chain(core, &parsed, now).await?;
     if let Some(newest) = found.chain.last() {
@@ -129,42 +170,30 @@ async fn resolve(
     parsed: &RestoreRequest,
     now: Timestamp,
 ) -> Result<(RestoreSpec, Vec<String>), Fault> {
-    let found = find_chain(core, parsed, now).await?;
+    let (found, commits) = Box::pin(find_current_chain(core, parsed, now)).await?;
     let (plan, log_point) = found.plan(parsed)?;
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
-    let mut shortfalls = Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?;
-    shortfalls.extend(Box::pin(describe_losses(core, parsed, &found)).await?);
-    if log_point.is_none() {
-        shortfalls.extend(find_departed_tables(
-            core,
-            parsed,
-            &found.chain,
-            &plan,
-            newest,
-        )?);
+    let mut shortfalls = commits.shortfalls;
+    if parsed.state_use != StateUse::Standby {
+        shortfalls.extend(Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?);
+        shortfalls.extend(Box::pin(describe_losses(core, parsed, &found)).await?);
     }
+    if log_point.is_none() {
+        shortfalls.extend(find_departed_tables(parsed, &found.chain, &plan, newest)?);
+    }
+    check_shortfalls(&shortfalls, &parsed.job_options.accept)?;
     let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
     let fallback = Box::pin(fallback).await?;
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
-    let mut notes: Vec<String> = found.note.into_iter().collect();
+    let mut notes = commits.lost_servers;
+    notes.extend(found.note);
     spec.job_options.log_point = log_point;
     spec.job_options.fallback = fallback;
-    spec.job_options.shortfalls = shortfalls;
-    if let Some(utc_offset) = parsed.name_clock {
-        notes.extend(
-            free_names(
-                core,
-                &mut spec,
-                newest,
-                &exclude,
-                !parsed.members.is_empty(),
-                utc_offset,
-            )
-            .await,
-        );
-    }
+    let accepted = shortfalls.into_iter().take(MAX_SHORTFALLS);
+    spec.job_options.shortfalls = accepted.map(|shortfall| shortfall.what).collect();
+    notes.extend(free_names(core, &mut spec, newest, &exclude, parsed).await);
     Ok((spec, notes))
 }
 

@@ -14,7 +14,7 @@ use prost::Message;
 use std::collections::BTreeSet;
 use zeroize::Zeroizing;
 
-use super::restore::restore_spec;
+use super::restore::{StateUse, restore_spec};
 use crate::access::call;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
@@ -193,10 +193,12 @@ async fn submit_promotion(
     if request.as_of.is_empty() {
         LATEST.clone_into(&mut request.as_of);
     }
-    // The database may have been dropped, so ask for its last state even if the newest backup lacks
-    // the database.
-    request.last_state = promotion != Promotion::Named;
-    let (mut spec, notes) = resolve(core, request).await?;
+    // A cutover gets the last commits by itself, once it has stopped the writes.
+    let state_use = match promotion {
+        Promotion::Cutover => StateUse::DryRun,
+        Promotion::Unnamed | Promotion::Latest | Promotion::Named => StateUse::Result,
+    };
+    let (mut spec, notes) = resolve(core, request, state_use).await?;
     call::check_promotion_on(&spec.source)?;
     spec.job_options.promotion = Some(promotion);
     let submitted = propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await?;
@@ -225,6 +227,7 @@ fn read_delay(text: &str) -> Result<Millis, Fault> {
 async fn resolve(
     core: &Core,
     request: v1::SubmitRestoreRequest,
+    state_use: StateUse,
 ) -> Result<(RestoreSpec, Vec<String>), Fault> {
     let is_one_database = request
         .target
@@ -240,7 +243,7 @@ async fn resolve(
         return Err(Fault::invalid("a standby is one whole database")
             .hint("name one database, and no options of a restore"));
     }
-    let (spec, notes) = Box::pin(restore_spec(core, request)).await?;
+    let (spec, notes) = Box::pin(restore_spec(core, request, state_use)).await?;
     if !spec.kind.is_logged() {
         return Err(Fault::unsupported(format!(
             "a source of kind {} has no standbys",
@@ -263,10 +266,9 @@ async fn resolve_as_of(
 ) -> Result<RestoreSpec, Fault> {
     let request = v1::SubmitRestoreRequest {
         as_of,
-        last_state: false,
         ..request.clone()
     };
-    Ok(resolve(core, request).await?.0)
+    Ok(resolve(core, request, StateUse::Standby).await?.0)
 }
 
 /// Resolves the state at a time. Otherwise the last layer until then will do, or the first of a younger database.
@@ -315,8 +317,6 @@ async fn resolve_due_state(
         delay => resolve_near(core, &request, core.env.clock.now().minus(delay)).await?,
     };
     let job_options = &mut spec.job_options;
-    // A standby may start from any earlier state, because its lag shows how much is missing.
-    job_options.shortfalls.clear();
     if let Some(fallback) = &mut job_options.fallback {
         fallback.recovery_point = OUTAGE_LIMIT;
     }

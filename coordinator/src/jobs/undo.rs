@@ -17,6 +17,7 @@ use crate::changes::request::{
 use crate::changes::transactions::find_transactions;
 use crate::changes::views;
 use crate::core::Core;
+use crate::last_commits::with_last_changes;
 use crate::submit::{catch_up, earlier_job, own_key, propose};
 
 /// The number of chains that one undo reads.
@@ -340,9 +341,13 @@ pub(crate) async fn resolve_side(
         ..v1::ChangeScope::default()
     };
     let continuation = Continuation::of(core, None)?;
-    let parsed = ChangeRequest::read(core, Some(scope), continuation)?;
-    let finding = async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
-    let found = continuation.limit(finding, |_| Err(too_slow())).await?;
+    let parsed = ChangeRequest::read(core, Some(scope.clone()), continuation)?;
+    let find = || {
+        let finding =
+            async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
+        continuation.limit(finding, |_| Err(too_slow()))
+    };
+    let found = with_last_changes(core, Some(&scope), find).await?;
     let member = &found.chains[0];
     let summary = &found.listed[0].summary;
     if side.is_after || summary.since.is_some() {

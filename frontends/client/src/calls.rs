@@ -99,6 +99,9 @@ macro_rules! control_calls {
                 /// Has a complete point made, and names it once it is durable.
                 create_point(CreatePointRequest) -> NamedPoints: Read, long,
                     else "this cluster has no named points";
+                /// Has the followers store the commits so far, before a removal or a restore outside the cluster.
+                collect_commits(CollectCommitsRequest) -> CollectCommitsResponse: Read, long,
+                    else "this cluster is too old to collect the last commits: upgrade it";
                 /// Lists the named points of a collection, oldest first.
                 list_points(ListPointsRequest) -> NamedPoints: Read, long,
                     else "this cluster has no named points";

@@ -39,7 +39,7 @@ pub use health::{
     SourceStatus, TableAdvice, describe_standby_problem, has_recovery_point, part_protected_until,
     protected_until, restorable_whole, restorable_without_gap,
 };
-pub use holdfast_proto::{ProtectionState, RestorableTimes, parse_instant, v1};
+pub use holdfast_proto::{ProtectionState, RestorableTimes, parse_instant, v1, wire_to_fault};
 pub use log_window::{WindowRow, point_row, window_rows};
 pub use login::{Credential, Credentials, Interface, Logins, Origin, Proof, TOKEN_PREFIX};
 pub use quoting::{is_reserved, quote_name, quote_text};

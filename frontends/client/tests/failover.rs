@@ -134,6 +134,7 @@ impl Control for Fake {
         submit_restore(SubmitRestoreRequest) -> SubmitJobResponse,
         submit_verify(SubmitVerifyRequest) -> SubmitJobResponse,
         create_point(CreatePointRequest) -> NamedPoints,
+        collect_commits(CollectCommitsRequest) -> CollectCommitsResponse,
         list_points(ListPointsRequest) -> NamedPoints,
         list_test_records(ListTestRecordsRequest) -> ListTestRecordsResponse,
         expire_backups(ExpireBackupsRequest) -> ExpireBackupsResponse,

@@ -176,9 +176,9 @@ function chooseTime(text) {
 
 function chooseObject(radio) {
   field("new_name").value = "";
-  // An object that is gone, or has a gap in the log, may need another instant.
-  const moves = radio.closest(".gone") || form.querySelector("[data-of-object], [data-has-log]");
-  if (moves || form.hasAttribute("aria-busy")) return loadContents();
+  // What the page says about the chosen time depends on whether the chosen object is gone.
+  const isExplained = radio.closest(".gone") || form.querySelector("[data-of-object]");
+  if (isExplained || form.hasAttribute("aria-busy")) return loadContents();
   remember();
   loadPlan();
 }

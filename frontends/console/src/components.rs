@@ -16,6 +16,7 @@ pub(crate) mod promotion;
 pub(crate) mod restore_tests;
 pub(crate) mod schedules;
 pub(crate) mod setup_steps;
+pub(crate) mod shortfalls;
 pub(crate) mod source_frame;
 pub(crate) mod standby_lag;
 pub(crate) mod standby_options;

@@ -9,7 +9,7 @@
 //! | `backups` | lists a source's collections, and opens their chains |
 //! | `tracks`, `objects` | which instants can be restored, and what exists at each; pure |
 //! | `log` | the same for the collected log; pure |
-//! | `resolution` | finds the instant for the chosen time and object |
+//! | `chains` | reads the chains around a time, and snaps that time to the timeline |
 //! | `contents`, `timeline`, `object_list` | show the result |
 //! | `request` | the request, and the same as SQL and as a command; pure |
 //! | `plan` | the dry run and the start |
@@ -17,6 +17,7 @@
 
 mod backups;
 mod catch_up;
+mod chains;
 mod contents;
 mod form;
 mod log;
@@ -24,7 +25,6 @@ mod object_list;
 mod objects;
 mod plan;
 mod request;
-mod resolution;
 mod timeline;
 mod tracks;
 

@@ -127,9 +127,9 @@ impl From<Fault> for SqlError {
     fn from(fault: Fault) -> Self {
         Self {
             state: state_of(&fault),
+            hint: crate::hints::word_hint(&fault),
             message: fault.message,
             detail: None,
-            hint: fault.hint.as_deref().map(crate::hints::in_statements),
             position: None,
         }
     }

@@ -1,8 +1,22 @@
 //! Words a hint in SQL.
 
-use holdfast_types::{HintAction, HintCommand, HintPart, split_hint};
+use holdfast_client::quote_text;
+use holdfast_types::{Fault, HintAction, HintCommand, HintPart, split_hint};
 
 use crate::syntax::options;
+
+/// Returns an error's hint, with the option that accepts its shortfalls.
+pub(crate) fn word_hint(fault: &Fault) -> Option<String> {
+    let Some((remedy, names)) = fault.split_shortfalls() else {
+        return fault.hint.as_deref().map(in_statements);
+    };
+    let names: Vec<String> = names.iter().map(|name| quote_text(name)).collect();
+    Some(format!(
+        "{}; or go on in spite of it WITH accept = ({})",
+        in_statements(remedy),
+        names.join(", ")
+    ))
+}
 
 /// Returns a hint with statements for its commands. What SQL cannot do stays as it is.
 pub(crate) fn in_statements(hint: &str) -> String {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
-    Fault, HoldId, JobOptions, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
+    Fault, HoldId, JobOptions, LogEnd, MemberRecord, RestoreSpec, SourceKind, TableName, Target,
 };
 
 use super::{ChangeOrder, ExportOrder, LogCopyOrder, from_json, to_json};
@@ -47,6 +47,8 @@ pub enum CheckWhat {
     TakenEndings(Vec<TableName>, Vec<String>),
     /// Its major version.
     MajorVersion,
+    /// What it has after these ends of its collected log.
+    LogRemainders(Vec<LogEnd>),
     /// The earlier form of [`WorkerRequest::Changes`](super::WorkerRequest::Changes).
     #[doc(hidden)]
     Changes(Box<ChangeOrder>),
@@ -105,6 +107,11 @@ impl From<&CheckOrder> for v1::CheckOrder {
                 major_version: true,
                 ..wire
             },
+            CheckWhat::LogRemainders(ends) => Self {
+                hold: NO_HOLD,
+                log_ends: to_json(ends),
+                ..wire
+            },
             CheckWhat::Restore(spec, member) => Self {
                 restore: restore_to_wire(spec),
                 restore_member: *member,
@@ -155,6 +162,9 @@ impl TryFrom<v1::CheckOrder> for CheckOrder {
             what: match (wire.hold, wire.restore.is_empty()) {
                 _ if wire.all_holds => CheckWhat::AllHolds,
                 _ if wire.major_version => CheckWhat::MajorVersion,
+                _ if !wire.log_ends.is_empty() => {
+                    CheckWhat::LogRemainders(from_json(&wire.log_ends, "check_order.log_ends")?)
+                }
                 _ if !wire.changes.is_empty() => {
                     CheckWhat::Changes(from_json(&wire.changes, "check_order.changes")?)
                 }

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
-    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, Mismatch, Position,
-    Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase, TableName, Target,
-    Timestamp,
+    ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, LogEnd, LogRemainder,
+    Mismatch, Position, Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase,
+    TableName, Target, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
@@ -509,6 +509,11 @@ pub trait LoggedSource: Debug + Send + Sync {
         Err(Fault::unsupported(
             "this kind of source has no major version",
         ))
+    }
+
+    /// Returns what the member has after each of these ends of its collected log, in order. Changes nothing.
+    async fn find_remainders(&self, ends: &[LogEnd]) -> Result<Vec<LogRemainder>, Fault> {
+        Ok(vec![LogRemainder::NoHold; ends.len()])
     }
 
     /// Releases a hold. Succeeds if the hold does not exist.

@@ -3,7 +3,7 @@
 
 use holdfast_env::Env;
 use holdfast_test_ports::free_port;
-use holdfast_tests::{Accounts, Process, eventually, type_line};
+use holdfast_tests::{Accounts, Output, Process, eventually, type_line};
 use reqwest::header::{HeaderMap, SET_COOKIE};
 use reqwest::{Certificate, Client, Method, RequestBuilder, redirect};
 use std::collections::BTreeMap;
@@ -93,19 +93,31 @@ impl Node {
 
     /// Runs a command as the holder of the cluster key, and returns its output.
     pub(crate) fn holdfast(&self, arguments: &str) -> String {
-        let line = format!(
-            "export HOLDFAST_COORDINATOR={} HOLDFAST_KEY_FILE=cluster.key; holdfast {arguments}",
-            self.listen
-        );
-        let output = type_line(self.directory.path(), &line);
+        let output = self.try_holdfast(arguments);
         assert_eq!(output.code, 0, "{arguments}: {output:?}");
         output.stdout.trim().to_owned()
     }
 
+    /// Like [`Self::holdfast`], but the command may fail.
+    pub(crate) fn try_holdfast(&self, arguments: &str) -> Output {
+        let line = format!(
+            "export HOLDFAST_COORDINATOR={} HOLDFAST_KEY_FILE=cluster.key; holdfast {arguments}",
+            self.listen
+        );
+        type_line(self.directory.path(), &line)
+    }
+
     /// Runs a statement, and returns its output.
     pub(crate) fn sql(&self, statement: &str) -> String {
+        let output = self.try_sql(statement);
+        assert_eq!(output.code, 0, "{statement}: {output:?}");
+        output.stdout.trim().to_owned()
+    }
+
+    /// Like [`Self::sql`], but the statement may fail.
+    pub(crate) fn try_sql(&self, statement: &str) -> Output {
         std::fs::write(self.directory.path().join("statement"), statement).expect("a file");
-        self.holdfast("sql \"$(cat statement)\"")
+        self.try_holdfast("sql \"$(cat statement)\"")
     }
 
     pub(crate) fn add_user(&self, name: &str, role: &str) {

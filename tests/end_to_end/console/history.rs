@@ -93,9 +93,13 @@ async fn the_log_counts_as_stored_and_its_end_is_the_default_time() {
     for (at, has_rows) in [("", true), ("last-backup", false)] {
         let page = visitor.post("/sources/shop/contents", &[("at", at)]).await;
         let as_of = between(&page.html, "name=\"as_of\" value=\"", "\"");
-        let as_of = holdfast_client::parse_instant(&as_of).expect("an instant");
-        let is_later = as_of.wall > Timestamp::from_micros(before);
-        assert_eq!(is_later, has_rows, "at={at}: {as_of}");
+        let instant = holdfast_client::parse_instant(&as_of);
+        let is_later = instant.is_none_or(|instant| instant.wall > Timestamp::from_micros(before));
+        assert_eq!(
+            (is_later, as_of == "latest"),
+            (has_rows, has_rows),
+            "at={at}: {as_of}"
+        );
         assert!(page.html.contains(" of log"), "{page:?}");
     }
 

@@ -88,7 +88,6 @@ impl FollowedDatabase {
         let cluster = &self.followed.system.cluster;
         let mut request = cluster.restore_request(&time.to_string(), &name);
         request.target = self.followed.system.target();
-        request.last_state = request.as_of.is_empty();
         let strict = v1::JobOption {
             name: "strict".to_owned(),
             values: vec![is_strict.to_string()],

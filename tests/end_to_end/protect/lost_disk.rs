@@ -87,5 +87,13 @@ fn the_protection_starts_anew_in_an_empty_directory_once_that_is_allowed() {
     std::fs::remove_dir_all(home.path("other")).expect("the first disk goes");
     swap_disk(&home);
     let removal = "holdfast unprotect shop --yes --data-dir one";
-    machine.expect(removal, 0, "the newest commits may be missing");
+    let slots = || shop.sql("SELECT count(*) FROM pg_replication_slots");
+    machine.expect(removal, 4, "--accept last-commits");
+    assert_eq!(slots(), "1");
+    machine.expect(
+        &format!("{removal} --accept last-commits"),
+        0,
+        "not protected",
+    );
+    assert_eq!(slots(), "0");
 }

@@ -46,7 +46,7 @@ fn the_name_of_a_source_stands_for_its_collection() {
         ("verify prod", "succeeded"),
         ("copy prod ./backups/second", "succeeded"),
         (
-            &format!("restore prod --as-of latest --to {server}/copy"),
+            &format!("restore prod --to {server}/copy"),
             "shop as copy: 92 rows",
         ),
         (
@@ -58,7 +58,7 @@ fn the_name_of_a_source_stands_for_its_collection() {
             "8 rows written",
         ),
         ("job list", " UNDO "),
-        ("restore prod --table orders", "leaves out up to"),
+        ("restore prod --table orders", "100 rows"),
     ] {
         machine.expect(&format!("holdfast {line}"), 0, expected);
     }
@@ -84,10 +84,7 @@ fn commands_collect_the_commits_from_just_before_them() {
     machine.expect(&line, 0, "shop is protected");
 
     shop.sql("ALTER TABLE orders ADD note text DEFAULT 'new'; DELETE FROM orders WHERE id > 7");
-    let restore = format!(
-        "holdfast restore shop --as-of latest --to {}",
-        shop.server.dsn("copy")
-    );
+    let restore = format!("holdfast restore shop --to {}", shop.server.dsn("copy"));
     machine.expect(&restore, 0, "shop as copy: 7 rows");
     assert_eq!(
         shop.server.psql("copy", "SELECT max(note) FROM orders"),
@@ -109,22 +106,38 @@ fn commands_collect_the_commits_from_just_before_them() {
     machine.expect("holdfast changes shop --for orders=1", 0, "other customers");
 
     shop.server.stop();
-    let export = "holdfast export shop --as-of latest -o shop.dump";
+    let export = "holdfast export shop -o shop.dump";
+    machine.expect(export, 0, "the server does not answer");
     machine.expect(
-        export,
-        0,
-        "the newest commits may be missing: database shop",
+        "holdfast unprotect shop --yes --data-dir one",
+        4,
+        "--server-is-lost",
     );
     shop.server.launch();
     wait_until("the follower is back", || {
         machine.types("holdfast point add back").code == 0
     });
 
+    // The restore runs outside the cluster, which alone knows that its follower is paused.
+    let follower = "$(holdfast job list | awk '$2 == \"FOLLOW\" { print $1 }')";
+    machine.expect(
+        &format!("holdfast job pause --wait {follower}"),
+        0,
+        "paused",
+    );
     shop.sql("DELETE FROM orders WHERE id > 3");
+    let restore = format!("holdfast restore shop --to {}", shop.server.dsn("stale"));
+    for line in [
+        restore.as_str(),
+        "holdfast unprotect --all --yes --data-dir one",
+    ] {
+        machine.expect(line, 4, "holdfast job resume");
+    }
+    machine.expect(&format!("holdfast job resume {follower}"), 0, "");
     let key = "--passphrase-file ";
     machine.expect("holdfast unprotect --all --yes --data-dir one", 0, key);
     let restore = format!(
-        "holdfast restore $C --as-of latest --to {} {key} holdfast-shop.passphrase",
+        "holdfast restore $C --to {} {key} holdfast-shop.passphrase",
         shop.server.dsn("last")
     );
     machine.expect(&restore, 0, "shop as last: 3 rows");

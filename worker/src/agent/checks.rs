@@ -7,7 +7,7 @@ use holdfast_proto::{
     CheckAnswer, CheckOrder, CheckReport, CheckWhat, WorkerQuestion, to_json, v1,
 };
 use holdfast_source::{CheckFinding, CheckLevel, HoldStatus, MemberCheck};
-use holdfast_types::{ErrorCode, Fault, Hlc, PositionKind, TableName};
+use holdfast_types::{ErrorCode, Fault, Hlc, LogRemainder, PositionKind, TableName};
 use std::sync::Arc;
 use tracing::debug;
 
@@ -77,7 +77,9 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
         CheckWhat::Backup | CheckWhat::Schedule(_) => {
             format!("checking member {}", order.member.name)
         }
-        CheckWhat::Hold(_) | CheckWhat::AllHolds => "checking the replication slots".to_owned(),
+        CheckWhat::Hold(_) | CheckWhat::AllHolds | CheckWhat::LogRemainders(_) => {
+            "checking the replication slots".to_owned()
+        }
         CheckWhat::MajorVersion => format!("reading the version of member {}", order.member.name),
         CheckWhat::Restore(..) => format!("checking a restore onto member {}", order.member.name),
         CheckWhat::Definitions(..) => "reading the definitions in the backup".to_owned(),
@@ -92,6 +94,11 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
                 CheckWhat::Missing(target) => {
                     let source = shared.sources.member(order.kind, &order.member)?;
                     source.missing(target).await.map(names)
+                }
+                // Only a job can read such a member, so one that answers may have any commit.
+                CheckWhat::LogRemainders(ends) => {
+                    check_reachable(shared, order).await?;
+                    Ok(remainders(&vec![LogRemainder::Commits; ends.len()]))
                 }
                 _ => check_reachable(shared, order).await.map(whole),
             };
@@ -114,6 +121,7 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
             }),
             CheckWhat::Hold(hold) => source.look_after_hold(*hold).await.map(standings),
             CheckWhat::AllHolds => source.look_at_holds().await.map(standings),
+            CheckWhat::LogRemainders(ends) => Ok(remainders(&source.find_remainders(ends).await?)),
             CheckWhat::MajorVersion => Ok(CheckReport {
                 report: to_json(&source.read_major_version().await?),
                 holds: Vec::new(),
@@ -132,6 +140,13 @@ async fn run_check_order(shared: &Arc<Core>, order: &CheckOrder) -> Result<Check
 
 fn no_check() -> Fault {
     Fault::internal("the order is not about the member")
+}
+
+fn remainders(all: &[LogRemainder]) -> CheckReport {
+    CheckReport {
+        report: to_json(&all),
+        holds: Vec::new(),
+    }
 }
 
 fn names(names: Vec<TableName>) -> CheckReport {

@@ -5,13 +5,12 @@ use holdfast_client::ControlApi;
 use holdfast_types::Fault;
 use serde_json::json;
 
-use super::{CLEANUP, describe_files, describe_lost_slots, list};
+use super::{CLEANUP, describe_files, describe_lost_slots, describe_removal, list};
 use crate::args::UnprotectArgs;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::own_cluster::OwnCluster;
-use crate::requests::newest_commits::collect_from;
-use crate::source_removal::{Holdings, remove_source};
+use crate::source_removal::{Holdings, remove_source, store_last_commits};
 
 /// The number of sources that are removed at once. Each server that does not answer takes a minute.
 const AT_ONCE: usize = 16;
@@ -54,7 +53,7 @@ pub(super) async fn run(
 
     let mut failed = Vec::new();
     let mut is_clean = true;
-    for (name, outcome) in remove_sources(context, api, &names, arguments.server_is_lost).await {
+    for (name, outcome) in remove_sources(context, api, &names, arguments).await {
         match outcome {
             Ok(true) => {}
             Ok(false) => {
@@ -91,16 +90,20 @@ async fn remove_sources<'a>(
     context: &Context,
     api: &dyn ControlApi,
     names: &'a [String],
-    is_lost: bool,
+    arguments: &UnprotectArgs,
 ) -> Vec<(&'a str, Result<bool, Fault>)> {
-    stream::iter(names)
-        .for_each_concurrent(AT_ONCE, |name| collect_from(context, api, name))
-        .await;
+    let store = async |name: &'a String| {
+        let removal = describe_removal(name, arguments);
+        (name, store_last_commits(context, api, removal).await)
+    };
+    let storing = stream::iter(names).map(store).buffered(AT_ONCE);
+    let stored = Box::pin(storing.collect::<Vec<_>>()).await;
     // One source's schedule may test its restores on another source, which cannot go before that schedule.
     let mut outcomes = Vec::new();
     let mut stopped = Vec::new();
-    for name in names {
+    for (name, stored) in stored {
         let stopping = async {
+            stored?;
             let holdings = Holdings::read(api, name).await?;
             holdings.check_jobs()?;
             holdings.stop(api).await
@@ -110,6 +113,7 @@ async fn remove_sources<'a>(
             Err(fault) => outcomes.push((name.as_str(), Err(fault))),
         }
     }
+    let is_lost = arguments.server_is_lost;
     let remove = async |name| (name, remove_source(context, api, name, is_lost).await);
     let removing = stream::iter(stopped).map(remove).buffered(AT_ONCE);
     outcomes.extend(Box::pin(removing.collect::<Vec<_>>()).await);

@@ -164,10 +164,27 @@ impl RestoreInvocation {
         };
         // A named chain is read alone, even if another one has the time or a newer one is lost.
         if chosen.subdir != newest.subdir {
-            self.arguments.subdir.clone_from(&chosen.subdir);
+            self.choose_chain(&chosen.subdir);
         }
         self.arguments.target.database = vec![chosen.database.clone()];
         Ok(vec![chosen.database.clone()])
+    }
+
+    /// Returns the options with which the user can do what [`Self::choose_chain`] does.
+    fn name_chain<'a>(&self, subdir: &'a str) -> Vec<&'a str> {
+        let mut options = vec!["--subdir", subdir];
+        if self.arguments.as_of.is_none() {
+            options.extend(["--as-of", "latest"]);
+        }
+        options
+    }
+
+    /// Names a chain for a user who has named none, and so does not mean the end of its last backup.
+    fn choose_chain(&mut self, subdir: &str) {
+        subdir.clone_into(&mut self.arguments.subdir);
+        self.arguments
+            .as_of
+            .get_or_insert(RestoreTime::At(AsOf::Latest));
     }
 
     /// Returns the chain whose databases or tables are restored. This is not always the newest
@@ -202,14 +219,14 @@ impl RestoreInvocation {
             .or(older.first())
             .filter(|chain| chain.what != newest.what);
         if let Some(continued) = other.filter(|chain| wants_newest && chain.end > newest.end) {
-            self.arguments.subdir.clone_from(&continued.subdir);
+            self.choose_chain(&continued.subdir);
             return Ok(continued.clone());
         }
         let Some(whole) = whole else {
             return Ok(newest);
         };
         let [all, part] =
-            [whole, &newest].map(|chain| typed_line::again(&["--subdir", &chain.subdir]));
+            [whole, &newest].map(|chain| typed_line::again(&self.name_chain(&chain.subdir)));
         let message = format!(
             "the newest backup in {} has only a part of the server",
             typed_collection(&self.from.0)
@@ -274,7 +291,7 @@ impl RestoreInvocation {
         let each = candidates.iter().map(|candidate| {
             let mut more = vec!["--database", candidate.database.as_str()];
             if !has_all {
-                more.extend(["--subdir", candidate.subdir.as_str()]);
+                more.extend(self.name_chain(&candidate.subdir));
             }
             typed_line::again(&more)
         });

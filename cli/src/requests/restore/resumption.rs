@@ -3,7 +3,7 @@
 use holdfast_client::{ControlApi, v1};
 use holdfast_types::{AsOf, Timestamp};
 
-use super::RestoreInvocation;
+use super::{LATEST, RestoreInvocation};
 use crate::args::RestoreTime;
 use crate::one_shot::TypedRequest;
 
@@ -52,8 +52,10 @@ impl RestoreInvocation {
         );
         let request = TypedRequest::of(&options);
         match &arguments.as_of {
-            None => request.as_of(&self.find_newest(api, false).await, None),
-            Some(RestoreTime::At(AsOf::Latest)) => {
+            None if arguments.subdir != LATEST => {
+                request.as_of(&self.find_newest(api, false).await, None)
+            }
+            None | Some(RestoreTime::At(AsOf::Latest)) => {
                 request.as_of(&self.find_newest(api, true).await, None)
             }
             // A relative time means a different instant in each run, so it never matches an earlier

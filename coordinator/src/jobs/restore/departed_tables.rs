@@ -4,24 +4,18 @@
 //! the layer is not there, and nothing records whether that was before or after the point.
 
 use holdfast_format::{Chain, Manifest, RestorePlan};
-use holdfast_types::{AsOf, Fault, Position, TableName, Target};
+use holdfast_types::{AsOf, Fault, Position, Shortfall, TableName, Target};
 use std::collections::BTreeSet;
 
 use super::request::RestoreRequest;
-use super::shortfalls::accept_shortfalls;
-use crate::core::Core;
 
 /// Describes each such table. `newest` is the last layer of the plan.
-///
-/// # Errors
-/// `NotCovered` if there is such a table, and the restore is strict.
 pub(super) fn find_departed_tables(
-    core: &Core,
     parsed: &RestoreRequest,
     chain: &Chain,
     plan: &RestorePlan,
     newest: &Manifest,
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<Shortfall>, Fault> {
     let Target::Tables(names) = &parsed.target else {
         return Ok(Vec::new());
     };
@@ -54,21 +48,19 @@ pub(super) fn find_departed_tables(
         .map(|held| &held.relation)
         .filter(|relation| relation.dropped_at.is_none() && !relation.name.is_database())
         .filter(|relation| is_matched(&relation.name) && !restored.contains(&relation.name));
-    let reasons = departed.map(|relation| {
-        format!(
-            "{} (dropped, renamed or left out between two backups)",
-            relation.name.to_string().escape_debug()
-        )
-    });
-    let lack = format!(
-        "the restore as of {} lacks a table, because the backup does not record the state of it at that time",
-        AsOf::from(plan.at)
-    );
-    let hint = format!(
+    let remedy = format!(
         "exclude the table, or restore the end of the previous backup: AS OF {}",
         previous.manifest.ended_by().wall
     );
-    accept_shortfalls(core, parsed, &lack, reasons.collect(), hint)
+    let shortfalls = departed.map(|relation| {
+        let what = format!(
+            "the restore as of {} lacks {}: it was dropped, renamed or left out between two backups, which do not record its state at that time",
+            AsOf::from(plan.at),
+            relation.name.to_string().escape_debug()
+        );
+        Shortfall::new("objects", what, &remedy)
+    });
+    Ok(shortfalls.collect())
 }
 
 /// Whether a point lies before the end of a layer that only knows its tables at that end.

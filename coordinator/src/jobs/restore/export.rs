@@ -42,7 +42,7 @@ pub(crate) async fn export_spec(
     let from = Collection::to_restore(core, &request.from, &request.more_from)?;
     let mut parsed = read(request, from)?;
     let now = core.env.clock.now();
-    (parsed.is_export, parsed.last_state) = (true, !parsed.job_options.strict);
+    parsed.is_export = true;
     if parsed.target == Target::Source {
         parsed.target = Target::Databases(vec![
             Box::pin(find_only_database(core, &parsed, now)).await?,

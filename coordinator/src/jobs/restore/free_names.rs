@@ -3,11 +3,12 @@
 use holdfast_format::Manifest;
 use holdfast_proto::{CheckWhat, from_json, wire_to_fault};
 use holdfast_types::{
-    ExclusionPatterns, Fault, MemberName, Position, RestoreSpec, TableName, Target, Timestamp,
+    AsOf, ExclusionPatterns, Fault, MemberName, Position, RestoreSpec, TableName, Target, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::request::RestoreRequest;
 use crate::core::Core;
 use crate::leader_term::LeaderTerm;
 use crate::worker_requests::member_checks::check_members;
@@ -33,9 +34,9 @@ pub(super) async fn free_names(
     spec: &mut RestoreSpec,
     newest: &Manifest,
     exclude: &ExclusionPatterns,
-    has_chosen_members: bool,
-    utc_offset: i32,
+    parsed: &RestoreRequest,
 ) -> Option<String> {
+    let utc_offset = parsed.name_clock?;
     if !spec.into_existing || !spec.kind.descriptor().has_schemas {
         return None;
     }
@@ -43,7 +44,11 @@ pub(super) async fn free_names(
         return Some(UNKNOWN.to_owned());
     };
     let endings = (0..=ENDINGS).map(|number| ending(spec.as_of, utc_offset, number));
-    let endings: Vec<String> = endings.collect();
+    let mut endings: Vec<String> = endings.collect();
+    // The newest state has moved on since the dry run, and the table keeps the name that it showed.
+    if let (Some(AsOf::Latest), Some(expected)) = (parsed.as_of, &parsed.expected_name) {
+        endings.splice(1..1, find_ending(spec, expected));
+    }
     let asking = taken_endings(core, &present.term, spec, newest, exclude, &endings);
     let taken = match tokio::time::timeout(FREE_NAME_CHECK_TIMEOUT, Box::pin(asking)).await {
         Ok(Ok(taken)) => taken,
@@ -61,7 +66,7 @@ pub(super) async fn free_names(
         .iter()
         .map(|member| new_names(spec, newest, exclude, &member.from));
     let are_alike = names.collect::<BTreeSet<_>>().len() == 1;
-    if occupied.len() < taken.len() && are_alike && !has_chosen_members {
+    if occupied.len() < taken.len() && are_alike && parsed.members.is_empty() {
         return Some(leave_out_members(spec, &occupied));
     }
     let is_free = |ending: &String| taken.values().all(|taken| !taken.contains(ending));
@@ -82,6 +87,17 @@ pub(super) async fn free_names(
     };
     spec.job_options.name_ending = Some(ending);
     Some(note)
+}
+
+/// Returns the suffix that gives the only table of a restore this full name.
+fn find_ending(spec: &RestoreSpec, expected: &str) -> Option<String> {
+    let Target::Tables(tables) = &spec.target else {
+        return None;
+    };
+    let own = spec.new_name(tables.first()?);
+    let mut endings = expected.match_indices('_').map(|(at, _)| &expected[at..]);
+    let found = endings.find(|ending| own.clone().with_ending(ending).to_string() == expected);
+    found.map(str::to_owned)
 }
 
 /// Removes the members that still have the tables from a restore. Returns a note.

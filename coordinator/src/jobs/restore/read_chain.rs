@@ -12,8 +12,8 @@ use holdfast_format::{
     Chain, ChosenPoint, DatabaseRun, PointRequest, RestorePlan, describe_log_end,
 };
 use holdfast_types::{
-    AsOf, ChainKey, DatabaseName, ErrorCode, Fault, Hlc, LogPoint, Millis, PointName, Position,
-    RelationId, Target, Timestamp,
+    AsOf, ChainKey, DatabaseName, ErrorCode, Fault, Hlc, LogPoint, PointName, Position, RelationId,
+    Target, Timestamp,
 };
 use std::collections::BTreeSet;
 
@@ -434,14 +434,11 @@ impl RestoreChain {
             return Ok(self);
         }
         let found = self.list_log(parsed, PointRequest::Latest).await?;
-        let note = Some(match found.time_in_log() {
-            Some(time) => format!("restoring as of {time}"),
-            None => {
-                let why = describe_log_end(&found.runs);
-                let why = why.as_deref().unwrap_or("no collected log follows it");
-                format!("restoring the end of the newest backup, because {why}")
-            }
-        });
+        let note = match found.time_in_log() {
+            Some(time) => Some(format!("restoring as of {time}")),
+            None => describe_log_end(&found.runs)
+                .map(|why| format!("restoring the end of the newest backup, because {why}")),
+        };
         Ok(Self { note, ..found })
     }
 
@@ -506,38 +503,6 @@ impl RestoreChain {
             }
     }
 
-    /// Notes that the collected log has later commits than the chain's end, which is restored.
-    async fn mention_log(self, parsed: &RestoreRequest) -> Self {
-        if self.note.is_some() {
-            return self;
-        }
-        let chain = &self.chain;
-        let request = PointRequest::Latest;
-        // The restore does not need the log, so an error must not stop it.
-        let runs = Box::pin(list_for(&self.store, chain, parsed, &request)).await;
-        let latest = runs.and_then(|runs| chain.choose_point(&request, &runs));
-        let note = latest
-            .ok()
-            .filter(|point| !point.segments.is_empty())
-            .and_then(|latest| {
-                let end = chain.last()?.manifest.history_until().wall;
-                let until = latest.at.time()?;
-                let lost = round_up(
-                    until
-                        .as_micros()
-                        .saturating_sub(end.as_micros())
-                        .div_ceil(1000),
-                );
-                Some(format!(
-                    "restoring the end of a backup, although the collected log continues until \
-                 {until}: that leaves out up to {} of commits; to get those commits too, \
-                 restore as of 'latest' (--as-of latest)",
-                    lost.in_words()
-                ))
-            });
-        Self { note, ..self }
-    }
-
     /// Notes that the chain is not the one that began last.
     fn mention_chain(self) -> Self {
         let full = self
@@ -564,14 +529,6 @@ impl RestoreChain {
             ..self
         }
     }
-}
-
-/// Rounds milliseconds up to a whole number of seconds, minutes or hours.
-fn round_up(millis: u64) -> Millis {
-    let unit = [3_600_000, 60_000]
-        .into_iter()
-        .find(|unit| millis > 2 * unit);
-    Millis(millis.next_multiple_of(unit.unwrap_or(1000)))
 }
 
 /// Returns whether a chain's earliest restore point is at or before a position. Always true for an

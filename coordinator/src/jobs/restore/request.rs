@@ -1,5 +1,6 @@
 //! Reads and checks the request for a restore.
 
+use holdfast_collection::BackupId;
 use holdfast_proto::v1;
 use holdfast_types::{
     AsOf, Fault, Globals, JobKind, JobOptions, Locality, PointName, RequestKey, RestoreOptions,
@@ -12,6 +13,17 @@ use crate::location::Collection;
 use crate::read_keys::ReadKeys;
 use crate::submit::target::read_target;
 use crate::submit::{execution_locality, job_options, own_key};
+
+/// What the state of a request is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StateUse {
+    /// A user gets it, so a shortfall stops the request.
+    Result,
+    /// The same, but nothing is written, so no follower is waited for.
+    DryRun,
+    /// A standby starts from it. Any earlier state will do, because the standby's lag shows how much is missing.
+    Standby,
+}
 
 /// A parsed restore request.
 pub(super) struct RestoreRequest {
@@ -27,8 +39,13 @@ pub(super) struct RestoreRequest {
     /// The UTC offset in seconds for the time in the new names of tables whose names are taken.
     /// `None` refuses such a restore.
     pub(super) name_clock: Option<i32>,
+    /// The full name that a dry run gave the only table.
+    pub(super) expected_name: Option<String>,
     /// Whether to restore the last state that contains the target, if the newest state does not.
     pub(super) last_state: bool,
+    pub(super) state_use: StateUse,
+    /// Whether the cluster that follows the collection has just stored the server's last commits.
+    pub(super) commits_are_collected: bool,
     /// Whether the point may lie in the collected log.
     pub(super) reads_log: bool,
     /// Whether the rows go to the caller, and not into a source.
@@ -53,9 +70,22 @@ impl RestoreRequest {
     pub(super) fn names_chain(&self) -> bool {
         !self.subdir.eq_ignore_ascii_case("LATEST")
     }
+
+    /// Returns whether the request means the server's own state, which the collection may not have yet.
+    pub(super) fn needs_last_commits(&self) -> bool {
+        self.as_of == Some(AsOf::Latest)
+            && !self.names_backup()
+            && !self.commits_are_collected
+            && self.state_use != StateUse::Standby
+    }
+
+    /// Returns whether the user named one backup of a chain.
+    pub(super) fn names_backup(&self) -> bool {
+        self.subdir.parse::<BackupId>().is_ok()
+    }
 }
 
-pub(super) fn non_empty(text: String) -> Option<String> {
+fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
@@ -64,7 +94,8 @@ pub(super) fn read(
     collection: Collection,
 ) -> Result<RestoreRequest, Fault> {
     let point: Option<PointName> = request.as_of.parse().ok();
-    let parsed = RestoreRequest {
+    let job_options = job_options(request.options)?;
+    let mut parsed = RestoreRequest {
         request: own_key(&request.request_key)?,
         collection,
         subdir: non_empty(request.subdir).unwrap_or_else(|| "LATEST".to_owned()),
@@ -84,7 +115,10 @@ pub(super) fn read(
             database: non_empty(request.new_db_name),
         },
         name_clock: request.new_name_if_exists.then_some(request.utc_offset),
-        last_state: request.last_state,
+        expected_name: non_empty(request.expected_name),
+        last_state: !job_options.strict,
+        state_use: StateUse::Result,
+        commits_are_collected: request.commits_are_collected,
         reads_log: true,
         is_export: false,
         options: RestoreOptions {
@@ -97,11 +131,14 @@ pub(super) fn read(
             owners: request.owners.unwrap_or(true),
             skip_missing_roles: request.skip_missing_roles,
         },
-        job_options: job_options(request.options)?,
+        job_options,
         members: read_choices(&request.members)?,
         execution_locality: execution_locality(&request.execution_locality)?,
         keys: ReadKeys::parse(request.encryption)?,
     };
+    if parsed.time_request() == TimeRequest::Latest && !parsed.names_chain() {
+        parsed.as_of = Some(AsOf::Latest);
+    }
     if parsed.job_options.globals == Globals::Only && parsed.target != Target::Source {
         return Err(
             Fault::invalid("cannot use \"globals_only\" with databases or tables")

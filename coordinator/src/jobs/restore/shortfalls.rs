@@ -1,33 +1,27 @@
 //! Finds the parts of a collection that are newer than a restore of its newest state, and that the
 //! restore cannot reach. Such a restore must not pass for complete.
 
-use holdfast_collection::BackupId;
 use holdfast_format::describe_unreachable_log;
-use holdfast_types::{ErrorCode, Fault, Position, TimeRequest};
+use holdfast_types::{Fault, LossAlarm, Position, Shortfall, TimeRequest};
 
 use super::read_chain::RestoreChain;
 use super::request::RestoreRequest;
 use crate::core::Core;
 use crate::losses;
 
-/// The command level that can record shortfalls.
-const LEVEL: u32 = 2;
-/// The maximum number of shortfalls that a job names.
-const MAX_SHORTFALLS: usize = 20;
+/// The name that accepts a state before a part of the collection that is missing.
+const OLDER_STATE: &str = "older-state";
+/// The name that accepts the state of a database that was emptied or replaced.
+const EMPTIED: &str = "emptied";
 
-/// Describes each shortfall of a restore as of `at`.
-///
-/// # Errors
-/// `NotCovered` if there is a shortfall, and the restore is strict.
+/// Finds what keeps a restore as of `at` from being the newest state of the collection.
 pub(super) async fn find_shortfalls(
     core: &Core,
     parsed: &RestoreRequest,
     found: &RestoreChain,
     at: Position,
-) -> Result<Vec<String>, Fault> {
-    let asks_for_newest =
-        parsed.time_request() == TimeRequest::Latest && parsed.subdir.parse::<BackupId>().is_err();
-    if !asks_for_newest {
+) -> Result<Vec<Shortfall>, Fault> {
+    if parsed.time_request() != TimeRequest::Latest || parsed.names_backup() {
         return Ok(Vec::new());
     }
     let Position::Hlc(reached) = at else {
@@ -62,24 +56,24 @@ pub(super) async fn find_shortfalls(
     if let Some(later) = &found.later_chain {
         reasons.extend(describe_unreachable_log(&later.runs, time.wall));
     }
-    let older = format!("the state as of {} is not the newest one", reached.wall);
-    let hint = format!(
-        "complete the collection from its original, or accept that state: restore AS OF {}",
-        reached.wall
-    );
-    accept_shortfalls(core, parsed, &older, reasons, hint)
+    let remedy = "complete the collection from its original";
+    let describe = |reason| {
+        let what = format!(
+            "the state as of {} is not the newest one: {reason}",
+            reached.wall
+        );
+        Shortfall::new(OLDER_STATE, what, remedy)
+    };
+    Ok(reasons.into_iter().map(describe).collect())
 }
 
-/// Describes each unconfirmed loss before the newest state, if that is what is restored.
-///
-/// # Errors
-/// As [`accept_shortfalls`].
+/// Finds each unconfirmed loss before the newest state, if that is what is restored.
 pub(super) async fn describe_losses(
     core: &Core,
     parsed: &RestoreRequest,
     found: &RestoreChain,
-) -> Result<Vec<String>, Fault> {
-    if parsed.time_request() != TimeRequest::Latest {
+) -> Result<Vec<Shortfall>, Fault> {
+    if parsed.time_request() != TimeRequest::Latest || parsed.names_backup() {
         return Ok(Vec::new());
     }
     let what = format!("reading the pins of {}", parsed.collection);
@@ -93,57 +87,24 @@ pub(super) async fn describe_losses(
         });
     }
     if alarms.is_empty() || found.is_last_state() {
-        return describe_former_server(core, parsed, found);
+        return Ok(describe_former_server(found).into_iter().collect());
     }
-    let reasons = alarms.into_iter().map(|(_, alarm)| alarm.text).collect();
-    let hint = "restore the last state before; or if the change was intended, run `holdfast backups confirm`".to_owned();
-    accept_shortfalls(
-        core,
-        parsed,
-        "the newest state follows a loss that nobody has confirmed",
-        reasons,
-        hint,
-    )
-}
-
-/// Describes the problem of restoring a new server, if the lost one may be meant. Backups of release 0.4.0
-/// and earlier raised no alarm.
-///
-/// # Errors
-/// As [`accept_shortfalls`].
-fn describe_former_server(
-    core: &Core,
-    parsed: &RestoreRequest,
-    found: &RestoreChain,
-) -> Result<Vec<String>, Fault> {
-    let Some((full, database)) = &found.former_server else {
-        return Ok(Vec::new());
+    let remedy =
+        "restore that last state; or if the change was intended, run `holdfast backups confirm`";
+    let describe = |(_, alarm): (_, LossAlarm)| {
+        let what = format!(
+            "the newest state follows a loss that nobody has confirmed: {}",
+            alarm.text
+        );
+        Shortfall::new(EMPTIED, what, remedy)
     };
-    let lack = format!("the newest backup is of a new server, which lacks database {database}");
-    let reason = format!("restore the former server from the chain {full}, with --subdir {full}");
-    let hint = "to restore the new server, name its chain with --subdir".to_owned();
-    accept_shortfalls(core, parsed, &lack, vec![reason], hint)
+    Ok(alarms.into_iter().map(describe).collect())
 }
 
-/// Returns the problems of a restore that has a `lack` for each of these reasons.
-///
-/// # Errors
-/// `NotCovered` if there is a shortfall, and the restore is strict or the cluster cannot record it.
-pub(super) fn accept_shortfalls(
-    core: &Core,
-    parsed: &RestoreRequest,
-    lack: &str,
-    mut reasons: Vec<String>,
-    hint: String,
-) -> Result<Vec<String>, Fault> {
-    if reasons.len() > MAX_SHORTFALLS {
-        let more = reasons.split_off(MAX_SHORTFALLS - 1).len();
-        reasons.push(format!("and {more} more"));
-    }
-    if !reasons.is_empty() && (parsed.job_options.strict || !core.replica.decodes(LEVEL)) {
-        let message = format!("{lack}: {}", reasons.join("; "));
-        return Err(Fault::new(ErrorCode::NotCovered, message).hint(hint));
-    }
-    let describe = |reason| format!("{lack}: {reason}");
-    Ok(reasons.into_iter().map(describe).collect())
+/// Finds a new server in the place of a lost one. Backups of release 0.4.0 and earlier raised no alarm.
+fn describe_former_server(found: &RestoreChain) -> Option<Shortfall> {
+    let (full, database) = found.former_server.as_ref()?;
+    let what = format!("the newest backup is of a new server, which lacks database {database}");
+    let remedy = format!("restore the former server with --subdir {full} --as-of latest");
+    Some(Shortfall::new(EMPTIED, what, remedy))
 }

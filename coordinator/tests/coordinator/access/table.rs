@@ -86,6 +86,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         CheckRestore: RESTORER, api.check_restore(restore("bank"));
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));
+        CollectCommits: EITHER, api.collect_commits(v1::CollectCommitsRequest { restore: Some(restore("bank")), removal: None });
         ListPoints: EITHER, api.list_points(v1::ListPointsRequest { collection: VAULT.to_owned() });
         ListTestRecords: EITHER, api.list_test_records(with!(ListTestRecordsRequest { collection: VAULT.to_owned() }));
         ListChanges: EITHER, api.list_changes(with!(ListChangesRequest { scope: in_vault() }));

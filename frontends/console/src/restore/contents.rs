@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 use super::backups::{SourceBackups, track_key, typed_stores};
+use super::chains::{ChainSet, ReaderChoice, TimelineInstant};
 use super::object_list::{self, ServerCheck};
 use super::objects::RestorableObject;
-use super::resolution::{ChainSet, ReaderChoice, Resolution};
 use super::timeline;
 use super::tracks::Track;
 use crate::components::storage::{CollectedLogs, list_remembered_jobs};
@@ -34,7 +34,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let time = requested.unwrap_or(track.end());
     let chains = ChainSet::load(&cx, &backups, track, time).await;
     let resolution = chains.and_then(|chains| {
-        let found = chains.resolve(&selection(&cx, track, &chains, requested))?;
+        let found = chains.snap(&read_choice(&cx, track, requested))?;
         Ok((chains, found))
     });
     let (details, objects) = match &resolution {
@@ -46,8 +46,14 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
             let unread = track.chains.len() - chains.read.len();
             let details = html! {
                 (plan_fields(&cx, &backups, track, found))
-                p.resolved { "Restores the state of " strong { (cx.time(found.instant().wall)) } }
-                (explanation(&cx, &name, track, time, found, &check.missing))
+                @if requested.is_some() {
+                    (hidden("as_of", &AsOf::from(found.instant()).to_string()))
+                    p.resolved { "Restores the state of " strong { (cx.time(found.instant().wall)) } }
+                    (explanation(&cx, &name, track, time, found, &check.missing))
+                } @else {
+                    (hidden("as_of", &AsOf::Latest.to_string()))
+                    p.resolved { "Restores " strong { "the newest state" } ", or the last one of what was dropped" }
+                }
                 @if let Some(shown) = chains.find(&found.chain) { (warnings(&name, shown)) }
             };
             (details, object_list::list(&cx, &entries, &check, unread))
@@ -87,7 +93,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     let typed = requested.map(|time| cx.zone.format(time, "%Y-%m-%d %H:%M:%S"));
     Ok(reply::html(html! {
         (timeline::draw(&cx, &tracks, track, cursor, period))
-        div id="instant" data-typed=[typed] data-has-log[has_log] {
+        div id="instant" data-typed=[typed] {
             (hidden("at", &requested.map(|time| time.to_string()).unwrap_or_default()))
             (hidden("track", &track_key(track)))
             (hidden("until", &period.to.to_string()))
@@ -131,36 +137,33 @@ fn requested_time(cx: &Context, track: &Track) -> Result<Option<Timestamp>, Faul
     Ok(Some(time.min(cx.now)))
 }
 
-fn selection<'a>(
+/// Without a time, the timeline's cursor stands at the end of the log.
+fn read_choice<'a>(
     cx: &'a Context,
     track: &Track,
-    chains: &ChainSet,
     requested: Option<Timestamp>,
 ) -> ReaderChoice<'a> {
-    let value = cx.raw_param("object");
-    let time = requested.unwrap_or(track.end());
-    let object = RestorableObject::parse(value);
-    let is_dropped = object
-        .as_ref()
-        .is_some_and(|object| !chains.history.is_in_newest(object));
-    let is_gone = is_dropped || cx.params("missing").contains(&value);
+    let time = requested.unwrap_or(Timestamp::MAX);
     ReaderChoice {
         time,
         // The listed end of another cluster's encrypted chain is a little too early.
         is_end: time == track.end() || time > track.end() && track.target.is_none(),
-        object,
-        seeks_latest: requested.is_none(),
-        is_gone,
         member: cx.param("member"),
     }
 }
 
 /// The fields with which the dry run and the start need not list the collection again.
-fn plan_fields(cx: &Context, backups: &SourceBackups, track: &Track, found: &Resolution) -> Markup {
+fn plan_fields(
+    cx: &Context,
+    backups: &SourceBackups,
+    track: &Track,
+    found: &TimelineInstant,
+) -> Markup {
     let mut chains = track.chains.iter().map(|chain| &chain.listed);
+    let is_overtaken = |other: &Track| other.stores == track.stores && other.end() > track.end();
     html! {
         (hidden("chain", &found.chain))
-        (hidden("as_of", &AsOf::from(found.instant()).to_string()))
+        @if backups.tracks.iter().any(is_overtaken) { (hidden("has_newer_track", "1")) }
         @if typed_stores(cx).is_none() { @for store in &track.stores { (hidden("store", store)) } }
         @if chains.any(|chain| chain.subdir == found.chain && chain.encrypted) {
             (hidden("key_schedule", &backups.key_schedule(cx, track).to_string()))
@@ -174,7 +177,7 @@ fn explanation(
     source: &str,
     track: &Track,
     time: Timestamp,
-    found: &Resolution,
+    found: &TimelineInstant,
     missing: &BTreeSet<RestorableObject>,
 ) -> Markup {
     let object = RestorableObject::parse(cx.raw_param("object"));
@@ -184,20 +187,7 @@ fn explanation(
         .as_ref()
         .is_some_and(|object| missing.contains(object));
     html! {
-        @if let Some(reason) = &found.gap {
-            div data-of-object {
-                (ui::callout(Tone::Busy, &format!("The time was moved to the last moment that restores {name}"), html! {
-                    (ui::sentence(reason)) ". It is restored as of " (at)
-                    ". Changes after that are not included."
-                }))
-            }
-        } @else if found.follows_object {
-            div data-of-object {
-                (ui::callout(Tone::Busy, &format!("The time was moved to a backup that has {name}"), html! {
-                    "It is restored as of " (at) ". Changes after that are not included."
-                }))
-            }
-        } @else if let Some(logged) = found.logged {
+        @if let Some(logged) = found.logged {
             @if logged < time {
                 (ui::callout(Tone::Warn, "The collected log does not reach that time", html! {
                     "The last instant before it is " (at) "."

@@ -3,8 +3,6 @@
 use holdfast_client::{v1, window_rows};
 use holdfast_types::{ALL_DATABASES, Millis, Timestamp};
 
-use super::objects::RestorableObject;
-
 /// The databases of a running follower end at most this far apart.
 const USUAL_LAG: Millis = Millis(60_000);
 
@@ -108,35 +106,6 @@ impl LogPeriod {
         gaps.retain(|gap| gap.from < to);
         gaps
     }
-
-    /// Returns the last time at which the log restores an object, and the reason if a gap of its
-    /// own follows. A gap inside a database does not count, because the dry run names it.
-    pub(super) fn reach(&self, object: Option<&RestorableObject>) -> (Timestamp, Option<&str>) {
-        let Some(object) = object else {
-            return (self.until(), None);
-        };
-        let holds = |window: &&v1::LogWindow| match object {
-            _ if window.database == ALL_DATABASES.1 => true,
-            RestorableObject::Source => true,
-            RestorableObject::Database(name) => *name == window.database,
-            RestorableObject::Table(name) => name.starts_with(&format!("{}.", window.database)),
-        };
-        let mut limits = Vec::new();
-        for window in self.windows.iter().filter(holds) {
-            limits.push((time(&window.end), None));
-            let own = window
-                .gaps
-                .iter()
-                .filter(|gap| full_name(window, &gap.object) == object.name());
-            limits.extend(own.map(|gap| {
-                (
-                    last_time(window, &gap.restorable_until),
-                    Some(gap.reason.as_str()),
-                )
-            }));
-        }
-        limits.into_iter().min().unwrap_or((self.after, None))
-    }
 }
 
 #[cfg(test)]
@@ -171,7 +140,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_object_reaches_as_far_as_its_database_and_its_own_gap_allow() {
+    fn a_dropped_table_and_a_stuck_database_have_gaps() {
         let chain = v1::ShowBackupResponse {
             log_windows: vec![
                 window("shop", 10, 502, &[("s.t", 300)]),
@@ -184,17 +153,6 @@ pub(super) mod tests {
         assert!(LogPeriod::all_of(&chain, "other").is_empty());
         let periods = LogPeriod::all_of(&chain, "");
         assert_eq!((periods.len(), periods[0].until()), (2, at(500)));
-        for (object, until, reason) in [
-            ("table:shop.s.t", 300, Some("dropped")),
-            ("table:shop.s.u", 502, None),
-            ("table:bank.s.t", 500, None),
-            ("database:shop", 502, None),
-            ("database:new", 10, None),
-            ("source:", 20, None),
-        ] {
-            let reach = periods[0].reach(RestorableObject::parse(object).as_ref());
-            assert_eq!(reach, (at(until), reason), "{object}");
-        }
         let gaps = periods[0].gaps();
         let gaps: Vec<_> = gaps
             .iter()

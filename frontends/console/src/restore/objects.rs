@@ -54,10 +54,10 @@ impl RestorableObject {
 
 /// The objects that exist at the end of one layer.
 #[derive(Debug)]
-pub(super) struct LayerObjects {
+struct LayerObjects {
     /// The directory of its chain.
-    pub(super) chain: String,
-    pub(super) end: Hlc,
+    chain: String,
+    end: Hlc,
     /// The size of each object's rows in this layer.
     objects: BTreeMap<RestorableObject, u64>,
 }
@@ -126,18 +126,6 @@ impl ObjectHistory {
         self.0.sort_by_key(|layer| layer.end);
     }
 
-    /// Returns whether an object can be restored from a chain as of `at`. Inside a layer, it must
-    /// exist at both ends of that layer.
-    pub(super) fn has(&self, object: &RestorableObject, chain: &str, at: Hlc) -> bool {
-        is_in_both(self.around(chain, at), object)
-    }
-
-    pub(super) fn is_in_newest(&self, object: &RestorableObject) -> bool {
-        self.0
-            .last()
-            .is_some_and(|layer| layer.objects.contains_key(object))
-    }
-
     /// Returns the last layer that ends at or before `at`, and the first that ends at or after it.
     fn around(&self, chain: &str, at: Hlc) -> [Option<&LayerObjects>; 2] {
         let layers = || self.0.iter().filter(|layer| layer.chain == chain);
@@ -145,18 +133,6 @@ impl ObjectHistory {
             layers().rfind(|layer| layer.end <= at),
             layers().find(|layer| layer.end >= at),
         ]
-    }
-
-    /// Returns the last layer with the object that ends at or before `at`, or else the first one.
-    pub(super) fn nearest_with(&self, object: &RestorableObject, at: Hlc) -> Option<&LayerObjects> {
-        let layers = || {
-            self.0
-                .iter()
-                .filter(|layer| layer.objects.contains_key(object))
-        };
-        layers()
-            .rfind(|layer| layer.end <= at)
-            .or_else(|| layers().next())
     }
 
     /// Lists the objects that exist at an instant, and all that are gone. Those come first, the
@@ -204,6 +180,7 @@ impl ObjectHistory {
     }
 }
 
+/// Inside a layer, an object must exist at both ends of that layer.
 fn is_in_both(layers: [Option<&LayerObjects>; 2], object: &RestorableObject) -> bool {
     layers
         .iter()
@@ -277,22 +254,6 @@ mod tests {
         ];
         assert_eq!(found, expected);
         assert_eq!((entries[4].bytes, entries[5].bytes), (21, 7));
-    }
-
-    #[test]
-    fn a_table_cannot_be_restored_inside_the_layer_that_dropped_it() {
-        let history = history();
-        let orders = table("orders");
-        assert!(history.has(&orders, "b", at(30)) && history.has(&orders, "a", at(15)));
-        assert!(!history.has(&orders, "b", at(31)));
-        let nearest = |object: &RestorableObject, second| {
-            let layer = history.nearest_with(object, at(second))?;
-            Some((layer.chain.as_str(), layer.end))
-        };
-        assert_eq!(nearest(&orders, 31), Some(("b", at(30))));
-        assert_eq!(nearest(&table("old"), 40), Some(("a", at(10))));
-        assert_eq!(nearest(&table("new"), 15), Some(("b", at(40))));
-        assert_eq!(nearest(&table("none"), 15), None);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The dry run of a restore, and its start.
 
 use axum::extract::Path;
-use holdfast_client::{parse_instant, v1};
-use holdfast_types::{ErrorCode, Fault, name_server, with_ending};
+use holdfast_client::{parse_instant, v1, wire_to_fault};
+use holdfast_types::{AsOf, Fault, Timestamp, name_server, with_ending};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -10,6 +10,7 @@ use super::form::has_definitions;
 use super::object_list::lacking;
 use super::objects::RestorableObject;
 use super::request;
+use crate::components::shortfalls::render_boxes;
 use crate::context::Context;
 use crate::lookup::find;
 use crate::reply::{self, Reply};
@@ -40,6 +41,8 @@ struct PlanFinding {
 struct DryRun {
     /// The full name that the object would get.
     new_name: Option<String>,
+    /// The time that its rows would have.
+    as_of: Option<Timestamp>,
     refused: Vec<PlanFinding>,
     different: Vec<PlanFinding>,
     unchanged: Vec<PlanFinding>,
@@ -50,6 +53,7 @@ impl DryRun {
     /// Sorts the findings of all members. A member that could not be checked is an error.
     fn read(checked: v1::CheckRestoreResponse) -> Result<Self, Fault> {
         let mut run = Self {
+            as_of: parse_instant(&checked.as_of).map(|at| at.wall),
             new_name: checked
                 .restored
                 .into_iter()
@@ -61,9 +65,7 @@ impl DryRun {
         for member in checked.members {
             let context = format!("{} cannot be checked", name_server(member.name.as_str()));
             if let Some(wire) = member.fault {
-                let mut fault = Fault::new(ErrorCode::from_wire(&wire.code), wire.message);
-                fault.hint = Some(wire.hint).filter(|hint| !hint.is_empty());
-                return Err(fault.context(context));
+                return Err(wire_to_fault(wire).context(context));
             }
             let report: MemberReport =
                 serde_json::from_str(&member.report).map_err(|_| Fault::internal(context))?;
@@ -171,12 +173,13 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
             @else if request.new_name_if_exists { (hidden("expected_name", new_name)) }
             (hidden("request_key", &cx.request_key()))
             div.stack.pad {
-                (summary(&cx, &object, new_name, &request))
+                (summary(&cx, &object, new_name, &request, checked.and_then(|run| run.as_of)))
                 @match &run {
                     Some(Ok(run)) => { (findings(run)) }
                     Some(Err(fault)) => { (ui::fault(fault)) }
                     None => { p.muted { "A source of kind " (source.kind) " has no dry run." } }
                 }
+                (render_boxes(&cx, run.as_ref().and_then(|run| run.as_ref().err())))
                 div.actions {
                     button.button.primary type="button" id="start" disabled[!can_start] { (label) }
                     button.button.after-failure[can_start] type="button" data-check { "Check again" }
@@ -199,17 +202,21 @@ fn summary(
     object: &RestorableObject,
     new_name: &str,
     request: &v1::SubmitRestoreRequest,
+    checked: Option<Timestamp>,
 ) -> Markup {
-    let at = parse_instant(&request.as_of).map(|at| at.wall);
+    let is_newest = request.as_of.parse() == Ok(AsOf::Latest);
+    let at = checked.or(parse_instant(&request.as_of).map(|at| at.wall));
     html! {
         p.outcome {
-            @if request.options.is_some() { "The customer " strong { (cx.param("for")) } " of " }
-            strong { (object.name()) } " comes back as it was on " strong { (cx.time(at)) }
-            " (" (cx.relative(at)) ")"
+            @if !request::read_options(request).customer.is_empty() { "The customer " strong { (cx.param("for")) } " of " }
+            strong { (object.name()) }
+            @if is_newest { " comes back in " strong { "its newest state" } }
+            @else { " comes back as it was on " strong { (cx.time(at)) } " (" (cx.relative(at)) ")" }
             @if new_name != object.name() { ", as " strong { (new_name) } }
             ", in the source " (request.into_source)
             @for member in &request.members { " on " (member) }
             "."
+            @if is_newest && checked.is_some() { " At this dry run, that was the state of " (cx.time(at)) "." }
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Builds a restore request from the form, and spells it as SQL and as a command.
 
 use holdfast_client::{quote_name, quote_text, v1};
-use holdfast_types::{Fault, JobOption, JobOptions};
+use holdfast_types::{AsOf, Fault, JobOption, JobOptions};
 
 use super::backups::typed_stores;
 use super::objects::RestorableObject;
 use crate::backup_access::{first_and_others, keys, without_secrets};
 use crate::components::customer_fields::read_customer;
+use crate::components::shortfalls::read_accepted;
 use crate::context::Context;
 use crate::ui;
 
@@ -81,12 +82,20 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
     let listed = || cx.params("store").into_iter().map(str::to_owned).collect();
     let (from, more_from) = first_and_others(&typed_stores(cx).unwrap_or_else(listed));
     let text = |name: &str| cx.param(name).to_owned();
+    // The cluster finds the newest state. But "everything" in a newer track of the collection may be only a part.
+    let is_newest = cx.param("as_of").parse() == Ok(AsOf::Latest);
+    let needs_chain =
+        !is_newest || object == RestorableObject::Source && cx.flag("has_newer_track");
     // Only an encrypted chain has this field.
     let key_schedule = cx.param("key_schedule").parse().ok();
     let mut request = Request {
         from,
         more_from,
-        subdir: text("chain"),
+        subdir: if needs_chain {
+            text("chain")
+        } else {
+            "LATEST".to_owned()
+        },
         as_of: text("as_of"),
         utc_offset: cx.zone.utc_offset(cx.param("as_of").parse().ok(), cx.now),
         target: Some(object.target()),
@@ -109,13 +118,15 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
         request.new_table_name = text("new_name");
         request.new_name_if_exists = request.new_table_name.is_empty();
     }
+    let mut given = vec![("accept", read_accepted(cx))];
     if let (RestorableObject::Database(_), Some(customer)) = (&object, read_customer(cx)) {
-        let given = [("for", customer.rows), ("links", customer.links)].into_iter();
-        let given = given.filter(|(_, values)| !values.is_empty());
-        request.options = v1::JobOptions::of(
-            given.filter_map(|(name, values)| Some((JobOption::named(name)?, values))),
-        );
+        given.extend([("for", customer.rows), ("links", customer.links)]);
     }
+    given.retain(|(_, values)| !values.is_empty());
+    let known = given
+        .into_iter()
+        .filter_map(|(name, values)| Some((JobOption::named(name)?, values)));
+    request.options = v1::JobOptions::of(known);
     for switch in SWITCHES
         .iter()
         .filter(|switch| cx.flag(switch.flag) && (is_table || !switch.is_for_tables))
@@ -126,7 +137,7 @@ pub(super) fn read(cx: &Context, source: &str) -> Result<(RestorableObject, Requ
 }
 
 /// Returns the request's options. They are none if one is malformed, which the dry run reports.
-fn read_options(request: &Request) -> JobOptions {
+pub(super) fn read_options(request: &Request) -> JobOptions {
     request
         .options
         .as_ref()
@@ -224,7 +235,10 @@ pub(super) fn command(object: &RestorableObject, request: &Request) -> String {
             .iter()
             .map(|member| ("--only", member.as_str())),
     );
-    let customer = read_options(request).customer;
+    let JobOptions {
+        customer, accept, ..
+    } = read_options(request);
+    values.extend(accept.iter().map(|name| ("--accept", name.as_str())));
     values.extend(customer.rows.iter().map(|rows| ("--for", rows.as_str())));
     values.extend(customer.links.iter().map(|link| ("--link", link.as_str())));
     let mut words = vec!["restore".to_owned()];

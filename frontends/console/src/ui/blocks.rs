@@ -82,7 +82,9 @@ pub(crate) fn report(tone: Tone, message: &str, advice: Markup) -> Markup {
 
 /// An error with its hint.
 pub(crate) fn fault(fault: &Fault) -> Markup {
-    let hint = hint(fault.hint.as_deref().unwrap_or_default());
+    // A form has boxes for the shortfalls.
+    let remedy = fault.split_shortfalls().map(|(remedy, _)| remedy);
+    let hint = hint(remedy.or(fault.hint.as_deref()).unwrap_or_default());
     html! { div role="alert" { (report(Tone::Bad, &fault.message, hint)) } }
 }
 

@@ -200,7 +200,7 @@ impl Execution<'_> {
                 .collect(),
             options: self.job_options(options)?,
             new_name_if_exists: options.has("new_name_if_exists"),
-            last_state: false,
+            commits_are_collected: false,
             expected_name: String::new(),
         })
     }

@@ -70,6 +70,7 @@ pub(crate) async fn check(
         costs: Vec::new(),
         roles_without_password: None,
         missing_objects: Vec::new(),
+        data_as_of: None,
     };
     if let Some(scope) = scope {
         Box::pin(schedule_needs::add(

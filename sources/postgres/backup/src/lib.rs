@@ -31,6 +31,7 @@ mod idle_sessions;
 mod lacks;
 mod late_ddl;
 mod log_drain;
+mod log_remainder;
 mod logged_source;
 mod lost_commits;
 mod missing_names;

@@ -11,14 +11,14 @@ use holdfast_source::{
 };
 use holdfast_types::check::ScheduleScope;
 use holdfast_types::{
-    Fault, HoldId, JobId, KeyRange, Position, Relation, RelationId, RowSum, TableName, Target,
-    Timestamp,
+    Fault, HoldId, JobId, KeyRange, LogEnd, LogRemainder, Position, Relation, RelationId, RowSum,
+    TableName, Target, Timestamp,
 };
 
 use crate::restore_watch::watched;
 use crate::{
     PostgresMember, any_database, begin, check, compaction, follow, hold_status, holds,
-    missing_names, moved_databases, read, settle, taken_names,
+    log_remainder, missing_names, moved_databases, read, settle, taken_names,
 };
 
 impl PostgresMember {
@@ -123,6 +123,10 @@ impl LoggedSource for PostgresMember {
 
     async fn read_major_version(&self) -> Result<u32, Fault> {
         Ok(any_database(self).await?.info().major())
+    }
+
+    async fn find_remainders(&self, ends: &[LogEnd]) -> Result<Vec<LogRemainder>, Fault> {
+        log_remainder::find_remainders(self, ends).await
     }
 
     async fn release(&self, hold: HoldId) -> Result<(), Fault> {

@@ -324,7 +324,7 @@ impl LinkMap {
             keys.join(",")
         );
         Err(Fault::not_found(message)
-            .hint("check the key, or choose a time at which the row existed; without --as-of latest, a copy is of the last backup"))
+            .hint("check the key, or choose a time at which the row existed"))
     }
 
     /// Returns the link with which a table's path goes on. A shorter way does not count if it does not decide.

@@ -45,7 +45,7 @@ export async function justDropped({ page }, { table }) {
 export async function droppedEarlier({ page }, { table, time }) {
   await open(page, "shop");
   await row(gone(page), table).filter({ hasText: "last backed up" }).click();
-  await page.getByText(`The time was moved to a backup that has ${table}`).waitFor();
+  await page.getByText("comes back in its newest state").waitFor();
   await settled(page);
 
   await restoreFromTimeline(page, time);
@@ -55,7 +55,7 @@ export async function droppedEarlier({ page }, { table, time }) {
 export async function lastMoment({ page, checkLooks }, { table }) {
   await open(page, "shop");
   await row(gone(page), table).click();
-  await page.getByText(`The time was moved to the last moment that restores ${table}`).waitFor();
+  await page.getByText("comes back in its newest state").waitFor();
   await page.getByText(/Dry run: nothing/).waitFor();
   await checkLooks();
   await page.getByRole("button", { name: "Restore table" }).click();
@@ -66,7 +66,7 @@ export async function lastMoment({ page, checkLooks }, { table }) {
 export async function beforeTheDrop({ page }, { table, time }) {
   await open(page, "shop");
   await row(gone(page), table).click();
-  await page.getByText(`The time was moved to the last moment that restores ${table}`).waitFor();
+  await page.getByText("comes back in its newest state").waitFor();
   await settled(page);
   await page.locator("#chains summary").click();
   await page.getByText(`Only ${table}: dropped since the last backup`).waitFor();
@@ -244,4 +244,19 @@ export async function oneCustomer({ page, checkLooks }, { time }) {
   await checkLooks();
   await page.getByRole("button", { name: "Restore database" }).click();
   await succeeds(page);
+}
+
+// Restores a table under a name. Returns the plan's text if that offers no start, and otherwise null.
+export async function restoreOrRefusal({ page }, { table, name, time, accept }) {
+  await page.goto(`/sources/shop?${new URLSearchParams({ object: `table:${table}`, at: time })}`);
+  await page.locator("#plan .outcome").waitFor();
+  await settled(page);
+  await page.getByLabel("Restore under the name").fill(name);
+  await settled(page);
+  if (accept) await page.getByLabel(`Go on in spite of ${accept}`).check();
+  await settled(page);
+  if (await page.locator("#start").isDisabled()) return page.locator("#plan").innerText();
+  await page.getByRole("button", { name: "Restore table" }).click();
+  await succeeds(page);
+  return null;
 }

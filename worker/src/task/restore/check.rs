@@ -1,7 +1,7 @@
 //! Predicts a restore's outcome for every object, without creating a job.
 
 use holdfast_source::{Exporter, LoggedSource, MemberCheck, Notes};
-use holdfast_types::{Fault, JobId, JobSpec, RestoreSpec};
+use holdfast_types::{Fault, JobId, JobSpec, NoteKind, RestoreSpec};
 use std::sync::Arc;
 
 use super::plan::restore_member;
@@ -22,7 +22,14 @@ pub(crate) async fn check_restore(
 ) -> Result<MemberCheck, Fault> {
     let layer_reader = open_without_job(shared, spec, member).await?;
     let restore = restore_from(&layer_reader, spec, NO_JOB);
-    source.check_restore(&restore, &layer_reader).await
+    let mut check = source.check_restore(&restore, &layer_reader).await?;
+    let notes = restore.notes.take_all().into_iter();
+    let times = notes.filter_map(|note| match note.kind {
+        Some(NoteKind::DataAsOf(time)) => Some(time),
+        _ => None,
+    });
+    check.data_as_of = times.min();
+    Ok(check)
 }
 
 /// Prepares to export what a restore would read for its only member. Also returns its notes.

@@ -34,8 +34,8 @@ impl ChainFinder<'_> {
         let parsed = self.parsed;
         let newest = self.open(&self.chosen).await?;
         match Box::pin(self.locate_target(&newest)).await? {
-            NewestBackup::InNewestChain => Ok(newest.mention_log(parsed).await),
-            NewestBackup::Continued(found) => Ok(found.mention_log(parsed).await.mention_chain()),
+            NewestBackup::InNewestChain => Ok(newest),
+            NewestBackup::Continued(found) => Ok(found.mention_chain()),
             NewestBackup::LastState(older, end) => {
                 let found = older.map_or(newest, |boxed| *boxed);
                 found.up_to(end, parsed).with_last_log(parsed).await

@@ -1,0 +1,35 @@
+//! Asks a server whether it has commits that a collection lacks.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{DatabaseName, Fault, RelationId};
+
+/// Where a collection's record of one database ends.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The database's number in the chain.
+    pub database: RelationId,
+    /// The database's name in the chain.
+    pub name: DatabaseName,
+    /// The system id of its server, if the chain has recorded that.
+    pub system_id: Option<u64>,
+    /// The collection has every commit before this position.
+    pub position: u64,
+    /// The tables that matter, as `schema.table`, `schema.*` or `*`. Empty: all.
+    pub tables: Vec<String>,
+}
+
+/// What a server has after a [`LogEnd`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogRemainder {
+    /// The database is dropped or closed, or this is another server.
+    NoDatabase,
+    /// The database is there, but no hold has kept its log.
+    NoHold,
+    /// No later commit has changed a row of the tables.
+    NoCommits,
+    /// A later commit has changed such a row.
+    Commits,
+    /// The database and a hold are there, but the log cannot be read.
+    Unreadable(Fault),
+}

@@ -1,0 +1,28 @@
+//! The boxes with which a reader accepts the shortfalls that have stopped a request.
+
+use holdfast_types::Fault;
+use maud::{Markup, html};
+use std::collections::BTreeSet;
+
+use crate::context::Context;
+
+/// Returns the names that a form accepts.
+pub(crate) fn read_accepted(cx: &Context) -> Vec<String> {
+    cx.params("accept").into_iter().map(str::to_owned).collect()
+}
+
+/// Renders a box for each name that a refusal has, or that the form has accepted already.
+pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Markup {
+    let accepted = read_accepted(cx);
+    let named = refusal.and_then(Fault::split_shortfalls);
+    let named = named.map_or(&[][..], |(_, names)| names);
+    let names: BTreeSet<&String> = accepted.iter().chain(named).collect();
+    html! {
+        @for name in names {
+            label.check {
+                input type="checkbox" name="accept" value=(name) checked[accepted.contains(name)];
+                "Go on in spite of " code { (name) }
+            }
+        }
+    }
+}

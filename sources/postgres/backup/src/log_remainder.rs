@@ -1,0 +1,92 @@
+//! Finds out whether a server has commits that a collection lacks, without a follower.
+
+use holdfast_postgres_layer::catalog::split_relation_id;
+use holdfast_postgres_log::hold;
+use holdfast_postgres_server::layout::WalPosition;
+use holdfast_postgres_server::plugin::Plugin;
+use holdfast_postgres_server::session::Session;
+use holdfast_types::{Fault, LogEnd, LogRemainder};
+
+use crate::{PostgresMember, any_database};
+
+/// Selects database `$1` of the server with system id `$3`, and its newest slot that has the log from `$2` on.
+const FIND_SLOT: &str = include_str!("log_remainder/find_slot.sql");
+
+/// Copies slot `$1` for this session. A stuck follower may occupy the slot itself.
+const COPY_SLOT: &str = "SELECT (pg_catalog.pg_copy_logical_replication_slot(
+    $1::text::name, ('holdfast_exact_' || pg_catalog.pg_backend_pid())::name, true)).slot_name::text";
+
+/// Selects whether slot `$1` has changes of the tables `$3`, or at least `$2` lines. Work tables do not count.
+const HAS_PRINTED_CHANGES: &str = include_str!("log_remainder/has_printed_changes.sql");
+
+/// Selects whether slot `$1` has an insertion, update, deletion or truncation for publication `$3`.
+const HAS_PUBLISHED_CHANGES: &str = "SELECT count(*) >= $2 OR count(*) FILTER (WHERE chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')) > 0
+    FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+        $1::text::name, NULL, $2::int4, 'proto_version', '1', 'publication_names', $3::text)";
+
+/// The number of lines after which the search ends. So many count as commits, whatever their tables.
+const MAX_LINES: i32 = 100_000;
+
+/// See [`holdfast_source::LoggedSource::find_remainders`].
+pub(crate) async fn find_remainders(
+    member: &PostgresMember,
+    ends: &[LogEnd],
+) -> Result<Vec<LogRemainder>, Fault> {
+    let session = any_database(member).await?;
+    let mut remainders = Vec::new();
+    for end in ends {
+        remainders.push(find_remainder(member, &session, end).await?);
+    }
+    Ok(remainders)
+}
+
+async fn find_remainder(
+    member: &PostgresMember,
+    session: &Session,
+    end: &LogEnd,
+) -> Result<LogRemainder, Fault> {
+    let (database, _) = split_relation_id(end.database);
+    let position = WalPosition(end.position).to_string();
+    let system_id = end.system_id.map(u64::cast_signed);
+    let rows = session
+        .query(FIND_SLOT, &[&database.0, &position, &system_id])
+        .await?;
+    let Some(row) = rows.first() else {
+        return Ok(LogRemainder::NoDatabase);
+    };
+    let plugin = row.get::<_, Option<&str>>("plugin").and_then(Plugin::named);
+    let Some(plugin) = plugin else {
+        return Ok(LogRemainder::NoHold);
+    };
+    let reading = has_changes(member, row.get("name"), row.get("slot"), plugin, end);
+    Ok(match reading.await {
+        Ok(true) => LogRemainder::Commits,
+        Ok(false) => LogRemainder::NoCommits,
+        Err(fault) => LogRemainder::Unreadable(fault),
+    })
+}
+
+async fn has_changes(
+    member: &PostgresMember,
+    database: &str,
+    slot: &str,
+    plugin: Plugin,
+    end: &LogEnd,
+) -> Result<bool, Fault> {
+    let session = member.control(database).await?;
+    let copy: String = session.query_one(COPY_SLOT, &[&slot]).await?.get(0);
+    hold::advance(&session, &copy, WalPosition(end.position)).await?;
+    let answer = if plugin.needs_publication() {
+        // The slot has the publication's name, followed by the database's OID.
+        let publication = slot.rsplit_once('_').map_or(slot, |(name, _)| name);
+        session
+            .query_one(HAS_PUBLISHED_CHANGES, &[&copy, &MAX_LINES, &publication])
+            .await?
+    } else {
+        session
+            .query_one(HAS_PRINTED_CHANGES, &[&copy, &MAX_LINES, &end.tables])
+            .await?
+    };
+    hold::drop_slot(&session, &copy).await?;
+    Ok(answer.get(0))
+}

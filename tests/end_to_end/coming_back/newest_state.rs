@@ -1,0 +1,50 @@
+//! A request without a time gets the server's own state, or is refused, also without a cluster.
+
+use holdfast_tests::{ShopServer, assert_ends};
+
+const TABLES: &str =
+    "CREATE TABLE orders (id serial PRIMARY KEY); CREATE TABLE notes (id int PRIMARY KEY);
+    INSERT INTO orders SELECT FROM generate_series(1, 100); INSERT INTO notes VALUES (1)";
+const MORE_ORDERS: &str = "INSERT INTO orders SELECT FROM generate_series(1, 50)";
+
+#[tokio::test]
+async fn without_a_cluster_the_last_commits_are_collected_or_the_restore_is_refused() {
+    let shop = ShopServer::new(TABLES);
+    let mut follower = shop.follow().await;
+    let databases =
+        || shop.sql("SELECT string_agg(datname, ' ') FROM pg_database WHERE datname LIKE '%copy%'");
+
+    shop.sql(MORE_ORDERS);
+    let query = shop.types("holdfast query ./c --format csv 'SELECT count(*) FROM orders'");
+    assert_ends(&query, 0, "150");
+    shop.sql(MORE_ORDERS);
+    shop.types("holdfast export ./c --table orders -o orders.csv")
+        .assert_ok();
+    assert_eq!(
+        shop.types("grep -c '^[0-9]' orders.csv").stdout.trim(),
+        "200"
+    );
+
+    // A follower that has died with all commits stored stops nothing.
+    follower.kill();
+    assert_ends(
+        &shop.types("holdfast restore ./c --to $SERVER/whole"),
+        0,
+        "201 rows",
+    );
+
+    shop.sql(MORE_ORDERS);
+    shop.sql("DROP TABLE notes");
+    let restore = "holdfast restore ./c --to $SERVER/copy";
+    assert_ends(&shop.types(restore), 4, "--accept last-commits");
+    assert_eq!(databases(), "");
+    assert_ends(
+        &shop.types(&format!("{restore} --accept last-commits")),
+        0,
+        "201 rows",
+    );
+    // The missing commits are of another table.
+    let table = shop.types("holdfast restore ./c --to $SERVER/shop --table notes");
+    assert_ends(&table, 0, "notes: 1 row");
+    assert_eq!(shop.sql("SELECT count(*) FROM pg_replication_slots"), "1");
+}
