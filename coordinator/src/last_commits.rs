@@ -221,6 +221,7 @@ async fn wait_for_scope(core: &Core, scope: &v1::ChangeScope) -> Result<bool, Fa
         let layer = chain.load_last_layer(core).await?;
         let mut wait = LogWait::begin(core, chain, &layer, &commits, until).await?;
         wait.wait_while_growing().await?;
+        wait.wait_while_running().await?;
         has_grown |= wait.has_grown();
     }
     Ok(has_grown)

@@ -67,12 +67,12 @@ pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAn
             "mend that, and try again".to_owned(),
         ),
         Paused(job) => (
-            format!("job {job}, which collects them, is paused"),
-            format!("run `holdfast job resume {job}`, and try again"),
+            format!("job {job} is paused"),
+            format!("first `holdfast job resume {job}`, and then try again"),
         ),
         Missing(label) => (
             "no job follows its log".to_owned(),
-            format!("run `holdfast schedule run {label}`, and try again after that backup"),
+            format!("take a backup with `holdfast schedule run {label}`, and then try again"),
         ),
         Foreign | Stopped => (
             "the process that collects them is stuck or has stopped".to_owned(),

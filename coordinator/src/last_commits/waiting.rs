@@ -16,7 +16,7 @@ use crate::followed_chain::{FollowedChain, LOOK_INTERVAL, WatchedLog};
 const PATIENCE: Duration = Duration::from_secs(25);
 
 /// How long a follower that works may take to store a segment, after it has found a request.
-const ROUND_TIME: Duration = Duration::from_secs(3);
+const ROUND_TIME: Duration = Duration::from_secs(5);
 
 /// The recovery point that is assumed for a log without a segment.
 const USUAL_RECOVERY_POINT: Millis = Millis(10_000);
@@ -141,6 +141,16 @@ impl<'a> LogWait<'a> {
         });
         let late = try_join_all(waiting).await?;
         self.late = late.into_iter().flatten().collect();
+        Ok(())
+    }
+
+    /// Goes on waiting for each log whose follower is a job of this cluster, and reports no error.
+    pub(super) async fn wait_while_running(&mut self) -> Result<(), Fault> {
+        let mut logs = self.take_late();
+        let is_running = |log: &WatchedLog, _| {
+            matches!(self.read_follower_state(log), FollowerState::Running(_))
+        };
+        try_join_all(logs.iter_mut().map(|log| self.watch(log, is_running))).await?;
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! A source that is emptied or replaced, and a chain that has lost its full.
 
-use holdfast_tests::{ShopServer, TestDirectory, eventually};
+use holdfast_tests::{ShopServer, TestDirectory, assert_ends, eventually};
 
 use super::{back_up, expect};
 use crate::protect::Machine;
@@ -28,7 +28,7 @@ fn the_last_state_before_a_loss_is_kept_until_somebody_confirms_it() {
     let expire = format!("holdfast backups expire ./c --keep-fulls 1 {key}");
     shop.types(&expire).assert_ok();
     let newest = shop.types(&format!("holdfast restore ./c --to $SERVER/newest {key}"));
-    assert_eq!(newest.code, 8, "{newest:?}");
+    assert_ends(&newest, 4, "--accept emptied");
     let output = newest.stdout + &newest.stderr;
     let (_, rest) = output
         .split_once("the last state before is ")
@@ -101,8 +101,8 @@ async fn another_database_in_the_place_of_a_protected_one_is_an_alarm() {
 
     let alarm = "source shop was emptied or replaced";
     machine.expect("holdfast health", 8, alarm);
-    let restore = "holdfast restore --database shop --new-db-name back --as-of latest";
-    machine.expect(restore, 8, "the last state before is --subdir");
+    let restore = "holdfast restore --database shop --new-db-name back";
+    machine.expect(restore, 4, "the last state before is --subdir");
     machine.expect("holdfast backups confirm", 0, "confirmed: ");
     let health = machine.types("holdfast health");
     assert!(!health.stdout.contains(alarm), "{health:?}");
@@ -181,7 +181,7 @@ async fn the_last_state_before_a_loss_includes_the_collected_log() {
     let chain = &machine.list_chains()[0];
     machine.expect(
         &format!("{restore} after --subdir {chain} --as-of latest"),
-        8,
+        4,
         "nobody has confirmed",
     );
 }

@@ -6,6 +6,7 @@ use holdfast_postgres_testing::Server;
 use holdfast_tests::{Output, clock, eventually};
 use holdfast_types::JobState;
 use serde_json::json;
+use tokio::runtime::Handle;
 
 use crate::console::browser::{client, jobs, play, shop};
 use crate::console::continuous::commit;
@@ -112,40 +113,50 @@ async fn every_front_end_restores_the_same_rows_or_refuses_for_the_same_reason()
             let verb = if is_paused { "pause --wait" } else { "resume" };
             node.holdfast(&format!("job {verb} {follower}"));
         }
-        for front_end in FRONT_ENDS {
-            let table = name_table(front_end);
-            let before = clock(&server).to_string();
-            let sql = scenario.sql.replace("$table", &table);
-            if scenario.names_time {
-                commit(&node, &server, &sql).await;
-            } else {
-                server.psql("shop", &sql);
+        let playing =
+            FRONT_ENDS.map(|front_end| play_scenario(&node, &server, scenario, front_end));
+        // The front ends block, so each gets a thread.
+        let runtime = &Handle::current();
+        std::thread::scope(|threads| {
+            for future in playing {
+                threads.spawn(move || runtime.block_on(future));
             }
-            let restore = TableRestore {
-                new_name: format!("{table}_{}", scenario.name),
-                table,
-                time: if scenario.names_time { &before } else { "" },
-                accept: scenario.accept,
-            };
-            let refusal = front_end.restore(&node, &restore).await;
-            let what = format!("{} through {front_end:?}: {refusal:?}", scenario.name);
+        });
+    }
+}
+
+async fn play_scenario(node: &Node, server: &Server, scenario: &Scenario, front_end: FrontEnd) {
+    let table = name_table(front_end);
+    let before = clock(server).to_string();
+    let sql = scenario.sql.replace("$table", &table);
+    if scenario.names_time {
+        commit(node, server, &sql).await;
+    } else {
+        server.psql("shop", &sql);
+    }
+    let restore = TableRestore {
+        new_name: format!("{table}_{}", scenario.name),
+        table,
+        time: if scenario.names_time { &before } else { "" },
+        accept: scenario.accept,
+    };
+    let refusal = front_end.restore(node, &restore).await;
+    let what = format!("{} through {front_end:?}: {refusal:?}", scenario.name);
+    match scenario.expected {
+        Ok(rows) => {
+            assert_eq!(refusal, None, "{what}");
+            let count = format!("SELECT count(*), max(id) FROM {}", restore.new_name);
+            assert_eq!(
+                server.psql("shop", &count),
+                format!("{rows}|{rows}"),
+                "{what}"
+            );
+        }
+        Err(name) => {
+            let way_on = front_end.word_acceptance(name);
+            assert!(refusal.is_some_and(|text| text.contains(&way_on)), "{what}");
             let exists = format!("SELECT to_regclass('{}') IS NOT NULL", restore.new_name);
-            match scenario.expected {
-                Ok(rows) => {
-                    assert_eq!(refusal, None, "{what}");
-                    let count = format!("SELECT count(*), max(id) FROM {}", restore.new_name);
-                    assert_eq!(
-                        server.psql("shop", &count),
-                        format!("{rows}|{rows}"),
-                        "{what}"
-                    );
-                }
-                Err(name) => {
-                    let way_on = front_end.word_acceptance(name);
-                    assert!(refusal.is_some_and(|text| text.contains(&way_on)), "{what}");
-                    assert_eq!(server.psql("shop", &exists), "f", "{what}");
-                }
-            }
+            assert_eq!(server.psql("shop", &exists), "f", "{what}");
         }
     }
 }

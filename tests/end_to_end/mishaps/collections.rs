@@ -63,8 +63,12 @@ fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
         .assert_ok();
     let restore =
         |from: &str, to: &str| shop.types(&format!("holdfast restore ./{from} --to $SERVER/{to}"));
-    assert_ends(&restore("cut", "strict --strict"), 4, "is missing");
-    assert_ends(&restore("cut", "older"), 8, "is not the newest one");
+    assert_ends(&restore("cut", "older"), 4, "is missing");
+    assert_ends(
+        &restore("cut", "older --accept older-state"),
+        0,
+        "is not the newest one",
+    );
     assert_ends(&shop.types("holdfast verify ./cut"), 6, "is missing");
 
     shop.sql("INSERT INTO orders VALUES (2)");
@@ -76,7 +80,8 @@ fn a_copy_that_lacks_newer_backups_does_not_pass_for_the_newest_state() {
     assert_eq!(count("newest"), "2");
     shop.types("rm -r $(ls -d c/2*/*/* | tail -n 1)")
         .assert_ok();
-    assert_ends(&restore("c", "previous"), 8, "is not the newest one");
+    assert_ends(&restore("c", "previous"), 4, "--accept older-state");
+    restore("c", "previous --accept older-state").assert_ok();
     assert_eq!(count("previous"), "1");
 }
 
@@ -150,20 +155,15 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
     let restore = |more: &[&str]| {
         cluster.command(&[&["restore", "FROM", &collection, "--to", &to], more].concat())
     };
-    assert_ends(&restore(&["--strict"]), 4, "another one is in its place");
-    assert_ends(
-        &restore(&["--as-of", "latest"]),
-        8,
-        "another one is in its place",
-    );
+    assert_ends(&restore(&[]), 4, "another one is in its place");
     // Release 0.4.0 wrote neither a census nor an alarm.
     let metadata = format!("{}/metadata", collection.trim_start_matches("file://"));
     lost.types(&format!(
         "rm -r {metadata}/contents/*/*.census {metadata}/pins"
     ))
     .assert_ok();
-    let empty = restore(&["--as-of", "latest"]);
-    assert_ends(&empty, 8, "lacks database shop");
+    let empty = restore(&[]);
+    assert_ends(&empty, 4, "lacks database shop");
     let mut words = empty
         .stderr
         .split_whitespace()
@@ -173,7 +173,7 @@ async fn the_backup_of_an_empty_new_server_does_not_pass_for_the_lost_one() {
 }
 
 #[tokio::test]
-async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
+async fn a_hole_in_the_log_stops_a_restore_of_the_newest_state() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let mut follower = shop.follow().await;
     let lsn =
@@ -193,13 +193,10 @@ async fn a_hole_in_the_log_is_a_problem_of_a_restore_as_of_latest() {
         .find(|(id, _)| id.end > lsn)
         .expect("a segment");
     std::fs::remove_file(lost).expect("removed");
-    let restore = "holdfast restore ./c --to $SERVER/copy --as-of latest";
-    assert_ends(
-        &shop.types(&format!("{restore} --strict")),
-        4,
-        "a part of the collected log",
-    );
-    assert_ends(&shop.types(restore), 8, "a part of the collected log");
+    let restore = "holdfast restore ./c --to $SERVER/copy";
+    assert_ends(&shop.types(restore), 4, "a part of the collected log");
+    let accepted = shop.types(&format!("{restore} --accept older-state"));
+    assert_ends(&accepted, 0, "a part of the collected log");
 }
 
 #[test]

@@ -16,6 +16,8 @@ pub(super) struct RestoreLine {
     words: Vec<String>,
     /// The collection's URI, including credentials.
     collection: String,
+    /// Whether the log is followed, so that the newest state is better than this backup.
+    is_followed: bool,
 }
 
 impl RestoreLine {
@@ -51,9 +53,6 @@ impl RestoreLine {
             options.push(("--from", typed_collection(store)));
         }
         options.push(("--to", to));
-        if arguments.options.parsed.recovery_point.is_some() {
-            options.push(("--as-of", "latest".to_owned()));
-        }
         let keys = &arguments.keys;
         if let Some(file) = &keys.passphrase_file {
             options.push(("--passphrase-file", file.clone()));
@@ -73,6 +72,7 @@ impl RestoreLine {
         Self {
             words,
             collection: into.clone(),
+            is_followed: arguments.options.parsed.recovery_point.is_some(),
         }
     }
 
@@ -87,6 +87,7 @@ impl RestoreLine {
         let chain = chains.iter().find(|chain| job.path.contains(&chain.subdir));
         if let Some(chain) = chain
             && chains.len() > 1
+            && !self.is_followed
         {
             self.words
                 .extend(["--subdir".to_owned(), chain.subdir.clone()]);

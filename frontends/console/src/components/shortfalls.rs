@@ -21,7 +21,7 @@ pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Markup {
         @for name in names {
             label.check {
                 input type="checkbox" name="accept" value=(name) checked[accepted.contains(name)];
-                "Go on in spite of " code { (name) }
+                span { "Go on in spite of " code { (name) } }
             }
         }
     }
