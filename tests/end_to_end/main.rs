@@ -38,6 +38,7 @@ mod protect;
 mod purge;
 mod relay;
 mod release_costs;
+mod released_cluster;
 mod released_collection;
 mod restore_test;
 mod retention;
