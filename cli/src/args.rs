@@ -43,6 +43,7 @@ pub use changes::{ChangesArgs, ScopeArgs, UndoArgs};
 pub use choice::CollectionChoice;
 pub use cluster_key::{ClusterKeyArgs, ClusterKeyCommand};
 pub use collection::CollectionArg;
+pub(crate) use collection::is_directory_of_backups;
 pub use config::ConfigCommand;
 pub use connection::{ConnectionArgs, ConnectionCommand};
 pub use copy::{CopyArgs, ScheduleCopyArgs};
@@ -160,7 +161,7 @@ pub enum Command {
     /// List the backups in a collection
     #[command(hide = true, aliases = ["list", "ls"])]
     Snapshots(ListArgs),
-    /// Read every object of a backup and compare it with its digest
+    /// Read every object of all backups and compare it with its digest
     #[command(alias = "check", after_help = help::VERIFY)]
     Verify(VerifyArgs),
     /// Keep a restored database current, and promote it in seconds

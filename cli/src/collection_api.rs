@@ -1,13 +1,13 @@
 //! Routes requests that concern only a collection: to a cluster, or to this process, which needs
 //! only the collection.
 
-use holdfast_client::{ControlApi, GrpcClient};
+use holdfast_client::{ControlApi, GrpcClient, v1};
 use holdfast_types::Fault;
 
 use crate::args::CollectionArg;
 use crate::context::{AccessMode, Context};
 use crate::exit::Exit;
-use crate::follow::follow_to_end;
+use crate::follow::{WaitCondition, detached, follow, report};
 use crate::local_cluster::LocalCluster;
 
 /// The cluster, or this process.
@@ -69,11 +69,27 @@ impl CollectionApi {
         }
     }
 
-    /// Follows a job to its end, and reports it. Only a cluster's job outlives Ctrl-C.
+    /// Follows a job to its end, and reports it.
     pub(crate) async fn follow(&mut self, context: &Context, job: u64) -> Result<Exit, Fault> {
+        let ended = self.wait_for(context, job).await?;
+        Ok(ended.map_or(Exit::Interrupted, |job| report(context, job)))
+    }
+
+    /// Follows a job to its end. Returns `None` after Ctrl-C, which only a cluster's job outlives.
+    pub(crate) async fn wait_for(
+        &mut self,
+        context: &Context,
+        job: u64,
+    ) -> Result<Option<v1::Job>, Fault> {
         match self {
-            Self::Cluster(client) => follow_to_end(context, client, job).await,
-            Self::Here(cluster) => cluster.follow(context, job).await,
+            Self::Cluster(client) => {
+                let ended = follow(context, client, job, WaitCondition::Ended).await?;
+                if ended.is_none() {
+                    detached(context, job);
+                }
+                Ok(ended)
+            }
+            Self::Here(cluster) => cluster.follow_to_end(context, job).await,
         }
     }
 

@@ -72,7 +72,7 @@ impl Settings {
         v1::Comparison {
             exists: true,
             differences,
-            schedule: 0,
+            ..v1::Comparison::default()
         }
     }
 }

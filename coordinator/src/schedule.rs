@@ -13,6 +13,7 @@ mod last_incremental;
 mod mount;
 mod overdue;
 mod pace;
+mod retention;
 mod rewind;
 pub(crate) mod upgrade_watch;
 mod view;

@@ -259,6 +259,12 @@ async fn a_file_is_applied_whole_or_not_at_all_and_the_cluster_writes_it_back() 
     );
     fleet.apply(&first, "--yes").assert_ok();
     fleet.apply(&first, "--check").assert_ok();
+    // The file no longer has a line for the retention.
+    assert_ends(
+        &fleet.types("holdfast schedule show shop"),
+        0,
+        "30d and 6 monthly",
+    );
 
     let moved = format!("{shop}into = 'external://main/moved'\n");
     assert_ends(
@@ -303,7 +309,8 @@ async fn the_log_goes_on_with_a_new_password_and_without_coordinators_and_a_new_
  {
     let (mut fleet, server, shop) = start_shop();
     let shop = format!("{shop}recovery_point = '2s'\n");
-    fleet.apply(&shop, "--init --yes").assert_ok();
+    let kept_long = format!("{shop}keep = '2555d'\nkeep_yearly = 10\n");
+    fleet.apply(&kept_long, "--init --yes").assert_ok();
     wait_for_follower(&fleet).await;
     store_commit(&server).await;
 
@@ -344,7 +351,21 @@ async fn the_log_goes_on_with_a_new_password_and_without_coordinators_and_a_new_
     let other_key = format!("{shop}passphrase = {{ command = 'echo another one' }}");
     assert_ends(&fleet.apply(&other_key, "--init --yes"), 4, "does not open");
     assert_ends(&fleet.apply(&shop, "--init --yes"), 0, "takes up 1 chain");
+    let schedule = fleet.types("holdfast schedule show shop");
+    assert_ends(&schedule, 0, "2555d, 6 monthly and 10 yearly");
     wait_for_follower(&fleet).await;
+    let add = "holdfast schedule add shop INTO external://main/shop --database shop --label second --keep 30d \
+        --recurring @yearly --full-backup ALWAYS --ignore-existing-backups && holdfast schedule show second";
+    wait_until("the new cluster records its retention", || {
+        fleet
+            .types_alone("ls store/shop/metadata/retention")
+            .stdout
+            .lines()
+            .count()
+            == 2
+    });
+    assert_ends(&fleet.types(add), 0, "30d, 6 monthly and 10 yearly");
+    fleet.types("holdfast schedule remove second").assert_ok();
     let refused = fleet.types_alone(&format!(
         "holdfast restore store/shop --passphrase-file passphrase --as-of '{in_gap}' --to {}",
         server.dsn("gap")

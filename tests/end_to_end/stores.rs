@@ -65,6 +65,7 @@ async fn assert_comes_back(
     }
     let verify = v1::SubmitVerifyRequest {
         from: stores[0].clone(),
+        subdir: "LATEST".to_owned(),
         ..v1::SubmitVerifyRequest::default()
     };
     let verify = cluster.client().submit_verify(verify).await;

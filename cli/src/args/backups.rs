@@ -18,9 +18,9 @@ pub struct VerifyArgs {
     /// The collection; repeat to list all its stores, the default store first
     #[arg(long, value_name = "COLLECTION", required_unless_present = "words", value_hint = ValueHint::AnyPath)]
     pub from: Vec<CollectionArg>,
-    /// The chain: LATEST, or a subdirectory as listed by `backups list`
-    #[arg(long, default_value = "LATEST")]
-    pub subdir: String,
+    /// Only this chain: LATEST, or a subdirectory as listed by `backups list`
+    #[arg(long)]
+    pub subdir: Option<String>,
     /// Only the layer that ends at this time, as shown by `backups show`
     #[arg(long, value_name = "TIME", value_parser = times::as_of)]
     pub layer_end: Option<AsOf>,

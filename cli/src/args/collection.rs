@@ -5,7 +5,7 @@ use holdfast_postgres_local::server_address::is_server_address;
 use holdfast_types::Fault;
 use std::env;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The hint that lists the accepted forms of a collection.
 const FORMS: &str = "write a directory, /backups/shop or ./shop, or a URI, file:///backups/shop or s3://BUCKET/PATH";
@@ -79,6 +79,27 @@ impl CollectionArg {
         }
         self.uri()
     }
+}
+
+/// Returns whether a word names a directory with backups. Only such a directory comes before a
+/// source or a database of the same name.
+pub(crate) fn is_directory_of_backups(word: &str) -> bool {
+    let root = Path::new(word);
+    let is_year = |path: &PathBuf| {
+        let name = path.file_name().and_then(|name| name.to_str());
+        name.is_some_and(|name| name.len() == 4 && name.parse::<u16>().is_ok())
+    };
+    // A chain may have been copied without the collection's index.
+    let mut fulls = list_directory(root.to_owned())
+        .filter(is_year)
+        .flat_map(list_directory)
+        .flat_map(list_directory);
+    root.join("metadata/latest").is_dir() || fulls.any(|full| full.join("MANIFEST").is_file())
+}
+
+fn list_directory(path: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
 }
 
 fn invalid(message: &str) -> Fault {

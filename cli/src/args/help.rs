@@ -238,7 +238,7 @@ Examples:
 pub(super) const VERIFY: &str = "\
 Examples:
   holdfast verify shop
-  holdfast verify /backups/shop --check-files";
+  holdfast verify /backups/shop --subdir LATEST --check-files";
 
 pub(super) const STANDBY: &str = "\
 Examples:

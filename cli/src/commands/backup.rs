@@ -2,6 +2,7 @@
 
 mod following;
 mod restore_line;
+mod scope;
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress, is_server_address};
@@ -13,7 +14,7 @@ use self::following::FollowEnd;
 use self::restore_line::RestoreLine;
 use crate::args::{
     AppendTo, BackupArgs, CollectionArg, ONLY_MEMBER, RawAddress, ReplicaChoice, StoreUris,
-    TargetArgs, first_and_others, read_backup, stores,
+    first_and_others, read_backup, stores,
 };
 use crate::collection_uri::{place_of, typed_collection};
 use crate::context::Context;
@@ -22,7 +23,6 @@ use crate::follow::{announce, follow_to_end, report_stored};
 use crate::local_cluster::LocalCluster;
 use crate::one_shot::{OneShot, TypedRequest, open_server, read_server};
 use crate::requests::fields::{print_resolved_time, wire_target, wire_text};
-use crate::table_name::table_in;
 use crate::unscheduled_holds::note_unscheduled;
 use crate::views::StoredView;
 use crate::{keys, loss_alarms, typed_line};
@@ -180,11 +180,9 @@ async fn run_here(
     let into = first_and_others(into);
     let place = place_of(&into.0);
     let mut job = vec!["backup", server.job_key.as_str(), place.as_str()];
-    if !is_whole && let Some(database) = &server.database {
-        narrow(&mut arguments.target, database);
-        // Keep this job distinct from an interrupted backup of the whole server.
-        job.push(database);
-    }
+    let named = server.database.as_deref().filter(|_| !is_whole);
+    // Keep this job distinct from an interrupted backup of the whole server.
+    job.extend(named);
     let password = arguments.one_shot.password.as_ref();
     let replica = ReplicaChoice::read(arguments.replica.as_ref(), password)?;
     let opening = Box::pin(async { open_server(context, &mut server.clone()).await });
@@ -197,7 +195,12 @@ async fn run_here(
     let is_alone = !start_chain && arguments.append.is_none();
     let backing_up = async {
         let opened = opened?;
-        if follows
+        let mut may_resume = follows;
+        if let Some(named) = named {
+            let cluster = one_shot.cluster();
+            may_resume &= scope::narrow(cluster, &opened, &mut arguments, named, &into.0).await?;
+        }
+        if may_resume
             && arguments.append.is_none()
             && let Some(job) =
                 following::find_job_to_resume(context, one_shot.cluster(), &into.0).await?
@@ -248,17 +251,6 @@ async fn report_earlier_chains(context: &Context, cluster: &LocalCluster) {
              slot_name LIKE '{name}_%'; DROP PUBLICATION IF EXISTS {name};",
             hold.chain
         ));
-    }
-}
-
-/// Narrows the target to the database in a server address, and qualifies table names with that
-/// database.
-fn narrow(target: &mut TargetArgs, database: &str) {
-    if target.database.is_empty() && target.table.is_empty() {
-        target.database.push(database.to_owned());
-    }
-    for table in &mut target.table {
-        *table = table_in(database, table);
     }
 }
 
@@ -389,8 +381,7 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
     let excluded = &arguments.options.parsed.exclude.databases;
     let named = opened.server.database.as_deref();
     let is_whole = target.database.is_empty() && target.table.is_empty() && excluded.is_empty();
-    let is_maintenance = named == Some(MAINTENANCE) && target.database == [MAINTENANCE];
-    if !is_whole && !is_maintenance {
+    if !is_whole {
         return;
     }
     // Ignore errors here. The backup itself reports problems with the server.
@@ -399,13 +390,6 @@ async fn report_databases(context: &Context, opened: &OpenServer, arguments: &Ba
     let list = databases.join(", ");
     if count < 2 {
         return;
-    }
-    if is_maintenance {
-        // This is unlikely to be intended, and a script must not mistake it for a backup of the
-        // whole server.
-        return context.output.warning(&format!(
-            "only database {MAINTENANCE} is backed up, of {count}: {list}; to back up all, leave the database out of the address"
-        ));
     }
     let is_there = |name: &&str| databases.iter().any(|database| database == name);
     let others = databases.iter().map(String::as_str);

@@ -3,7 +3,7 @@
 use holdfast_client::setup::Protection;
 use holdfast_client::v1;
 use holdfast_postgres_local::Dsn;
-use holdfast_postgres_local::server_address::MAINTENANCE;
+use holdfast_postgres_local::server_address::limit_to_database;
 
 #[derive(Clone)]
 pub(super) struct DeclaredSchedule {
@@ -34,8 +34,5 @@ pub(super) fn list_default_databases(members: &[v1::Member]) -> Vec<String> {
         address.trim_end_matches('/').matches('/').count() > 2
     });
     let database = named.and_then(|member| Some(member.address.parse::<Dsn>().ok()?.database));
-    database
-        .into_iter()
-        .filter(|name| name != MAINTENANCE)
-        .collect()
+    limit_to_database(database).into_iter().collect()
 }

@@ -272,7 +272,7 @@ fn describe_schedule(
     protection.recovery_point = recovery_point.and_then(|option| option.values.first().cloned());
     protection.set_keep(keep);
     let usual = protection.request("");
-    let usual_calendar = usual.keep_calendar.unwrap_or_default();
+    let usual_calendar = protection.retention.keep_calendar.unwrap_or_default();
 
     let target = full.target.clone().unwrap_or_default();
     let calendar = full.keep_calendar.unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Compares a declaration with the cluster, and checks each difference. Nothing here changes the cluster.
 
 use futures::{StreamExt, stream};
-use holdfast_client::schedule_settings::plan_update;
+use holdfast_client::schedule_settings::{complete_retention, plan_update};
 use holdfast_client::setup::{ExistingBackups, test_store};
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::{ControlApi, describe_retention, v1};
 use holdfast_types::{Fault, count_of, parse_interval};
 use std::time::Duration;
 
@@ -283,6 +283,7 @@ impl Planner<'_> {
             .hint("add --prune, which replaces the schedule and keeps its backups")),
             Err(_) => {
                 let mut successor = schedule.clone();
+                successor.request = complete_retention(request, &comparison);
                 successor.request.ignore_existing_backups |= request.into == present.full.into;
                 let mut step = self
                     .plan_new_schedule(server, &successor, present.list_ids())
@@ -305,6 +306,20 @@ impl Planner<'_> {
         let review = review_server(self.api, server, schedule).await?;
         test_stores(self.api, self.fleet, schedule).await?;
         let existing = check_collection(self.api, self.fleet, schedule).await?;
+        if matches!(
+            existing,
+            ExistingBackups::Same {
+                retention: None,
+                ..
+            }
+        ) && schedule.request.keep.is_empty()
+        {
+            return Err(Fault::precondition(format!(
+                "the collection {} does not say how long its backups are to be kept, and the entry has no keep",
+                schedule.request.into
+            ))
+            .hint(r#"add keep = "30d", another age, or "forever""#));
+        }
         let request = Box::new(v1::CreateScheduleRequest {
             take_up_backups: matches!(existing, ExistingBackups::Same { .. }),
             ..schedule.request.clone()
@@ -317,10 +332,17 @@ impl Planner<'_> {
         )];
         match existing {
             ExistingBackups::None => {}
-            ExistingBackups::Same { chains, .. } => details.push(format!(
-                "takes up {} of backups, unless they are of other databases; the file's retention then removes them",
-                count_of(chains as u64, "chain")
-            )),
+            ExistingBackups::Same { chains, retention } => {
+                details.push(format!(
+                    "takes up {} of backups, unless they are of other databases",
+                    count_of(chains as u64, "chain")
+                ));
+                details.extend(retention.map(|rules| {
+                    let rules =
+                        describe_retention(&rules.keep, rules.keep_fulls, rules.keep_calendar);
+                    format!("their retention stays, except for rules that the file names: {rules}")
+                }));
+            }
             other => details.push(other.describe(false)),
         }
         if request.take_up_backups && replaced.is_empty() {

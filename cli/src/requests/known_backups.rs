@@ -2,9 +2,8 @@
 
 use holdfast_client::{ControlApi, has_recovery_point, v1};
 use holdfast_types::{AsOf, ErrorCode, Fault, TableName, Target, Timestamp};
-use std::path::Path;
 
-use crate::args::CollectionArg;
+use crate::args::{CollectionArg, is_directory_of_backups};
 use crate::collection_uri::typed_collection;
 use crate::context::Context;
 use crate::typed_line;
@@ -125,8 +124,8 @@ pub(crate) async fn find_named(
     Ok((stores, is_source))
 }
 
-/// Replaces a source's name by the stores of its collection. A directory of that name takes precedence, and
-/// any other collection stays as it is.
+/// Replaces a source's name by the stores of its collection. A directory of that name takes precedence
+/// if it has backups, and any other collection stays as it is.
 ///
 /// # Errors
 /// `NotFound` if the source has no collection, and `InvalidArgument` if it has several.
@@ -135,7 +134,7 @@ pub(crate) async fn resolve_source_name(
     collection: Vec<CollectionArg>,
 ) -> Result<Vec<CollectionArg>, Fault> {
     let name = match collection.as_slice() {
-        [only] => only.as_name().filter(|name| !Path::new(name).is_dir()),
+        [only] => only.as_name().filter(|name| !is_directory_of_backups(name)),
         _ => None,
     };
     let Some(name) = name else {

@@ -9,14 +9,13 @@ use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_postgres_local::server_address::{ServerAddress, is_server_address};
 use holdfast_types::{ALL_DATABASES, ErrorCode, Fault};
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::fields::{print_resolved_time, wire_target, wire_text};
 use super::known_backups::{find_collection, list_sources_if_any, resolve_source_name};
 use super::table_names::complete_tables;
 use crate::args::{
     CollectionArg, RawAddress, RestoreArgs, RestoreOperands, StoreUris, TargetArgs,
-    first_and_others, stores,
+    first_and_others, is_directory_of_backups, stores,
 };
 use crate::collection_uri::place_of;
 use crate::context::Context;
@@ -62,7 +61,7 @@ pub(crate) async fn read_invocation(
     // Only a cluster can find the collection by a name, so a lone word may be a directory.
     let needs_collection = arguments.local || arguments.to.is_some() || words.to.is_some();
     if needs_collection && words.from.is_none() && arguments.from.is_empty() {
-        words.from = words.what.take_if(|word| Path::new(word).is_dir());
+        words.from = words.what.take_if(|word| is_directory_of_backups(word));
     }
     if let Some(name) = &words.what
         && words.from.is_none()
@@ -77,7 +76,9 @@ pub(crate) async fn read_invocation(
     }
     let missing_collection = match &words.what {
         Some(word) if needs_collection => {
-            format!("there is no directory {word}; name the collection: FROM /backups/shop")
+            format!(
+                "there is no directory {word} with backups; name the collection: FROM /backups/shop"
+            )
         }
         _ => "name the collection: FROM /backups/shop".to_owned(),
     };

@@ -64,12 +64,14 @@ pub(super) fn of_new_schedule(request: &v1::CreateScheduleRequest) -> Rule {
     )
     .stores(&request.into, &request.more_into)
     .keys(&request.encryption)
-    .removing_backups(!request.keep.is_empty() || request.keep_fulls > 0)
+    .removing_backups(
+        !request.keep.is_empty() || request.keep_fulls() > 0 || request.default_retention.is_some(),
+    )
     .calendar(request.keep_calendar)
     .copy(request.copy.as_ref())
     .with("label", &request.label)
     .with("keep", &request.keep)
-    .with("keep_fulls", request.keep_fulls)
+    .with("keep_fulls", request.keep_fulls())
     .with("take_up_backups", request.take_up_backups)
     .target(&request.target)
     .restore_test(

@@ -41,7 +41,7 @@ use self::proof::{Prover, keep_unreplaced};
 use self::rule::ExpiryRule;
 pub(crate) use self::schedules::{ExpiryOutcome, due_expiries, expire_copy};
 pub(crate) use self::succession::{
-    find_taken_up, open_collection, read_retention, record_retention, take_up,
+    EarlierChains, find_taken_up, open_collection, read_retention, record_retention,
 };
 use crate::core::{Core, MANY_CALLS_TIMEOUT, bounded_by};
 use crate::encryption::{open_chain, read_ring};

@@ -33,6 +33,13 @@ pub(crate) async fn submit_verify(
         text => text,
     };
     let what = format!("reading the chain in {from}");
+    if request.subdir.is_empty() && layer_end.is_none() {
+        let chains = core.bounded(&what, store.summaries()).await?.len();
+        if chains > 1 {
+            let message = format!("{from} has {chains} chains, and a job verifies one");
+            return Err(Fault::invalid(message).hint("submit a job for each chain, or name LATEST"));
+        }
+    }
     let is_newest = subdir.eq_ignore_ascii_case("LATEST");
     let subdir = core.bounded(&what, store.resolve_subdir(subdir)).await?;
     let open = keys.open(core, &from, &store, &subdir).await?;

@@ -4,14 +4,19 @@ use holdfast_client::Cron;
 use holdfast_ledger::{Action, Ledger, Outcome, RestoreTestChange};
 use holdfast_proto::v1;
 use holdfast_types::{Fault, ScheduleId, ScheduleVerb};
+use std::time::Duration;
 
 use super::alter::no_such_schedule;
 use super::chain_end::ChainEnds;
 use super::create::next_of;
 use super::view::views_of;
-use crate::core::Core;
+use crate::core::{Core, bounded_by};
+use crate::jobs::expiry::record_retention;
 use crate::replica::wrong_outcome;
 use crate::submit;
+
+/// How long the removal of a schedule waits for its store.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies an operator's request to a schedule.
 ///
@@ -40,7 +45,10 @@ pub(crate) async fn control(
             core.replica.read(|ledger| check_chain(ledger, id))?;
             control(ScheduleVerb::RunNow)
         }
-        "drop" => control(ScheduleVerb::Drop),
+        "drop" => {
+            record_before_drop(core, id).await;
+            control(ScheduleVerb::Drop)
+        }
         "test" => Action::RestoreTest {
             schedule: id,
             change: RestoreTestChange::RunNow,
@@ -65,6 +73,19 @@ pub(crate) async fn control(
         schedule: after.or(before),
         no_op,
     })
+}
+
+/// Records a schedule's retention in place of an expiry that is due, and that will now never run.
+async fn record_before_drop(core: &Core, id: ScheduleId) {
+    let due = core.replica.read(|ledger| {
+        ledger.keep(id)?.due?;
+        ledger.schedule(id).cloned()
+    });
+    let Some(schedule) = due else { return };
+    let recording = Box::pin(record_retention(core, &schedule));
+    if let Err(fault) = bounded_by(RECORD_TIMEOUT, "recording the retention", recording).await {
+        tracing::warn!(schedule = %id, %fault, "cannot record the retention");
+    }
 }
 
 /// Refuses to run incrementals that would be skipped because their chain has ended.

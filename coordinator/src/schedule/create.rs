@@ -9,10 +9,11 @@ use holdfast_types::{
 };
 
 use super::pace::{FullsOption, Pace, read_zone};
+use super::retention::{RetentionRequest, set_rules};
 use super::view::views_of;
 use crate::core::Core;
 use crate::jobs::copy::settings;
-use crate::jobs::expiry::take_up;
+use crate::jobs::expiry::EarlierChains;
 use crate::jobs::restore_test::RestoreTestOptions;
 use crate::jobs::restore_test::refresh::check_refresh;
 use crate::replica::wrong_outcome;
@@ -79,11 +80,7 @@ pub(crate) async fn create(
     let first = first_run(&request.first_run, &pace, now)?;
     let on_failure = word(&request.on_execution_failure)?;
     let on_previous = word(&request.on_previous_running)?;
-    let keep = read_keep(
-        Some(request.keep.as_str()).filter(|keep| !keep.is_empty()),
-        Some(request.keep_fulls),
-        request.keep_calendar,
-    )?;
+    let retention = RetentionRequest::read(&request)?;
     let takes_up = request.take_up_backups;
     let ignores_existing = request.ignore_existing_backups || takes_up;
     let label = match request.label.as_str() {
@@ -115,6 +112,18 @@ pub(crate) async fn create(
         None,
         test.as_ref(),
     )?;
+    let earlier = if takes_up || ignores_existing && !retention.is_forever() {
+        Box::pin(EarlierChains::find(core, &template, takes_up)).await?
+    } else {
+        EarlierChains::default()
+    };
+    if earlier.lacks_retention && !retention.names_rule() && !retention.is_forever() {
+        return Err(Fault::precondition(
+            "the collection has backups of this source, and does not say how long they are to be kept",
+        )
+        .hint("give the schedule a retention, such as 30d or forever"));
+    }
+    let keep = set_rules(retention.apply_to(earlier.retention));
     if dry_run {
         return Ok(v1::CreateScheduleResponse {
             schedules: planned(&label, &pace, first, test),
@@ -123,9 +132,7 @@ pub(crate) async fn create(
     }
     // The chains are taken up first, because their records are harmless if the schedule is then not
     // created.
-    if takes_up {
-        Box::pin(take_up(core, &template)).await?;
-    }
+    Box::pin(earlier.take_up(core, &template)).await?;
     let full = ScheduleId::from(core.ids.next(now));
     let incremental = pace
         .incremental

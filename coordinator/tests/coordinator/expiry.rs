@@ -301,7 +301,7 @@ fn a_schedule_removes_what_it_no_longer_keeps_whoever_leads() {
             recurring: "@yearly".into(),
             ignore_existing_backups: true,
             keep: keep.into(),
-            keep_fulls,
+            keep_fulls: Some(keep_fulls),
             ..v1::CreateScheduleRequest::default()
         };
         let fault = scene.api.create_schedule(schedule("a while", 0)).await;

@@ -57,7 +57,10 @@ fn expiry_uses_calendar(request: &v1::ExpireBackupsRequest) -> bool {
 }
 
 fn schedule_uses_calendar(request: &v1::CreateScheduleRequest) -> bool {
-    request.keep_calendar.is_some() || request.copy.is_some() || !request.time_zone.is_empty()
+    request.keep_calendar.is_some()
+        || request.default_retention.is_some()
+        || request.copy.is_some()
+        || !request.time_zone.is_empty()
 }
 
 fn change_uses_calendar(request: &v1::AlterScheduleRequest) -> bool {

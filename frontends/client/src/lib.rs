@@ -26,6 +26,7 @@ pub mod schedule_settings;
 pub mod setup;
 pub mod standbys;
 mod times;
+mod verification;
 mod watch;
 mod zone;
 
@@ -47,5 +48,6 @@ pub use retention::{describe_copy, describe_retention};
 pub use retry::{ClientOptions, MAX_ADDRESSES};
 pub use schedule_names::{find_schedules, schedule_to_run};
 pub use times::ago;
+pub use verification::Verification;
 pub use watch::is_terminal;
 pub use zone::Zone;

@@ -185,6 +185,7 @@ pub fn plan_update(
     wanted: &CreateScheduleRequest,
     comparison: &v1::Comparison,
 ) -> Result<AlterScheduleRequest, String> {
+    let wanted = &complete_retention(wanted, comparison);
     let mut update = AlterScheduleRequest {
         schedule: comparison.schedule,
         ..AlterScheduleRequest::default()
@@ -209,6 +210,44 @@ pub fn plan_update(
     Ok(update)
 }
 
+/// Returns a request that names every rule of the retention, as its comparison has found them.
+#[must_use]
+pub fn complete_retention(
+    request: &CreateScheduleRequest,
+    comparison: &v1::Comparison,
+) -> CreateScheduleRequest {
+    let mut request = request.clone();
+    if let Some(retention) = &comparison.retention {
+        request.keep = name_age(retention);
+        request.keep_fulls = Some(retention.keep_fulls);
+        request.keep_calendar = Some(name_calendar(retention));
+    }
+    if let (Some(copy), Some(retention)) = (&mut request.copy, &comparison.copy_retention) {
+        copy.keep = Some(name_age(retention));
+        copy.keep_fulls = Some(retention.keep_fulls);
+        copy.keep_calendar = Some(name_calendar(retention));
+    }
+    request
+}
+
+fn name_age(retention: &v1::Retention) -> String {
+    match retention.keep.as_str() {
+        "" => "forever".to_owned(),
+        age => age.to_owned(),
+    }
+}
+
+fn name_calendar(retention: &v1::Retention) -> v1::Calendar {
+    let calendar = retention.keep_calendar.unwrap_or_default();
+    v1::Calendar {
+        daily: Some(calendar.daily()),
+        weekly: Some(calendar.weekly()),
+        monthly: Some(calendar.monthly()),
+        yearly: Some(calendar.yearly()),
+        shed: Some(calendar.shed()),
+    }
+}
+
 fn set_stores(wanted: &CreateScheduleRequest, update: &mut AlterScheduleRequest) {
     update.into = Some(wanted.into.clone());
     update.more_into.clone_from(&wanted.more_into);
@@ -223,17 +262,9 @@ fn set_history(wanted: &CreateScheduleRequest, update: &mut AlterScheduleRequest
     update.revision_history = Some(wanted.revision_history);
 }
 
-/// Sets every rule, because an update keeps the rules that it does not name.
 fn set_rules(wanted: &CreateScheduleRequest, update: &mut AlterScheduleRequest) {
-    let calendar = wanted.keep_calendar.unwrap_or_default();
-    update.keep_fulls = Some(wanted.keep_fulls);
-    update.keep_calendar = Some(v1::Calendar {
-        daily: Some(calendar.daily()),
-        weekly: Some(calendar.weekly()),
-        monthly: Some(calendar.monthly()),
-        yearly: Some(calendar.yearly()),
-        shed: Some(calendar.shed()),
-    });
+    update.keep_fulls = wanted.keep_fulls;
+    update.keep_calendar = wanted.keep_calendar;
 }
 
 fn set_test(wanted: &CreateScheduleRequest, update: &mut AlterScheduleRequest) {

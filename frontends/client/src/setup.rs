@@ -37,12 +37,10 @@ pub struct Protection {
     pub databases: Vec<String>,
     /// `None`: only daily full backups.
     pub recovery_point: Option<String>,
-    /// The age up to which everything stays restorable.
-    pub keep: String,
-    /// The number of fulls that stay, whatever their age.
-    pub keep_fulls: u32,
-    /// The fulls that stay by their dates.
-    pub keep_calendar: Option<v1::Calendar>,
+    /// The age up to which everything stays restorable, if the user has named one.
+    pub keep: Option<String>,
+    /// The retention, unless the collection records other rules. It includes the named age.
+    pub retention: v1::Retention,
     /// Whether the schedule takes up the collection's chains of the same source and databases.
     pub takes_up: bool,
     /// The cadence of restore tests.
@@ -91,13 +89,16 @@ impl Protection {
             source: source.to_owned(),
             databases: Vec::new(),
             recovery_point: Some(RECOVERY_POINT.to_owned()),
-            keep: KEEP.to_owned(),
-            keep_fulls: 0,
-            keep_calendar: Some(v1::Calendar {
-                monthly: Some(KEEP_MONTHLY),
-                shed: Some(true),
-                ..v1::Calendar::default()
-            }),
+            keep: None,
+            retention: v1::Retention {
+                keep: KEEP.to_owned(),
+                keep_fulls: 0,
+                keep_calendar: Some(v1::Calendar {
+                    monthly: Some(KEEP_MONTHLY),
+                    shed: Some(true),
+                    ..v1::Calendar::default()
+                }),
+            },
             takes_up: false,
             restore_test: Some(RESTORE_TEST.to_owned()),
             restore_test_into: None,
@@ -108,11 +109,10 @@ impl Protection {
     /// Sets the age up to which everything stays restorable. `forever` also ends the other rules,
     /// which would otherwise remove all but their fulls.
     pub fn set_keep(&mut self, age: &str) {
-        age.clone_into(&mut self.keep);
+        self.keep = Some(age.to_owned());
+        age.clone_into(&mut self.retention.keep);
         if age.trim().eq_ignore_ascii_case("forever") {
-            self.keep.clear();
-            self.keep_fulls = 0;
-            self.keep_calendar = None;
+            self.retention = v1::Retention::default();
         }
     }
 
@@ -147,9 +147,8 @@ impl Protection {
             recurring: recurring.to_owned(),
             full_backup: full.to_owned(),
             first_run: "now".to_owned(),
-            keep: self.keep.clone(),
-            keep_fulls: self.keep_fulls,
-            keep_calendar: self.keep_calendar,
+            keep: self.keep.clone().unwrap_or_default(),
+            default_retention: Some(self.retention.clone()),
             take_up_backups: self.takes_up,
             restore_test: self.restore_test.clone().unwrap_or_default(),
             restore_test_into: self.restore_test_into.clone().unwrap_or_default(),
@@ -190,7 +189,11 @@ impl Protection {
             ("at risk", at_risk),
             (
                 "retention",
-                describe_retention(&self.keep, self.keep_fulls, self.keep_calendar),
+                describe_retention(
+                    &self.retention.keep,
+                    self.retention.keep_fulls,
+                    self.retention.keep_calendar,
+                ),
             ),
             ("restore test", test),
         ]

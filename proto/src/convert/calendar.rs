@@ -1,8 +1,20 @@
 //! Retention by the calendar.
 
-use holdfast_types::{Calendar, CalendarChange};
+use holdfast_types::{Age, Calendar, CalendarChange, Keep};
 
 use crate::v1;
+
+impl v1::Retention {
+    /// Returns the view of a retention.
+    #[must_use]
+    pub fn of(keep: Keep) -> Self {
+        Self {
+            keep: keep.age.map(|age| Age(age).to_string()).unwrap_or_default(),
+            keep_fulls: keep.fulls.unwrap_or(0),
+            keep_calendar: v1::Calendar::of(keep.calendar),
+        }
+    }
+}
 
 impl v1::Calendar {
     /// Returns the rules that are set, or `None` if there are none.

@@ -80,6 +80,10 @@ async fn a_schedule_is_created_run_inspected_and_dropped() {
         &visitor.read(&layers).await,
         &verify.replace('&', "&amp;"),
     ));
+    let verify_all = chains.replace("/chains", "/verify");
+    visitor.act(&verify_all, &[("request_key", "all")]).await;
+    let verified = node.sql(&statement_of(&visitor.read(&chains).await, &verify_all));
+    assert!(verified.contains("succeeded"), "{verified}");
     assert!(visitor.read("/schedules/new").await.contains("One full"));
 
     let search = "/schedules?q=%22%3E%3Cimg+src%3Dx%3E&source=%3Cimg+src%3Dx%3E";

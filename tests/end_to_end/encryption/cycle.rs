@@ -131,6 +131,7 @@ pub(crate) async fn assert_comes_back(
         from: stores[0].clone(),
         more_from: stores[1..].to_vec(),
         encryption: keys(PASSPHRASE, &[]),
+        subdir: "LATEST".to_owned(),
         ..v1::SubmitVerifyRequest::default()
     };
     let job = client.submit_verify(verify).await.expect("a job").job;

@@ -31,6 +31,63 @@ fn a_chain_stays_while_a_newer_one_cannot_read_what_it_has() {
 }
 
 #[test]
+fn a_collection_is_verified_only_if_every_chain_is_whole() {
+    let shop = ShopServer::new("CREATE TABLE orders AS SELECT generate_series(1, 100) AS id");
+    let run = |line: &str| shop.types(&format!("holdfast {line}"));
+    shop.types("umask 077; echo 'the old passphrase' >old; echo 'the new passphrase' >new")
+        .assert_ok();
+    run("backup $SERVER/shop INTO ./c").assert_ok();
+    let object = shop.files("c", ".hfc").remove(0);
+    run("backup $SERVER/shop INTO ./c --passphrase-file old").assert_ok();
+    let whole = run("verify ./c --passphrase-file old");
+    assert_eq!(
+        (whole.code, whole.stdout.matches("succeeded").count()),
+        (0, 2),
+        "{whole:?}"
+    );
+
+    run("backup $SERVER/shop INTO ./c --passphrase-file new").assert_ok();
+    assert_ends(
+        &run("verify ./c --passphrase-file new"),
+        4,
+        "is not verified",
+    );
+
+    let mut bytes = std::fs::read(&object).expect("an object");
+    bytes[20] ^= 1;
+    std::fs::write(&object, bytes).expect("an object");
+    let damaged = run("verify ./c --passphrase-file new --json");
+    assert_eq!(
+        (damaged.code, &damaged.json()["state"]),
+        (6, &"failed".into())
+    );
+    run("verify ./c --passphrase-file new --subdir LATEST").assert_ok();
+}
+
+#[test]
+fn the_address_of_the_maintenance_database_saves_the_application() {
+    let shop = ShopServer::new(
+        "CREATE ROLE admin LOGIN REPLICATION IN ROLE pg_read_all_data; CREATE TABLE orders AS SELECT 1 AS id",
+    );
+    let address = format!("postgres://admin@127.0.0.1:{}", shop.server.port());
+    let backup = |words: &str| shop.types(&format!("holdfast backup {address}/{words}"));
+    backup("postgres INTO ./c").assert_ok();
+    shop.types("holdfast restore ./c --to $SERVER/copy")
+        .assert_ok();
+    assert_eq!(shop.server.psql("copy", "TABLE orders"), "1");
+    shop.server.psql("postgres", "CREATE DATABASE defaultdb");
+    assert_ends(&backup("defaultdb INTO ./c"), 4, "only the empty database");
+
+    // A chain of only that database goes on if it has tables.
+    backup("postgres INTO ./narrow --database postgres --start-chain").assert_ok();
+    let append = || backup("postgres INTO ./narrow --append");
+    assert_ends(&append(), 4, "--start-chain");
+    shop.server
+        .psql("postgres", "CREATE TABLE notes (id int PRIMARY KEY)");
+    append().assert_ok();
+}
+
+#[test]
 fn the_time_between_two_chains_is_named_and_a_chain_without_its_full_can_be_removed() {
     let shop = ShopServer::new("CREATE TABLE orders (id int PRIMARY KEY)");
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));

@@ -35,6 +35,8 @@ fn the_name_of_a_source_stands_for_its_collection() {
         shop.server.port()
     );
 
+    // An application's repository has folders that are named like its source and its database.
+    machine.types("mkdir -p prod/metadata shop").assert_ok();
     for (line, expected) in [
         ("point add deleted prod", "deleted"),
         ("point list prod", "deleted"),
@@ -48,6 +50,10 @@ fn the_name_of_a_source_stands_for_its_collection() {
         (
             &format!("restore prod --to {server}/copy"),
             "shop as copy: 92 rows",
+        ),
+        (
+            &format!("restore shop --as-of latest --to {server}/by_database"),
+            "shop as by_database: 92 rows",
         ),
         (
             &format!("undo prod --transaction {accident} --to {server}/shop --sql -"),

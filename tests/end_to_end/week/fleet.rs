@@ -169,6 +169,7 @@ impl Fleet {
             Work::Verification => {
                 let request = v1::SubmitVerifyRequest {
                     from: collection,
+                    subdir: "LATEST".to_owned(),
                     ..v1::SubmitVerifyRequest::default()
                 };
                 client.submit_verify(request).await

@@ -309,7 +309,7 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
         &[
             (
                 "--subdir CHAIN",
-                "a chain of `backups list`; default: the newest",
+                "only this chain of `backups list`, or LATEST",
             ),
             ("--check-files", "only check that each object exists"),
             PASSPHRASE,

@@ -161,7 +161,7 @@ async fn plan_changes(
 ) -> Result<(Vec<String>, v1::AlterScheduleRequest), Fault> {
     let arguments = plan.arguments;
     let limit = arguments.prove_limit_mib.map(|limit| limit.to_string());
-    let is_forever = plan.protection.keep.is_empty();
+    let is_forever = plan.protection.retention.keep.is_empty();
     let retention = if is_forever {
         &RETENTION[..]
     } else {

@@ -2,7 +2,7 @@
 
 use holdfast_client::Cron;
 use holdfast_client::setup::{Alarms, Protection};
-use holdfast_postgres_local::server_address::{MAINTENANCE, ServerAddress};
+use holdfast_postgres_local::server_address::{ServerAddress, limit_to_database};
 use holdfast_types::{Age, Fault, SourceName};
 
 use super::limits::ServerLimits;
@@ -42,7 +42,7 @@ impl<'a> ProtectPlan<'a> {
         };
         let into = CollectionArg::from(into.expose().to_owned()).uri()?;
         let mut server = read_server(context, server, None).await?;
-        let database = server.database.clone().filter(|name| name != MAINTENANCE);
+        let database = limit_to_database(server.database.clone());
         let dsn = open_server(context, &mut server).await?.dsn;
         let name = arguments
             .name

@@ -22,7 +22,6 @@ impl Declaration {
         let encryption = read_keys(&entry, secrets).await?;
         let (into, more_into) = self.read_collection(entry.into, "into")?;
         let usual = protection.request(&into);
-        let calendar = usual.keep_calendar.unwrap_or_default();
         let mut options = usual.options.clone().unwrap_or_default();
         for (name, value) in entry.options.unwrap_or_default() {
             let values = list_option_values(value);
@@ -42,14 +41,15 @@ impl Declaration {
             recurring: entry.recurring.unwrap_or(usual.recurring),
             full_backup: entry.full_backup.unwrap_or(usual.full_backup),
             time_zone: entry.time_zone.unwrap_or_default(),
-            keep_fulls: entry.keep_fulls.unwrap_or(usual.keep_fulls),
-            keep_calendar: Some(complete_calendar(v1::Calendar {
+            keep_fulls: entry.keep_fulls,
+            keep_calendar: v1::Calendar {
                 daily: entry.keep_daily,
                 weekly: entry.keep_weekly,
-                monthly: entry.keep_monthly.or(calendar.monthly),
+                monthly: entry.keep_monthly,
                 yearly: entry.keep_yearly,
-                shed: entry.shed.or(calendar.shed),
-            })),
+                shed: entry.shed,
+            }
+            .given(),
             revision_history: entry.revision_history.unwrap_or_default(),
             execution_locality: entry.execution_locality.unwrap_or_default(),
             on_execution_failure: entry.on_execution_failure.unwrap_or_default(),
@@ -112,36 +112,19 @@ impl Declaration {
         Ok(v1::CopyOptions {
             to: Some(to),
             more_to,
-            keep: Some(entry.keep.unwrap_or_default()),
-            keep_fulls: Some(entry.keep_fulls.unwrap_or_default()),
-            keep_calendar: Some(complete_calendar(v1::Calendar {
+            keep: entry.keep,
+            keep_fulls: entry.keep_fulls,
+            keep_calendar: v1::Calendar {
                 daily: entry.keep_daily,
                 weekly: entry.keep_weekly,
                 monthly: entry.keep_monthly,
                 yearly: entry.keep_yearly,
                 shed: entry.shed,
-            })),
+            }
+            .given(),
             merge_localities: Some(entry.merge_localities.unwrap_or_default()),
             tested: Some(entry.tested.unwrap_or_default()),
         })
-    }
-}
-
-/// Sets every rule, because an update keeps the rules that it does not name.
-fn complete_calendar(calendar: v1::Calendar) -> v1::Calendar {
-    let counts = [
-        calendar.daily(),
-        calendar.weekly(),
-        calendar.monthly(),
-        calendar.yearly(),
-    ];
-    let [daily, weekly, monthly, yearly] = counts.map(Some);
-    v1::Calendar {
-        daily,
-        weekly,
-        monthly,
-        yearly,
-        shed: Some(calendar.shed() && counts != [0; 4]),
     }
 }
 

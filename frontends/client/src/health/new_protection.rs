@@ -202,9 +202,10 @@ fn add_differences(
     words.change("full-backup", full_backup, &made.full_backup);
     words.change("time-zone", full.time_zone.as_str(), "");
     words.change("revision-history", full.revision_history, false);
-    words.change("keep-fulls", full.keep_fulls, made.keep_fulls);
+    let retention = made.default_retention.clone().unwrap_or_default();
+    words.change("keep-fulls", full.keep_fulls, retention.keep_fulls);
     let old = full.keep_calendar.unwrap_or_default();
-    let new = made.keep_calendar.unwrap_or_default();
+    let new = retention.keep_calendar.unwrap_or_default();
     words.change("keep-daily", old.daily(), new.daily());
     words.change("keep-weekly", old.weekly(), new.weekly());
     words.change("keep-monthly", old.monthly(), new.monthly());

@@ -140,10 +140,11 @@ impl Protection {
     /// Without either, it takes up nothing, because the default could remove them too early.
     pub fn take_up(&mut self, recorded: Option<v1::Retention>, keep: Option<&str>) {
         self.takes_up = recorded.is_some() || keep.is_some();
-        if let Some(recorded) = recorded {
-            self.keep = recorded.keep;
-            self.keep_fulls = recorded.keep_fulls;
-            self.keep_calendar = recorded.keep_calendar;
+        // An age that ends a retention for ever comes with the default's other rules.
+        if let Some(recorded) =
+            recorded.filter(|rules| keep.is_none() || *rules != v1::Retention::default())
+        {
+            self.retention = recorded;
         }
         if let Some(keep) = keep {
             self.set_keep(keep);

@@ -1,6 +1,6 @@
 //! The layers of one chain. An encrypted one is opened with a schedule's keys, or with a typed key.
 
-use holdfast_client::{quote_text, v1};
+use holdfast_client::{Verification, quote_text, v1};
 use holdfast_types::{Fault, Role};
 use maud::{Markup, html};
 
@@ -10,7 +10,8 @@ use crate::layout::NavigationEntry;
 use crate::reply::{self, Reply};
 use crate::ui::{self, ActionButton, Tone};
 
-/// Returns the keys for a chain if it is encrypted, and whether the reader must type them.
+/// Returns the keys for a chain if it is encrypted, and whether the reader must type them. An empty
+/// `subdir` stands for all chains.
 async fn find_keys(
     cx: &Context,
     uri: &str,
@@ -26,7 +27,7 @@ async fn find_keys(
         .await?
         .chains
         .iter()
-        .any(|chain| chain.encrypted && chain.subdir == subdir)
+        .any(|chain| chain.encrypted && (subdir.is_empty() || chain.subdir == subdir))
     {
         return Ok((None, false));
     }
@@ -171,6 +172,29 @@ pub(super) async fn verify(cx: Context) -> Reply {
         encryption: find_keys(&cx, cx.param("uri"), cx.param("subdir")).await?.0,
         ..v1::SubmitVerifyRequest::default()
     };
-    let job = cx.api.submit_verify(request).await?.job;
-    Ok(cx.redirect(&format!("/jobs/{job}"), ""))
+    let mut verification = Verification::plan(cx.api.as_ref(), request).await?;
+    let mut jobs = Vec::new();
+    while let Some(submitted) = verification.submit_next(cx.api.as_ref()).await {
+        jobs.push(submitted.job);
+    }
+    verification.finish()?;
+    Ok(match jobs.as_slice() {
+        [job] => cx.redirect(&format!("/jobs/{job}"), ""),
+        _ => cx.redirect("/jobs", ""),
+    })
+}
+
+/// Renders the button that verifies all chains of a collection.
+pub(super) async fn render_verify_all(cx: &Context, uri: &str) -> Result<Markup, Fault> {
+    let (_, is_typed) = find_keys(cx, uri, "").await?;
+    let verify = ActionButton {
+        label: "Verify all",
+        title: "Verify all chains",
+        effect: "For each chain, a job reads every object, and checks it against its digest.",
+        path: &ui::href("/collections/verify", &[("uri", uri)]),
+        sql: &format!("VERIFY BACKUPS IN {};", quote_text(uri)),
+        fields: html! { input type="hidden" name="request_key" value=(cx.request_key()); @if is_typed { (key_fields()) } },
+        ..ActionButton::default()
+    };
+    Ok(verify.render(cx))
 }

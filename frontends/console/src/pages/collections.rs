@@ -5,6 +5,7 @@ use holdfast_types::{Role, ScheduledLayer};
 use maud::{Markup, html};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::chain::render_verify_all;
 use crate::components::collections::{link, may_list};
 use crate::components::schedules::describe_target;
 use crate::context::Context;
@@ -103,8 +104,9 @@ pub(super) async fn chains(cx: Context) -> Reply {
         "Actions|unseen",
     ];
     let rows = html! { @for chain in chains { (chain_row(&cx, uri, chain)) } };
+    let verify = render_verify_all(&cx, uri).await?;
     let content = html! {
-        (ui::heading("Chains", html! { (ui::collection_name(uri)) }, html! {}))
+        (ui::heading("Chains", html! { (ui::collection_name(uri)) }, html! { @if !all.is_empty() { (verify) } }))
         div.card {
             @if all.is_empty() {
                 (ui::empty("No backups", html! { "This collection holds no chain." }))

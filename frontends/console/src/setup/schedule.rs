@@ -93,7 +93,7 @@ fn render_new_passphrase(cx: &Context, protection: &Protection) -> Markup {
     let passphrase = make_passphrase(cx.env.entropy.as_ref());
     html! {
         input type="hidden" name="passphrase" value=(passphrase);
-        (ui::field("Keep everything restorable for", "Monthly fulls stay for half a year. You can change all this later.", ui::select("keep", &protection.keep, AGES)))
+        (ui::field("Keep everything restorable for", "Monthly fulls stay for half a year. You can change all this later.", ui::select("keep", &protection.retention.keep, AGES)))
         div {
             h3 { "Save this passphrase now" }
             p.muted { "It encrypts the backups, and is never shown again. If this cluster is lost, nobody can restore without it." }

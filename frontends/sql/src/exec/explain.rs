@@ -229,8 +229,21 @@ impl Execution<'_> {
         verify: &Verify,
         lines: &mut Vec<String>,
     ) -> Result<(), SqlError> {
+        let Some(subdir) = &verify.subdir else {
+            let request = v1::ListBackupsRequest {
+                collection: self.stores(&verify.collection)?.0,
+                ..v1::ListBackupsRequest::default()
+            };
+            let chains = self.api().list_backups(request).await?.chains;
+            lines.extend(
+                chains
+                    .iter()
+                    .map(|chain| format!("chain: {}", chain.subdir)),
+            );
+            return Ok(());
+        };
         let layer = self.layer_end(verify)?;
-        let reading = self.chain(&verify.subdir, &verify.collection, &verify.options);
+        let reading = self.chain(subdir, &verify.collection, &verify.options);
         let chain = reading.await?;
         let is_selected = |shown: &&v1::Layer| {
             let end = layer.as_ref().map(|layer| time_of(layer));

@@ -1,7 +1,7 @@
 //! BACKUP, RESTORE, VERIFY and COMPACT.
 
-use holdfast_client::v1;
 use holdfast_client::v1::submit_backup_request::Layer;
+use holdfast_client::{Verification, v1};
 use holdfast_types::{AsOf, ErrorCode, Fault, Locality};
 
 use super::columns::columns_of_job;
@@ -208,18 +208,29 @@ impl Execution<'_> {
     pub(super) async fn verify(&self, verify: &Verify) -> Result<StatementResult, SqlError> {
         let is_detached = self.detached("VERIFY BACKUP", &verify.options).await?;
         let (from, more_from) = self.stores(&verify.collection)?;
+        let subdir = verify.subdir.as_ref().map(|subdir| self.text(subdir));
         let request = v1::SubmitVerifyRequest {
             request_key: String::new(),
             from,
             more_from,
             encryption: self.encryption(&verify.options)?,
-            subdir: self.text(&verify.subdir)?,
+            subdir: subdir.transpose()?.unwrap_or_default(),
             layer_end: self.layer_end(verify)?.unwrap_or_default(),
             execution_locality: self.execution_locality(&verify.options)?,
             check_files: verify.options.has("check_files"),
         };
-        let submitted = self.api().submit_verify(request).await?;
-        self.finish("VERIFY BACKUP", submitted, is_detached).await
+        let mut verification = Verification::plan(self.api(), request).await?;
+        let mut rows = Rows::new(columns_of_job(is_detached));
+        while let Some(submitted) = verification.submit_next(self.api()).await {
+            match self.read_job_row(submitted, is_detached).await {
+                Ok(row) => rows.push(row),
+                Err(_) if verification.has_expired(self.api()).await => {}
+                Err(error) => return Err(error),
+            }
+        }
+        verification.finish()?;
+        let tag = "VERIFY BACKUP";
+        Ok(StatementResult::Rows { tag, rows })
     }
 
     /// Returns the end of the named layer. Any time format is accepted, because SHOW BACKUP prints
@@ -287,23 +298,31 @@ impl Execution<'_> {
         submitted: v1::SubmitJobResponse,
         is_detached: bool,
     ) -> Result<StatementResult, SqlError> {
+        let mut rows = Rows::new(columns_of_job(is_detached));
+        rows.push(self.read_job_row(submitted, is_detached).await?);
+        Ok(StatementResult::Rows { tag, rows })
+    }
+
+    /// Returns the row that reports a job. Waits for the job, unless it is detached.
+    async fn read_job_row(
+        &self,
+        submitted: v1::SubmitJobResponse,
+        is_detached: bool,
+    ) -> Result<Vec<Value>, SqlError> {
         for note in submitted.notes {
             self.notice(note, None).await;
         }
-        let mut rows = Rows::new(columns_of_job(is_detached));
         let id = Value::count(submitted.job);
         if is_detached {
-            rows.push(vec![id]);
-            return Ok(StatementResult::Rows { tag, rows });
+            return Ok(vec![id]);
         }
         let job = self.wait_for(submitted.job).await?;
-        rows.push(vec![
+        Ok(vec![
             id,
             Value::Text(job.state),
             Value::Float(1.0),
             Value::count(job.rows),
-        ]);
-        Ok(StatementResult::Rows { tag, rows })
+        ])
     }
 
     /// Returns the target. Unqualified table names resolve to the current database.

@@ -193,7 +193,8 @@ pub(crate) struct Restore {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Verify {
-    pub(crate) subdir: Str,
+    /// `None`: all chains.
+    pub(crate) subdir: Option<Str>,
     pub(crate) collection: Vec<Str>,
     /// The end time of the only layer to verify.
     pub(crate) layer: Option<Str>,

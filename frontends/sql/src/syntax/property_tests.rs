@@ -375,16 +375,20 @@ fn shows() -> BoxedStrategy<Statement> {
                 })
             }
         ),
-        (subdir(), uris(), of(text()), options_of(&options::VERIFY)).prop_map(
-            |(subdir, collection, layer, options)| {
+        (
+            of(subdir()),
+            uris(),
+            of(text()),
+            options_of(&options::VERIFY)
+        )
+            .prop_map(|(subdir, collection, layer, options)| {
                 Statement::Verify(Verify {
+                    layer: layer.filter(|_| subdir.is_some()),
                     subdir,
                     collection,
-                    layer,
                     options,
                 })
-            }
-        ),
+            }),
         (
             uris(),
             text(),

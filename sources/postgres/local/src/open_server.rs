@@ -84,6 +84,17 @@ impl OpenServer {
             .uses_maintenance_database)
     }
 
+    /// Returns whether the session's database has a table that no extension has created.
+    pub async fn has_tables(&self) -> Result<bool, Fault> {
+        let sql = "SELECT EXISTS (
+            SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+            WHERE c.relkind IN ('r', 'p') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'
+              AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend d
+                WHERE d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass AND d.objid = c.oid AND d.deptype = 'e'))";
+        let row = self.session.query_one(sql, &[]).await?;
+        Ok(row.try_get(0).unwrap_or(true))
+    }
+
     /// Returns whether a restore may go into a database, or take its name.
     pub async fn may_receive(&self, env: &Env, database: &str) -> Result<bool, Fault> {
         let target = RestoreServer::new(env.clone(), self.dsn.clone());

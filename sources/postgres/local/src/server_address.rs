@@ -26,6 +26,12 @@ use password_file::{PasswordFile, PasswordKey};
 /// The maintenance database, which every server has.
 pub const MAINTENANCE: &str = "postgres";
 
+/// Returns the database to which an address limits a backup, given the database that it names.
+/// Providers print addresses with the maintenance database, so that one stands for the whole server.
+pub fn limit_to_database(named: Option<String>) -> Option<String> {
+    named.filter(|name| name != MAINTENANCE)
+}
+
 /// PostgreSQL's default port.
 const DEFAULT_PORT: &str = "5432";
 

@@ -25,7 +25,7 @@ async fn a_schedule_is_asked_for_as_it_was_written() {
         "on_execution_failure: \"pause\"",
         "ignore_existing_backups: true",
         "keep: \"30d\"",
-        "keep_fulls: 8",
+        "keep_fulls: Some(8)",
     ] {
         assert!(asked.contains(part), "{part}: {asked}");
     }

@@ -208,11 +208,20 @@ impl Parser<'_> {
     }
 
     pub(super) fn verify(&mut self) -> ParseResult<Statement> {
+        if self.word("BACKUPS") {
+            self.expect("IN")?;
+            return Ok(Statement::Verify(Verify {
+                subdir: None,
+                collection: self.uris()?,
+                layer: None,
+                options: self.with_options(&options::VERIFY)?,
+            }));
+        }
         self.expect("BACKUP")?;
         self.word("FROM");
         let subdir = self.subdir(
             "IN and a collection are missing",
-            "write VERIFY BACKUP FROM LATEST IN 'collection'",
+            "write VERIFY BACKUPS IN 'collection', or VERIFY BACKUP FROM LATEST IN 'collection'",
         )?;
         let collection = self.uris()?;
         let layer = if self.word("LAYER") {
@@ -222,7 +231,7 @@ impl Parser<'_> {
         };
         let options = self.with_options(&options::VERIFY)?;
         Ok(Statement::Verify(Verify {
-            subdir,
+            subdir: Some(subdir),
             collection,
             layer,
             options,

@@ -89,7 +89,10 @@ impl Printer<'_, '_> {
             Statement::Backup(backup) => self.backup(backup),
             Statement::Restore(restore) => self.restore(restore),
             Statement::Verify(verify) => {
-                self.with_text("VERIFY BACKUP FROM", &verify.subdir)?;
+                match &verify.subdir {
+                    Some(subdir) => self.with_text("VERIFY BACKUP FROM", subdir)?,
+                    None => self.put("VERIFY BACKUPS")?,
+                }
                 self.put(" IN ")?;
                 self.uris(&verify.collection)?;
                 if let Some(layer) = &verify.layer {
