@@ -48,17 +48,18 @@ pub(crate) async fn with_state(
             .notes
             .iter()
             .for_each(|note| context.output.note(note));
+        let notes = if arguments.strict {
+            Notes::strict()
+        } else {
+            Notes::default()
+        };
         let state = BackupState {
             context,
             arguments,
             export: RemoteExport {
                 api,
                 id: opened.export,
-                notes: if arguments.strict {
-                    Notes::strict()
-                } else {
-                    Notes::default()
-                },
+                notes: notes.refusing(&arguments.accept),
                 progress: StepDisplay::new(context.output, title),
                 data_time: Mutex::default(),
             },
@@ -139,6 +140,7 @@ async fn build_request(
         .unwrap_or_default();
     let options = [
         ("strict", strict),
+        ("accept", arguments.accept.clone()),
         ("for", customer.rows),
         ("links", customer.links),
         ("mask", tables.mask.iter().cloned().collect()),

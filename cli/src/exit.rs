@@ -1,7 +1,7 @@
 //! Exit codes. `docs/reference/COMMANDS.md` lists them; scripts rely on them.
 
 use holdfast_client::Level;
-use holdfast_types::{ErrorCode, Fault};
+use holdfast_types::{ErrorCode, Fault, FaultKind};
 use std::process::ExitCode;
 
 /// The exit code of the process.
@@ -67,7 +67,7 @@ impl Exit {
         }
     }
 
-    /// Returns the exit code for a job that ended with this error. Corruption, full storage and the
+    /// Returns the exit code for a job that ended with this error. Corruption, full storage, shortfalls and the
     /// rules for chains and times keep their own codes. All other errors map to a failed job.
     pub fn of_job(fault: &Fault) -> Self {
         match fault.code {
@@ -76,6 +76,9 @@ impl Exit {
             | ErrorCode::ChainRule
             | ErrorCode::NotCovered
             | ErrorCode::HistoryGone => Self::of(fault),
+            _ if matches!(fault.find_kind(), Some(FaultKind::Shortfalls { .. })) => {
+                Self::Precondition
+            }
             _ => Self::Failed,
         }
     }

@@ -2,7 +2,7 @@
 
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::{Contents, MaskRules, MaskedTables, MissingRules};
-use holdfast_source::Notes;
+use holdfast_source::{Notes, ShortfallKind};
 use holdfast_types::Fault;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -45,7 +45,8 @@ pub(crate) async fn check_export(
     mut request: v1::OpenExportRequest,
 ) -> Result<(), Fault> {
     let options = request.options.get_or_insert_default();
-    let Some(mask) = options.clone().read()?.mask else {
+    let given = options.clone().read()?;
+    let Some(mask) = given.mask else {
         return Ok(());
     };
     let rules = MaskRules::parse(&mask.rules)?;
@@ -60,6 +61,17 @@ pub(crate) async fn check_export(
     options
         .given
         .retain(|option| EXCLUSIONS.contains(&option.name.as_str()));
+    // A draft needs only the definitions.
+    let lacks = [
+        ShortfallKind::Rows,
+        ShortfallKind::LastCommits,
+        ShortfallKind::OlderState,
+    ]
+    .map(|kind| kind.name());
+    options.given.push(v1::JobOption {
+        name: "accept".to_owned(),
+        values: given.accept.into_iter().chain(lacks).collect(),
+    });
     // The request itself reports why its backup cannot be read.
     let Ok(contents) = Box::pin(read_contents(context, api, request)).await else {
         return Ok(());

@@ -323,14 +323,19 @@ async fn a_copy_has_one_customer_and_the_parents_that_it_needs() {
         CREATE TABLE notes (id int PRIMARY KEY, org_ref int); ALTER TABLE notes OWNER TO app; INSERT INTO notes VALUES (1, 6), (2, 8)
         SET LOCAL ROLE app; SELECT lo_from_bytea(0, 'a contract')",
     );
-    let partial = teams.restore("partial", "--for organizations=6");
+    let refused = teams.restore("partial", "--for organizations=6");
+    let partial = teams.restore(
+        "partial",
+        "--for organizations=6 --accept links --accept large-objects",
+    );
     for words in [
         "1 disputed row left out",
         "files.holder_type:Principal=",
         "`--link notes.org_ref=organizations`",
         "1 large object",
     ] {
-        assert_ends(&partial, 8, words);
+        assert_ends(&refused, 4, words);
+        assert_ends(&partial, 0, words);
     }
     assert_eq!(
         [
@@ -340,8 +345,11 @@ async fn a_copy_has_one_customer_and_the_parents_that_it_needs() {
         ["3", "0"]
     );
     let links = "--link comments.user_id= --link files.holder_type:Principal=users --link notes.org_ref=organizations";
-    let whole = teams.restore("whole", &format!("--for organizations=6 {links}"));
-    assert_ends(&whole, 8, "rows of other customers are in the copy");
+    let whole = teams.restore(
+        "whole",
+        &format!("--for organizations=6 {links} --accept large-objects --accept other-customers"),
+    );
+    assert_ends(&whole, 0, "rows of other customers are in the copy");
     // The guest needs the own organisation, and that needs its owner.
     assert_eq!(
         ["comments", "files", "notes", "users", "projects"].map(|table| count("whole", table)),

@@ -181,8 +181,9 @@ fn a_mask_that_does_not_fit_is_refused_and_staging_keeps_its_settings() {
         "public.orders.note (scramble)",
         "give its columns rules whose values it accepts",
     ] {
-        assert_ends(&violating, 8, words);
+        assert_ends(&violating, 4, words);
     }
+    restore("", "--to $SERVER/staging --accept constraints").assert_ok();
 
     shop.sql("CREATE ROLE tester LOGIN; ALTER DATABASE staging SET app.mode = 'staging'; GRANT CREATE ON DATABASE staging TO tester");
     let refresh = |sql: &str| {
@@ -239,7 +240,7 @@ INSERT INTO ar_internal_metadata VALUES ('environment', 'production');
 INSERT INTO notes VALUES (1, 1)";
 
 #[test]
-fn secret_keys_are_masked_and_a_copy_with_a_problem_keeps_the_old_one() {
+fn secret_keys_are_masked_and_a_copy_that_lacks_rows_is_refused() {
     let shop = ShopServer::new(TEAMS);
     shop.sql("CREATE DATABASE staging");
     shop.types("holdfast backup $SERVER/shop INTO ./c")
@@ -256,7 +257,7 @@ fn secret_keys_are_masked_and_a_copy_with_a_problem_keeps_the_old_one() {
 
     std::fs::write(shop.directory.path("mask.toml"), "otherwise = 'scramble'").expect("a file");
     let flawed = shop.types(&format!("{restore} --for teams=1"));
-    assert_ends(&flawed, 8, "kept as staging_before_restore");
+    assert_ends(&flawed, 4, "--accept links:");
     shop.types(&format!("{restore} --for teams=1 --link notes="))
         .assert_ok();
     let facts = "SELECT count(*), bool_or(token::text LIKE 'deadbeef%'), (SELECT count(*) FROM ar_internal_metadata) FROM reset_tokens";

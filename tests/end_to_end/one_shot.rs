@@ -389,12 +389,22 @@ fn one_bad_thing_never_stops_the_others() {
         other.psql("postgres", "SELECT count(*) FROM pg_database"),
         "3"
     );
+    let accept = [
+        "--accept",
+        "database:closed",
+        "--accept",
+        "rows:public.secret",
+    ];
     let output = run(&restore);
-    assert_eq!(output.code, 8, "{}\n{}", output.stdout, output.stderr);
-    let (_, problems) = output
-        .stderr
-        .rsplit_once(" succeeded with ")
-        .expect("problems");
+    assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
+    assert!(
+        output.stderr.contains(&accept.join(" ")),
+        "{}",
+        output.stderr
+    );
+    let output = run(&[&restore[..], &accept].concat());
+    output.assert_ok();
+    let notes = output.stderr;
     for text in [
         "database closed is missing",
         "public.secret",
@@ -402,7 +412,7 @@ fn one_bad_thing_never_stops_the_others() {
         "view public.twice",
         "foreign key public.pointer",
     ] {
-        assert!(problems.contains(text), "{text}: {problems}");
+        assert!(notes.contains(text), "{text}: {notes}");
     }
     let tables = "SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relkind IN ('r', 'v') AND relnamespace = 'public'::regnamespace";
     assert_eq!(other.psql("shop", tables), "orders pointer");
@@ -416,8 +426,8 @@ fn one_bad_thing_never_stops_the_others() {
         "--exclude-table",
         "public.point*",
     ];
-    let output = run(&[&restore[..], &less].concat());
-    assert_eq!(output.code, 8, "{}\n{}", output.stdout, output.stderr);
+    let output = run(&[&restore[..], &less, &accept].concat());
+    output.assert_ok();
     assert_eq!(other.psql("less", tables), "orders");
     let error = run(&[&restore[..], &["--database", "closed"]].concat()).stderr;
     assert!(error.contains("may not connect"), "{error}");
@@ -462,8 +472,8 @@ fn a_damaged_table_is_left_out_and_named() {
     let output = run(&[&restore[..], &["--table", "shop.public.*"]].concat());
     assert_eq!(output.code, 4, "{}\n{}", output.stdout, output.stderr);
     assert!(output.stderr.contains("shop.public.bad"));
-    let output = run(&restore);
-    assert_eq!(output.code, 8, "{}\n{}", output.stdout, output.stderr);
+    let output = run(&[&restore[..], &["--accept", "rows:public.bad"]].concat());
+    output.assert_ok();
     assert!(output.stderr.contains("public.bad"), "{}", output.stderr);
     let rows = "SELECT md5(string_agg(g::text, ',' ORDER BY id)) FROM good g";
     assert_eq!(other.psql("shop", rows), server.psql("shop", rows));

@@ -126,15 +126,7 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
     application.assert_unharmed();
     server.kill();
 
-    // The follower may store one more segment between the point and its death. The promotion then reports that it
-    // ends at the point, which still has every commit of the application.
-    let promotion = terminal.run(&promote);
-    let ends_before_the_log = promotion.stderr.contains("with 1 problem")
-        && promotion
-            .stderr
-            .contains("is missing: restoring the complete point");
-    let code = if ends_before_the_log { 8 } else { 0 };
-    assert_ends(&promotion, code, "promoted:  shop");
+    assert_ends(&terminal.run(&promote), 0, "promoted:  shop");
     application.assert_works(&spare, "shop", &acknowledged);
     assert_eq!(keeper.wait(STEP_TIMEOUT), 0, "{}", keeper.log_tail());
     let again = terminal.run(&format!("standby add {standby}"));

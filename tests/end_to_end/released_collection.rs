@@ -33,7 +33,8 @@ fn a_collection_of_the_last_release_is_verified_listed_and_restored() {
         run(&format!("restore ./c --to $SERVER/{name} {state}")).assert_ok();
         assert_eq!(shop.server.psql(name, CONTENTS), expected, "{name}");
     }
-    let copy = run("restore ./c --to $SERVER/one --as-of gifts --for orders=77");
-    assert_ends(&copy, 8, "large object");
+    let copy =
+        run("restore ./c --to $SERVER/one --as-of gifts --for orders=77 --accept large-objects");
+    assert_ends(&copy, 0, "large object");
     assert_eq!(shop.server.psql("one", "SELECT id FROM orders"), "77");
 }

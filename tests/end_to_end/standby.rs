@@ -427,8 +427,7 @@ async fn a_standby_outlives_its_dropped_database() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
-async fn a_rejected_row_is_named_and_stops_no_other() {
+async fn a_rejected_row_stops_a_promotion_until_it_is_accepted() {
     let shop = StandbyPair::new().await;
     let keeper = shop.keep(&[]);
     shop.wait_for_present(&keeper).await;
@@ -445,9 +444,12 @@ async fn a_rejected_row_is_named_and_stops_no_other() {
     })
     .await;
     shop.spare.psql("postgres", "CREATE ROLE early");
+    assert_ends(&shop.run("promote", ""), 4, "--accept rows:public.roles");
+    let write = run_psql(&shop.spare.dsn("shop"), "INSERT INTO orders DEFAULT VALUES");
+    write.expect_err("it is still a standby");
     assert_ends(
-        &shop.run("promote", ""),
-        8,
+        &shop.run("promote", "--accept rows:public.roles"),
+        0,
         "public.roles lacks 1 of its rows",
     );
     assert_eq!(

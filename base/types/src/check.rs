@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Timestamp, released_text};
+use crate::{Shortfall, Timestamp, released_text};
 
 /// The result of checking a member before any work starts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -41,6 +41,9 @@ pub struct MemberCheck {
     /// For a restore, the time that its rows would have, if that is not the requested one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_as_of: Option<Timestamp>,
+    /// For a restore, the shortfalls that would stop it, one for each name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shortfalls: Vec<Shortfall>,
 }
 
 /// A schedule for whose whole life a member is checked.
@@ -145,6 +148,9 @@ pub struct CheckFinding {
 impl CheckFinding {
     /// The object of a finding about the state that a restore gives. A database's name precedes it.
     pub const RESTORE_POINT: &str = "restore point";
+
+    /// The object of the finding that refuses a restore for [its shortfalls](MemberCheck::shortfalls).
+    pub const SHORTFALLS: &str = "the result";
 
     /// Precedes a slot's name in the object of a finding. Coordinators find their own slots by it.
     pub const SLOT: &str = "replication slot ";

@@ -255,7 +255,7 @@ impl JobOption {
             jobs: &[Restore],
             sources: |kind| kind.has_definitions,
             is_recorded: false,
-            help: "PostgreSQL: build beside an existing database, then take its name and drop it",
+            help: "PostgreSQL: take the name of an existing database, which is kept unless it is a masked copy",
             field: Field::Switch(|options| &mut options.replace),
         },
         Self {

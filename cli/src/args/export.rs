@@ -17,9 +17,12 @@ pub struct StateArgs {
     /// The chain: LATEST, a subdirectory, or a backup id, as listed
     #[arg(long, default_value = "LATEST")]
     pub subdir: String,
-    /// Fail if anything would be missing, or the state would be an earlier one
+    /// Fail for any problem, and if the state would be an earlier one
     #[arg(long)]
     pub strict: bool,
+    /// Go on in spite of a shortfall, by the name that the refusal gives it
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// Use a scratch database on this server, instead of a private, temporary server
     #[arg(long, value_name = "postgres://ROLE@HOST")]
     pub server: Option<RawAddress>,

@@ -62,7 +62,7 @@ async fn show_dry_run(
     context.output.result(&view, || view.text());
     match fault {
         Some(fault) => Err(fault),
-        None if view.refused() > 0 => Ok(Exit::Precondition),
+        None if view.is_refused() => Ok(Exit::Precondition),
         None => Ok(Exit::Ok),
     }
 }

@@ -51,8 +51,14 @@ pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Ex
         StandbyCommand::Cutover { cutover, standby } => {
             return Box::pin(cutover::run(context, *cutover, standby)).await;
         }
-        StandbyCommand::Promote { as_of, standby } => {
-            (StandbyAction::Promote, standby.into_restore(as_of))
+        StandbyCommand::Promote {
+            as_of,
+            accept,
+            standby,
+        } => {
+            let mut arguments = standby.into_restore(as_of);
+            arguments.options.set("accept", &accept)?;
+            (StandbyAction::Promote, arguments)
         }
         StandbyCommand::Add {
             delay,

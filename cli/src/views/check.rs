@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_proto::wire_to_fault;
-use holdfast_source::{CheckLevel, MemberCheck};
+use holdfast_source::{CheckFinding, CheckLevel, MemberCheck};
 use holdfast_types::{ByteCount, Fault, name_server, reword_member};
 use serde::Serialize;
 
@@ -92,7 +92,10 @@ impl DryRunView {
         let mut differences = Vec::new();
         for check in self.members.iter().flat_map(|member| &member.check) {
             for finding in &check.findings {
-                if finding.level == CheckLevel::Fine || finding.is_of_restore_point() {
+                if finding.level == CheckLevel::Fine
+                    || finding.is_of_restore_point()
+                    || finding.object == CheckFinding::SHORTFALLS
+                {
                     continue;
                 }
                 differences.push(PlannedDifference {
@@ -113,15 +116,24 @@ impl DryRunView {
         checks.flat_map(MemberCheck::list_roles_without_password)
     }
 
-    /// Returns the number of findings that block the restore.
+    /// Returns the number of findings that block the restore, whatever the user accepts.
     pub(crate) fn refused(&self) -> usize {
-        blocking(&self.members)
+        let checks = self.members.iter().flat_map(|member| &member.check);
+        let findings = checks.flat_map(MemberCheck::blocking);
+        findings
+            .filter(|finding| finding.object != CheckFinding::SHORTFALLS)
+            .count()
+    }
+
+    /// Returns whether the restore would be refused as it was requested.
+    pub(crate) fn is_refused(&self) -> bool {
+        blocking(&self.members) > 0
     }
 
     pub(crate) fn text(&self) -> String {
         let mut parts = vec![self.restore.clone()];
         parts.extend(self.members.iter().map(|member| member.text(&RESTORE)));
-        parts.push(match self.refused() {
+        parts.push(match blocking(&self.members) {
             0 => "no blockers found; nothing was changed".to_owned(),
             1 => "1 blocker found; nothing was changed".to_owned(),
             things => format!("{things} blockers found; nothing was changed"),
@@ -175,7 +187,11 @@ impl CheckedMemberView {
             lines.push(check.mode.clone());
         }
         let mut table = Table::new(&["object", "", "what", "remedy"]);
-        for finding in &check.findings {
+        let (refusals, findings): (Vec<_>, Vec<_>) = check
+            .findings
+            .iter()
+            .partition(|finding| finding.object == CheckFinding::SHORTFALLS);
+        for finding in findings {
             let level = match finding.level {
                 CheckLevel::Fine => words.fine,
                 CheckLevel::Handled => words.handled,
@@ -189,6 +205,15 @@ impl CheckedMemberView {
             ]);
         }
         lines.push(table.to_string());
+        for refusal in refusals {
+            lines.push(format!("{}: {}", words.blocks, refusal.what));
+            lines.extend(
+                refusal
+                    .remedy
+                    .iter()
+                    .map(|remedy| format!("hint: {remedy}")),
+            );
+        }
         lines.extend(check.advice.iter().cloned());
         if !check.holds.is_empty() {
             let mut table =

@@ -238,7 +238,7 @@ async fn resolve(
         || request
             .options
             .as_ref()
-            .is_some_and(|options| !options.given.is_empty())
+            .is_some_and(|options| options.given.iter().any(|option| option.name != "accept"))
     {
         return Err(Fault::invalid("a standby is one whole database")
             .hint("name one database, and no options of a restore"));

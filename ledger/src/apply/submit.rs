@@ -73,11 +73,18 @@ impl Apply<'_> {
             .clone();
         let mut spec = spec.clone();
         self.note_log(&mut spec);
-        let shortfalls = spec.job_options().map(|options| options.shortfalls.clone());
+        let options = spec.job_options();
+        let shortfalls = options.map(|options| options.shortfalls.clone());
+        // Up to command level 5, a restore went on with shortfalls that nobody had accepted.
+        let are_accepted = options.is_some_and(|options| !options.accept.is_empty());
         self.insert_job(id, spec, request, hold, owner);
         if let Some(job) = self.existing_job(id) {
             for text in shortfalls.iter().flatten() {
-                job.problem(None, text);
+                if are_accepted {
+                    job.note(None, text);
+                } else {
+                    job.problem(None, text);
+                }
             }
         }
         Ok(Outcome::Job {

@@ -17,7 +17,8 @@ pub struct ExportPiece {
 
 /// One database of a backup at one time.
 pub trait Exporter: Send + Sync {
-    /// Computes a part. What it lacks goes to the restore's notes as a problem.
+    /// Computes a part. It fails for a shortfall that is not accepted. Anything else that it lacks goes to the
+    /// restore's notes.
     fn read(&self, part: ExportPart) -> BoxStream<'_, Result<ExportPiece, Fault>>;
 
     /// Like [`Self::read`], but may leave out a table's rows that have none of `keys`. The source

@@ -15,6 +15,7 @@ mod lost_commits;
 mod notes;
 mod point;
 mod row;
+mod shortfalls;
 mod source;
 mod standby;
 mod standby_server;
@@ -36,6 +37,7 @@ pub use lost_commits::LostCommitSink;
 pub use notes::{Note, Notes};
 pub use point::{POINT_LAYER, PointAttempt, PointMaker, PointSink};
 pub use row::{Change, Row, RowBatch};
+pub use shortfalls::ShortfallKind;
 pub use source::{
     Capabilities, Fingerprint, ReadRequest, RestoreTable, RowStream, Source, SourceFactory,
     successor,

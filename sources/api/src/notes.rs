@@ -1,10 +1,14 @@
 //! Notes for the user about a job that continues.
 
-use holdfast_types::{Fault, MAX_NOTE_BYTES, NoteKind, Timestamp, write_time_note};
+use holdfast_types::{
+    Fault, MAX_NOTE_BYTES, NoteKind, Shortfall, Timestamp, check_shortfalls, write_time_note,
+};
 use parking_lot::{Mutex, MutexGuard};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicBool};
+
+use crate::shortfalls::ShortfallGate;
 
 /// The maximum number of pending notes. Further notes are dropped, and one last note reports that.
 const MAX_PENDING_NOTES: usize = 200;
@@ -18,11 +22,13 @@ const MAX_PENDING_PROBLEMS: usize = 1000;
 /// A repeated step repeats its notes, but the job keeps each only once.
 ///
 /// A **problem** is a note about an object that is missing from the backup, or was not restored.
-/// Jobs count their problems.
+/// Jobs count their problems. A **shortfall** means that rows are missing or wrong. It stops a job that is
+/// [refusing](Self::refusing), and is a problem of any other.
 #[derive(Debug, Clone, Default)]
 pub struct Notes {
     waiting: Arc<Mutex<Vec<Note>>>,
     has_problems: Arc<AtomicBool>,
+    gate: Arc<Mutex<ShortfallGate>>,
     /// Whether a problem is an error.
     is_strict: bool,
     /// The kind of the notes that this clone adds.
@@ -47,6 +53,60 @@ impl Notes {
         Self {
             is_strict: true,
             ..Self::default()
+        }
+    }
+
+    /// Makes [`Self::check_shortfalls`] fail for each shortfall that none of these names accepts.
+    #[must_use]
+    pub fn refusing(self, accepted: &[String]) -> Self {
+        *self.gate.lock() = ShortfallGate {
+            accepted: accepted.to_vec(),
+            stopping: Some(Vec::new()),
+        };
+        self
+    }
+
+    /// Records that rows are missing or wrong. The job goes on, so that one refusal can name all causes. It must
+    /// call [`Self::check_shortfalls`] before anybody can use its result. An accepted shortfall is a plain note.
+    ///
+    /// # Errors
+    /// The same as [`Notes::problem`], if the job refuses nothing.
+    pub fn shortfall(&self, shortfall: Shortfall) -> Result<(), Fault> {
+        let mut gate = self.gate.lock();
+        let remedy = Some(shortfall.remedy.as_str()).filter(|remedy| !remedy.is_empty());
+        if gate.accepts(&shortfall) {
+            let what = format!("accepted: {}", shortfall.what);
+            self.add(remedy.map_or_else(|| what.clone(), |remedy| join_remedy(&what, remedy)));
+            return Ok(());
+        }
+        let Some(stopping) = &mut gate.stopping else {
+            return self.problem(&shortfall.what, remedy);
+        };
+        if !stopping.contains(&shortfall) {
+            stopping.push(shortfall);
+        }
+        Ok(())
+    }
+
+    /// Returns the shortfalls so far that stop the job.
+    #[must_use]
+    pub fn list_shortfalls(&self) -> Vec<Shortfall> {
+        self.gate.lock().list_stopping()
+    }
+
+    /// Fails if a shortfall so far stops the job.
+    ///
+    /// # Errors
+    /// The refusal of [`check_shortfalls`].
+    pub fn check_shortfalls(&self) -> Result<(), Fault> {
+        check_shortfalls(&self.list_shortfalls(), &[])
+    }
+
+    /// Makes all shortfalls problems, because the result is in use and cannot be taken back.
+    pub fn stop_refusing(&self) {
+        let stopping = self.gate.lock().stopping.take();
+        for shortfall in stopping.into_iter().flatten() {
+            self.warn(shortfall.what);
         }
     }
 
@@ -194,6 +254,8 @@ fn join_remedy(what: &str, remedy: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ShortfallKind;
+    use holdfast_types::FaultKind;
 
     #[test]
     fn a_remedy_is_whole_or_absent() {
@@ -215,6 +277,32 @@ mod tests {
         let fault = Notes::strict().problem("index i is missing", Some("REINDEX"));
         let fault = fault.expect_err("a strict job fails");
         assert_eq!(fault.hint.as_deref(), Some("REINDEX"));
+    }
+
+    #[test]
+    fn one_refusal_names_all_shortfalls_and_a_kind_stands_for_many() {
+        let lack = |notes: &Notes, table: usize| {
+            let kind = ShortfallKind::Table(format!("t{table}"));
+            let recorded = notes.shortfall(kind.describe("it is missing", None));
+            recorded.expect("the job goes on");
+        };
+        let refused_names = |notes: &Notes| match notes.check_shortfalls().err()?.find_kind()? {
+            FaultKind::Shortfalls { names } => Some(names.join(" ")),
+            _ => None,
+        };
+        let notes = Notes::default().refusing(&["rows:t0".to_owned()]);
+        (0..3).for_each(|table| lack(&notes, table));
+        assert_eq!(refused_names(&notes).as_deref(), Some("rows:t1 rows:t2"));
+        (3..9).for_each(|table| lack(&notes, table));
+        assert_eq!(refused_names(&notes).as_deref(), Some("rows"));
+        assert_eq!(notes.take(), ["accepted: it is missing"]);
+
+        let accepting = Notes::strict().refusing(&["rows".to_owned()]);
+        lack(&accepting, 1);
+        assert!(accepting.check_shortfalls().is_ok() && !accepting.has_problems());
+        let reporting = Notes::default();
+        lack(&reporting, 1);
+        assert!(reporting.check_shortfalls().is_ok() && reporting.has_problems());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Restores into a database that exists.
 
 use holdfast_postgres_testing::run_psql;
-use holdfast_tests::{ShopServer, wait_until};
+use holdfast_tests::{ShopServer, assert_ends, wait_until};
 
 use super::{back_up, expect, list_databases};
 
@@ -51,7 +51,12 @@ fn a_failed_restore_leaves_a_prepared_database_as_it_was() {
 fn staging_is_replaced_only_by_a_complete_database() {
     let shop = ShopServer::new(WORDS);
     back_up(&shop, "");
-    let refresh = "holdfast restore ./c --to $SERVER/staging --replace";
+    std::fs::write(
+        shop.directory.path("mask"),
+        "[words]\nkeep = ['word', 'author']",
+    )
+    .expect("a file");
+    let refresh = "holdfast restore ./c --to $SERVER/staging --replace --mask mask";
     expect(&shop, refresh, 0, "succeeded");
     shop.server.psql("staging", "CREATE TABLE leftover ()");
     shop.sql("INSERT INTO words VALUES ('d')");
@@ -103,6 +108,107 @@ fn the_database_that_was_backed_up_is_kept_when_it_is_replaced() {
             .psql("shop_before_restore", "SELECT count(*) FROM words"),
         "4"
     );
+    expect(
+        &shop,
+        "holdfast restore ./c --to $SERVER/shop --replace",
+        0,
+        "kept as shop_before_restore_2",
+    );
+}
+
+#[test]
+fn a_replacement_drops_only_a_masked_copy_and_spares_other_applications() {
+    let shop = ShopServer::new(&format!("{WORDS}; CREATE ROLE stage LOGIN CREATEDB"));
+    back_up(&shop, "");
+    std::fs::write(
+        shop.directory.path("mask"),
+        "otherwise = 'scramble'\n[words]\nkeep = 'word'",
+    )
+    .expect("a file");
+    let refresh = |database: &str| {
+        let to = shop.server.dsn_as("stage", database);
+        format!("holdfast restore ./c --to {to} --replace --no-owner --no-grants --mask mask")
+    };
+    for _ in 0..2 {
+        expect(&shop, &refresh("staging"), 0, "succeeded");
+    }
+    assert_eq!(list_databases(&shop), "shop staging");
+
+    // A script or a restore may write the comment again, even in a database with the same OID.
+    let comment =
+        shop.sql("SELECT description FROM pg_shdescription WHERE description ~ '^Holdfast'");
+    shop.sql(&format!("COMMENT ON DATABASE staging IS '{comment}'"));
+    expect(
+        &shop,
+        &refresh("staging"),
+        0,
+        "kept as staging_before_restore,",
+    );
+    shop.sql("ALTER DATABASE staging RENAME TO live");
+    expect(&shop, &refresh("live"), 0, "kept as live_before_restore,");
+
+    shop.sql("CREATE DATABASE billing OWNER stage");
+    shop.server
+        .psql("billing", "CREATE TABLE invoices (id int)");
+    let databases = list_databases(&shop);
+    let accept = "--accept other-application:billing";
+    for option in ["--dry-run", ""] {
+        expect(
+            &shop,
+            &format!("{} {option}", refresh("billing")),
+            4,
+            accept,
+        );
+    }
+    assert_eq!(list_databases(&shop), databases);
+    expect(
+        &shop,
+        &format!("{} {accept}", refresh("billing")),
+        0,
+        "kept as billing_before_restore,",
+    );
+}
+
+#[test]
+fn a_result_that_would_lack_rows_is_refused_until_that_is_accepted() {
+    let shop = ShopServer::new(
+        "CREATE ROLE reader LOGIN; CREATE ROLE gone; CREATE TABLE grants (name regrole); CREATE TABLE secret (id int);
+         CREATE VIEW seen AS TABLE secret; INSERT INTO grants VALUES ('reader'), ('gone'); GRANT SELECT ON grants TO reader",
+    );
+    let backup = format!(
+        "holdfast backup {} INTO ./c",
+        shop.server.dsn_as("reader", "shop")
+    );
+    expect(&shop, &backup, 8, "public.secret");
+    shop.sql("DROP ROLE gone");
+    let restore = "holdfast restore ./c --to $SERVER/copy";
+    let export = "holdfast export ./c --local --server $SERVER -o out.sql";
+    let query = "holdfast query ./c --local --server $SERVER 'TABLE grants'";
+    let assert_refused = |line: &str, table: &str| {
+        let refused = shop.types(line);
+        assert_ends(&refused, 4, &format!("--accept rows:public.{table}"));
+        assert_eq!(list_databases(&shop), "shop");
+        assert_eq!(shop.types("ls | grep out").stdout, "");
+        refused.stdout
+    };
+    assert_refused(&format!("{restore} --dry-run"), "secret");
+    for command in [restore, export, query] {
+        assert_refused(command, "secret");
+        // Only the load shows that the server rejects a row.
+        let printed = assert_refused(&format!("{command} --accept rows:public.secret"), "grants");
+        assert!(!printed.contains("reader"), "{printed}");
+    }
+    for command in [restore, export, query] {
+        expect(
+            &shop,
+            &format!("{command} --accept rows"),
+            0,
+            "lacks 1 of its rows",
+        );
+    }
+    assert_eq!(shop.server.psql("copy", "TABLE grants"), "reader");
+    let without = "holdfast restore ./c --to $SERVER/less -T secret -T seen -T grants";
+    expect(&shop, without, 0, "succeeded");
 }
 
 #[test]
@@ -112,7 +218,7 @@ fn a_replacement_takes_no_database_from_its_owner_and_yields_to_a_session_that_i
     back_up(&shop, "");
     shop.sql("CREATE ROLE stage LOGIN CREATEDB; CREATE ROLE viewer LOGIN");
     shop.sql("CREATE DATABASE staging OWNER stage");
-    shop.server.psql("staging", "CREATE TABLE old ()");
+    shop.server.psql("staging", "CREATE TABLE words ()");
     let refresh = |role| {
         format!(
             "holdfast restore ./c --to {} --replace --no-owner --no-grants",
@@ -164,7 +270,7 @@ fn staging_with_a_role_of_its_own_stays_closed_to_others_and_open_to_that_role()
     shop.sql("CREATE DATABASE staging OWNER stage");
     shop.server.psql(
         "staging",
-        "CREATE TABLE old (); REVOKE ALL ON DATABASE staging FROM PUBLIC",
+        "CREATE TABLE words (); REVOKE ALL ON DATABASE staging FROM PUBLIC",
     );
     let refresh = format!(
         "holdfast restore ./c --to {} --replace --no-owner --no-grants",

@@ -285,7 +285,7 @@ impl GeneratedSchema {
             assert_eq!(found, expected, "{story}");
         } else {
             assert!(
-                output.code == 8
+                [4, 8].contains(&output.code)
                     && has_hidden_link
                     && self.tables.iter().any(|table| is_named(&table)),
                 "{story}"
@@ -301,7 +301,12 @@ impl GeneratedSchema {
         let customer = format!("--for {}.{}={key}", self.name, root.name);
         let old = self.read_rows(teams, "shop", "truth = 1");
         let copied = teams.restore(&self.name, &format!("{customer} {others}"));
-        assert!([0, 8].contains(&copied.code), "{}\n{copied:?}", self.sql);
+        if copied.code == 4 {
+            teams
+                .restore(&self.name, &format!("{customer} {others} --accept links"))
+                .assert_ok();
+        }
+        assert!([0, 4].contains(&copied.code), "{}\n{copied:?}", self.sql);
         let strangers = self.read_rows(teams, &self.name, "truth <> 1");
         assert!(
             strangers.iter().all(|rows| rows == ">"),

@@ -72,11 +72,11 @@ pub(super) async fn a_locked_table_is_named_and_an_old_point_is_no_silent_answer
     let (_, job) = shop.run_restore(time, &[], false).await;
     let hint = job.error.expect("it is too old").hint;
     assert!(hint.contains(&format!("AS OF {point},")), "{hint}");
-    let (copy, job) = shop.run_restore("latest", &[], false).await;
-    assert_eq!(shop.server.psql(&copy, LINES), "aabc");
+    let (_, job) = shop.run_restore("latest", &[], false).await;
+    let refusal = job.error.expect("it lacks a commit");
     assert!(
-        job.problems.concat().contains(&point.to_string()),
-        "{job:?}"
+        refusal.hint.contains("--accept last-commits"),
+        "{refusal:?}"
     );
 
     locker.batch_execute("COMMIT").await.expect("a commit");
@@ -143,7 +143,8 @@ async fn the_sums_of_a_point_show_that_the_log_lost_a_row() {
     }
     let (_, job) = shop.run_restore(point, &[], false).await;
     let expected = "table public.victims has 0 rows, but the server had 1";
-    assert!(job.problems.concat().contains(expected), "{job:?}");
+    let refusal = job.error.expect("the table lacks a row");
+    assert!(refusal.message.contains(expected), "{refusal:?}");
 }
 
 pub(super) const CACHE: &str =

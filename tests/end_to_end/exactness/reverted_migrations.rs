@@ -143,8 +143,16 @@ async fn latest_goes_back_before_points_that_cannot_be_restored() {
     shop.types("holdfast point add later ./c").assert_ok();
     follower.kill();
 
-    let latest = shop.types("holdfast restore ./c --to $SERVER/copy --as-of latest");
-    assert_ends(&latest, 8, "s earlier");
+    let latest = "holdfast restore ./c --to $SERVER/copy --as-of latest";
+    assert_ends(&shop.types(latest), 4, "--accept last-commits");
+    assert_ends(
+        &shop.types(&format!("{latest} --accept last-commits")),
+        0,
+        "s earlier",
+    );
+    std::fs::write(shop.directory.path("mask"), "otherwise = 'scramble'").expect("a file");
+    let masked = "holdfast restore ./c --to $SERVER/staging --as-of latest --mask mask --replace";
+    assert_ends(&shop.types(masked), 0, "s earlier");
     want.assert_is(&Truth::read(&shop.server, "copy"), "the last good point");
     let named = shop.types("holdfast restore ./c --to $SERVER/named --as-of later");
     assert_ends(&named, 4, "restore --as-of ");

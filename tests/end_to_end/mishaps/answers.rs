@@ -58,7 +58,7 @@ fn a_query_loads_less_than_all_only_if_nothing_can_read_the_rest() {
     let open = shop.types("echo 'TABLE total' | holdfast open ./c --local --server $SERVER");
     assert_ends(&open, 8, " 36\n");
     let parent = shop.types("holdfast export ./c --local --table rates -o rates.dump");
-    assert_ends(&parent, 8, "old_rates");
+    assert_ends(&parent, 4, "old_rates");
 }
 
 #[test]

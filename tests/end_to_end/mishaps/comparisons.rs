@@ -239,7 +239,7 @@ async fn a_new_full_checks_the_chain_that_it_ends() {
         ))
     };
     restore("u").assert_ok();
-    assert_ends(&restore("t"), 8, "may have other rows than it had");
+    assert_ends(&restore("t"), 4, "may have other rows than it had");
 
     let narrower = command(&full.replace("--database shop", "--table shop.public.u"));
     assert_ends(&narrower, 0, "whose log is then no longer followed");

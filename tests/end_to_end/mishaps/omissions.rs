@@ -16,8 +16,10 @@ fn the_children_of_a_table_are_named_if_they_are_left_out() {
     );
     shop.types("holdfast backup $SERVER/shop INTO ./c")
         .assert_ok();
-    let restore = shop.types("holdfast restore ./c --to $SERVER/shop --table readings");
-    assert_ends(&restore, 8, "readings_1");
+    let line = "holdfast restore ./c --to $SERVER/shop --table readings";
+    assert_ends(&shop.types(line), 4, "readings_1");
+    let restore = shop.types(&format!("{line} --accept rows:public.readings"));
+    assert_ends(&restore, 0, "readings_1");
     assert!(
         !restore.stderr.contains("to swap it in"),
         "{}",
@@ -183,8 +185,8 @@ fn a_column_name_that_is_not_utf_8_costs_only_its_table() {
         let backup = shop.types(&format!("holdfast backup $SERVER/bytes INTO ./c {option}"));
         assert_ends(&backup, 8, "caf\\xe9");
     }
-    let restore = shop.types("holdfast restore ./c --to $SERVER/copy");
-    assert_ends(&restore, 8, "public.odd");
+    let restore = shop.types("holdfast restore ./c --to $SERVER/copy --accept rows:public.odd");
+    assert_ends(&restore, 0, "public.odd");
     assert_eq!(shop.server.psql("copy", "SELECT count(*) FROM plain"), "2");
 }
 

@@ -172,8 +172,8 @@ async fn a_whole_server_has_its_templates_and_names_its_closed_databases() {
         shop.server.psql("postgres", sql);
     }
     assert_ends(
-        &shop.types("holdfast restore FROM ./c --to $SERVER"),
-        8,
+        &shop.types("holdfast restore FROM ./c --to $SERVER --accept database"),
+        0,
         "archive",
     );
     let facts = "SELECT id, datistemplate, has_parameter_privilege('tuner', 'log_statement', 'SET')

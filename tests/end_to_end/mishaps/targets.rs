@@ -37,7 +37,7 @@ fn a_view_that_stays_empty_is_a_problem_without_a_value_in_any_language() {
 }
 
 #[test]
-fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_a_problem() {
+fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_refused() {
     let shop = back_up(
         Options::default().set("deadlock_timeout", "50ms"),
         "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
@@ -53,6 +53,9 @@ fn foreign_keys_are_validated_without_a_deadlock_and_orphans_are_a_problem() {
     assert!(!shop.server.log().contains("deadlock detected"));
 
     shop.sql("DROP TABLE t1; TRUNCATE parent CASCADE");
-    let restore = shop.types("holdfast restore ./c --to $SERVER/shop --table t1");
-    assert_ends(&restore, 8, "put back NOT VALID");
+    let restore = "holdfast restore ./c --to $SERVER/shop --table t1";
+    assert_ends(&shop.types(restore), 4, "--accept constraints");
+    assert_eq!(shop.sql("SELECT to_regclass('t1')"), "");
+    let accepted = shop.types(&format!("{restore} --accept constraints"));
+    assert_ends(&accepted, 0, "put back NOT VALID");
 }

@@ -55,8 +55,10 @@ async fn the_log_dates_a_replicated_commit_by_its_segment() {
             shop.server.try_psql(name, "SELECT count(*) FROM orders"),
         )
     };
-    let (output, count) = restore("earlier", &before.to_string());
-    assert_ends(&output, 8, "replicated transactions");
+    let (output, _) = restore("earlier", &before.to_string());
+    assert_ends(&output, 4, "--accept older-state");
+    let (output, count) = restore("earlier", &format!("{before} --accept older-state"));
+    assert_ends(&output, 0, "replicated transactions");
     assert_eq!(count.as_deref(), Ok("0"));
     let (output, count) = restore("latest", "latest");
     output.assert_ok();

@@ -128,12 +128,12 @@ async fn functions_may_read_large_objects_and_their_own_table() {
     assert_eq!(shop.spare.psql("shop", indexed), "3");
     let one_table =
         "holdfast restore FROM ./c --to $SERVER/shop --table folders --new-table-name back";
-    assert_ends(&shop.source.types(one_table), 8, "reads its own table");
+    assert_ends(&shop.source.types(one_table), 4, "reads its own table");
 }
 
 #[tokio::test]
 #[ignore = "long"]
-async fn what_no_restore_can_compute_is_named_and_stops_nothing() {
+async fn what_no_restore_can_compute_is_named() {
     let shop = StandbyPair::new().await;
     shop.source.sql(
         "SET ROLE app; CREATE FUNCTION is_line(int) RETURNS bool IMMUTABLE LANGUAGE sql AS 'SELECT $1 IN (TABLE public.line_ids)';
@@ -147,7 +147,12 @@ async fn what_no_restore_can_compute_is_named_and_stops_nothing() {
     shop.source
         .sql("INSERT INTO lines VALUES (3, 1); INSERT INTO bills VALUES (1)");
     shop.wait_until_equal(ROWS).await;
-    let promotion = shop.run("promote", "");
+    assert_ends(
+        &shop.run("promote", ""),
+        4,
+        "table public.bills may be wrong",
+    );
+    let promotion = shop.run("promote", "--accept rows");
     assert_ends(&promotion, 8, "of_view");
     assert_ends(&promotion, 8, "table public.bills may be wrong");
     assert_eq!(shop.spare.psql("shop", ROWS), shop.source.sql(ROWS));

@@ -22,6 +22,15 @@ pub(crate) const POLL: Duration = Duration::from_millis(15);
 /// The exit code of a job that succeeded with problems.
 const PROBLEMS: i32 = 8;
 
+/// Lets a reader give its result in spite of shortfalls, so that the rest of it is compared too.
+pub(crate) const ACCEPT_SHORTFALLS: [&str; 5] = [
+    "--accept=rows",
+    "--accept=sequences",
+    "--accept=constraints",
+    "--accept=last-commits",
+    "--accept=older-state",
+];
+
 /// The build that is tested.
 #[derive(Debug, Clone)]
 pub(crate) struct Program {
@@ -218,12 +227,9 @@ impl Output {
             .unwrap_or(Value::Null)
     }
 
-    /// Returns the errors and problems of a command with `--json`. There are some unless it exits
-    /// with 0.
+    /// Returns the errors, problems and accepted shortfalls of a command with `--json`. There are some
+    /// unless it exits with 0.
     pub(crate) fn complaints(&self) -> Vec<String> {
-        if self.is_ok() {
-            return Vec::new();
-        }
         let lines = self.stderr.lines();
         let mut documents: Vec<Value> = lines
             .filter_map(|line| serde_json::from_str(line).ok())
@@ -236,10 +242,13 @@ impl Output {
             complaints.extend(warning.and_then(|text| text.strip_prefix("problem: ")));
             let problems = document["problems"].as_array().into_iter().flatten();
             complaints.extend(problems.filter_map(Value::as_str));
+            let notes = document["notes"].as_array().into_iter().flatten();
+            let notes = notes.filter_map(Value::as_str).chain(warning);
+            complaints.extend(notes.filter_map(|note| Some(note.split_once("accepted: ")?.1)));
         }
         let last = self.stderr.lines().last().unwrap_or("");
         match self.ending {
-            Ending::Exit(code) if complaints.is_empty() => {
+            Ending::Exit(code) if code != 0 && complaints.is_empty() => {
                 return vec![format!("the command exits with {code}: {last}")];
             }
             Ending::Exit(_) => {}

@@ -71,6 +71,7 @@ pub(crate) async fn check(
         roles_without_password: None,
         missing_objects: Vec::new(),
         data_as_of: None,
+        shortfalls: Vec::new(),
     };
     if let Some(scope) = scope {
         Box::pin(schedule_needs::add(

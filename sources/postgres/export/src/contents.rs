@@ -4,7 +4,7 @@ use futures::TryStreamExt;
 use holdfast_postgres_layer::catalog::{DatabaseCatalog, from_json};
 use holdfast_postgres_restore::select::sequence_values::sequence_values;
 use holdfast_postgres_restore::select::{SelectedDatabase, short_lived_partitions};
-use holdfast_postgres_restore::{Finding, PlanLevel, lone_children, select_definitions};
+use holdfast_postgres_restore::{lone_children, select_definitions};
 use holdfast_postgres_schema::expressions::Expression;
 use holdfast_postgres_schema::globals::{DatabaseFacts, Globals};
 use holdfast_postgres_schema::large_objects::LargeObject;
@@ -109,7 +109,7 @@ impl Contents {
         self.archive.entries.iter().any(Entry::turns_on_escapes)
     }
 
-    /// Reads what a restore would create, and notes what that lacks.
+    /// Reads what a restore would create, and notes what that lacks. Fails for a shortfall that is not accepted.
     pub async fn read(
         restore: &LoggedRestore,
         database: &SelectedDatabase,
@@ -137,10 +137,10 @@ impl Contents {
             .chain(database.without.findings())
             .chain(missing_children)
             .chain(differences);
-        note_findings(
-            restore,
-            findings.chain(short_lived_partitions::findings(database)?),
-        )?;
+        for finding in findings.chain(short_lived_partitions::findings(database)?) {
+            finding.record(&finding.object, &restore.notes)?;
+        }
+        restore.notes.check_shortfalls()?;
 
         let relations = archive.relations();
         let parents: BTreeMap<Oid, Oid> = catalog.partitions.iter().copied().collect();
@@ -199,37 +199,6 @@ impl Contents {
             archive,
         })
     }
-}
-
-fn note_findings(
-    restore: &LoggedRestore,
-    findings: impl Iterator<Item = Finding>,
-) -> Result<(), Fault> {
-    for Finding {
-        object,
-        level,
-        what,
-        help,
-    } in findings
-    {
-        match level {
-            PlanLevel::Restored | PlanLevel::Remark => {}
-            PlanLevel::Changed => restore.notes.add(format!("{object}: {what}")),
-            PlanLevel::Flawed => restore
-                .notes
-                .problem(format!("{object}: {what}"), help.as_deref())?,
-            PlanLevel::Missing | PlanLevel::Refused => restore
-                .notes
-                .problem(format!("{object} is missing: {what}"), help.as_deref())?,
-            PlanLevel::Blocks => {
-                return Err(Fault {
-                    hint: help,
-                    ..Fault::precondition(format!("{object}: {what}"))
-                });
-            }
-        }
-    }
-    Ok(())
 }
 
 async fn list_large_objects(

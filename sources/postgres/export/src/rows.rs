@@ -7,12 +7,13 @@ use holdfast_postgres_restore::RowFilter;
 use holdfast_postgres_restore::select::SelectedDatabase;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::{KeySet, RowBlock, RowLookup, StateTable, TableItem};
+use holdfast_source::ShortfallKind;
 use holdfast_types::Fault;
 
 use crate::PostgresExporter;
 
 /// Streams what `pack` makes of each block of a table's rows, with the fraction that is done. `pack`
-/// may block. If the rows differ from what the backup knows of them, the export has a problem.
+/// may block. If the rows differ from what the backup knows of them, that is a shortfall.
 /// With `keys`, the rows with other keys may be left out.
 pub(crate) fn read<'a, T: Send + 'static>(
     exporter: &'a PostgresExporter,
@@ -49,9 +50,17 @@ pub(crate) fn read<'a, T: Send + 'static>(
         future::ready(match item {
             TableItem::Rows(packed, fraction) => Ok(Some((packed, fraction))),
             TableItem::End(Ok(_)) => Ok(None),
-            TableItem::End(Err(mismatch)) => notes
-                .problem(mismatch.message, mismatch.hint.as_deref())
-                .map(|()| None),
+            TableItem::End(Err(mismatch)) => {
+                let name = database
+                    .state
+                    .relation(table)
+                    .map(|relation| relation.layout.display_name());
+                let kind = name.map_or(ShortfallKind::Rows, ShortfallKind::Table);
+                notes
+                    .shortfall(kind.describe(mismatch.message, mismatch.hint.as_deref()))
+                    .and_then(|()| notes.check_shortfalls())
+                    .map(|()| None)
+            }
         })
     });
     rows.boxed()

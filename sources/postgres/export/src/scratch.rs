@@ -27,7 +27,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{query_rows, run};
-use holdfast_source::{Exporter, Notes};
+use holdfast_source::{Exporter, Notes, ShortfallKind};
 use holdfast_types::{Fault, ScratchMark};
 use std::collections::BTreeSet;
 
@@ -52,6 +52,13 @@ pub trait ScratchProgress: std::fmt::Debug + Send + Sync {
 struct ScratchReporter<'a> {
     progress: &'a dyn ScratchProgress,
     notes: Notes,
+}
+
+impl ScratchReporter<'_> {
+    /// Reports that an answer may be wrong. A constraint that the rows break changes none, so it is only a problem.
+    fn report_wrong_rows(&self, kind: &ShortfallKind, what: String) -> Result<(), Fault> {
+        self.notes.shortfall(kind.describe(what, None))
+    }
 }
 
 impl RestoreProgress for ScratchReporter<'_> {
@@ -284,6 +291,7 @@ impl<'a> ScratchDatabase<'a> {
         }
         self.empty_partial_tables().await?;
         self.load_all_tables().await?;
+        self.report_absent_tables().await?;
         self.load_large_objects().await?;
         self.set_sequences().await?;
         let plan = Plan::of(&self.archive, &self.options);
@@ -310,6 +318,7 @@ impl<'a> ScratchDatabase<'a> {
     pub async fn open_to_clients(&mut self) -> Result<Dsn, Fault> {
         self.note_differences("").await?;
         Box::pin(self.complete()).await?;
+        self.reporter.notes.check_shortfalls()?;
         let session = self.database.session().await?;
         let facts = &self.contents.facts;
         let alter = format!("ALTER DATABASE {} SET", quote(self.database.hidden()));

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 
 use self::globals::make_globals;
 use crate::early_opening::{EarlyOpening, has_opened_whole, note_opening};
-use crate::load::generated_columns::report_joining_columns;
 use crate::load::postponed_rows::postpone_generated;
 use crate::load::{NoProgress, OnRejection, SpanLoader, absent_tables};
 use crate::plan::definitions::DatabaseSchema;
@@ -132,9 +131,6 @@ pub(crate) async fn begin_restore(
                 let (tables, planned) = *both;
                 let tool = resources.find_dump_tool(plan.target.major).await?;
                 let reporter = RestoreReporter::of(restore, &selected.name);
-                if restore.options.reads_rows() {
-                    report_joining_columns(selected, &definitions.archive, &reporter)?;
-                }
                 tables.prepare(&planned, &tool, &reporter).await?;
             }
         }
@@ -142,6 +138,7 @@ pub(crate) async fn begin_restore(
             relations.extend(cut_all(selected, &skipped, restore.part_size, layer_reader).await?);
         }
     }
+    restore.notes.check_shortfalls()?;
     for rest in selection
         .databases
         .iter()

@@ -112,6 +112,7 @@ pub(crate) fn placed_destination(
             let mut new = DatabaseRestore::new(target, &hidden, facts, name);
             new.replaces_standby = restore.job_options.purpose().is_of_standby();
             new.replaces_any = restore.job_options.replace;
+            new.is_masked_copy = selected.mask.is_some();
             new.provider_tables = ProviderTables {
                 provided_schemas: placement.provided_schemas.clone(),
                 closed_schemas: placement.share.profile().closed_schemas,
@@ -134,7 +135,9 @@ pub(crate) fn placed_destination(
             let make = || {
                 let tables = tables.clone();
                 let options = restore.options;
-                TableRestore::new(target, hidden, facts, name, tables, options)
+                let mut tables = TableRestore::new(target, hidden, facts, name, tables, options);
+                tables.work_db.completes_open_database = selected.is_rest();
+                tables
             };
             DatabaseDestination::Existing(selected.existing.get_or_init(make).clone())
         }

@@ -1,6 +1,7 @@
 //! The target server of a restore.
 
 mod checks;
+mod copy_mark;
 pub(crate) mod database;
 mod empty_databases;
 pub mod fallbacks;

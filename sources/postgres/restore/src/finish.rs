@@ -87,6 +87,8 @@ pub(crate) async fn finish_restore(
         finished.push((database, around));
     }
     drop(maintenance);
+    restore.notes.check_shortfalls()?;
+    restore.notes.stop_refusing();
     let mut whole_databases = Vec::new();
     if !restore.job_options.purpose().is_test() {
         restore.steps.begin("publishing", 0, 0);

@@ -11,6 +11,7 @@ pub(crate) mod logins;
 mod missing_roles;
 pub(crate) mod needed_roles;
 mod objects;
+mod other_application;
 pub(crate) mod patterns;
 pub(crate) mod report;
 mod rights;
@@ -25,14 +26,16 @@ use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::{Archive, Clause, Entry, EntryId, Kind, OWN_PUBLICATIONS};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::definitions::{DatabaseSchema, read_definitions};
+use self::other_application::find_other_application;
 use crate::database_destination::placed_destination;
 use crate::early_opening::is_open;
 use crate::for_standby::pg_cron::check_job_scheduler;
+use crate::load::generated_columns::find_joining_columns;
 use crate::load::large_objects::LargeObjectRoles;
 use crate::placement::place_database;
 use crate::resources::Resources;
@@ -211,7 +214,7 @@ async fn plan_database(
                 options: &definitions.options,
                 target,
             };
-            let findings = match new.check_destination(maintenance).await {
+            let mut findings = match new.check_destination(maintenance).await {
                 Ok(special) => {
                     let mut differences: Vec<String> = special.into_iter().collect();
                     if !new.is_test() {
@@ -232,12 +235,20 @@ async fn plan_database(
                     findings
                 }
             };
+            if new.replaces_any && !new.is_in_place() {
+                let other =
+                    find_other_application(server, selected, &definitions.archive, maintenance);
+                findings.extend(Box::pin(other).await?);
+            }
             (PlannedContents::Database(Box::new(new)), findings)
         }
         DatabaseDestination::Existing(tables) => {
             let tables = tables.with_lookups(definitions.options.lookups.clone());
             let plan = tables.plan(&definitions.subset, target).await?;
-            let findings = plan.findings.clone();
+            let mut findings = plan.findings.clone();
+            if restore.options.reads_rows() {
+                findings.extend(find_joining_columns(selected, &definitions.archive));
+            }
             (PlannedContents::Tables(Box::new((tables, plan))), findings)
         }
     };
@@ -269,6 +280,7 @@ fn object(selected: &SelectedDatabase) -> String {
 fn new_database(name: &str) -> Finding {
     let object = format!("database {}", name.escape_debug());
     Finding::missing(object, "it was created after the last backup")
+        .with_shortfall(ShortfallKind::Database(name.to_owned()))
 }
 
 /// Returns a finding for each object whose new name collides with another in the same restore.
@@ -340,17 +352,17 @@ pub fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Find
     let heirs = archive.entries.iter();
     let heirs =
         heirs.filter(|heir| heir.kind() == Kind::Table && heir.has_clause(Clause::Inheritance));
-    let mut children: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut children: BTreeMap<(String, String), Vec<&str>> = BTreeMap::new();
     for child in heirs.filter(is_left) {
         let parents = child.needs.iter().filter_map(|id| by_id.get(id));
         for parent in parents.filter(|parent| parent.is_table() && chosen.contains(&parent.oid)) {
             children
-                .entry(parent.display_name())
+                .entry((parent.display_name(), name_table(parent)))
                 .or_default()
                 .push(&child.name);
         }
     }
-    let finding = |(parent, children): (String, Vec<&str>)| {
+    let finding = |((parent, name), children): ((String, String), Vec<&str>)| {
         let why = format!(
             "it is in tables that inherit from it, which are not restored: {}",
             list(&children)
@@ -361,9 +373,20 @@ pub fn lone_children(selected: &SelectedDatabase, archive: &Archive) -> Vec<Find
         } else {
             "name those tables too, or restore the whole database"
         };
-        Finding::missing(format!("a part of the rows of {parent}"), why).help(help)
+        Finding::missing(format!("a part of the rows of {parent}"), why)
+            .help(help)
+            .with_shortfall(ShortfallKind::Table(name))
     };
     children.into_iter().map(finding).collect()
+}
+
+/// Returns a table's schema and name, as the name of a shortfall has them.
+pub(crate) fn name_table(table: &Entry) -> String {
+    format!(
+        "{}.{}",
+        table.schema.as_deref().unwrap_or_default(),
+        table.name
+    )
 }
 
 /// Returns a finding for each subscription that is restored.

@@ -1,7 +1,7 @@
 //! Reports a restore's progress, and the objects that differ from the backup.
 
 use holdfast_source::{LoggedRestore, Notes, Steps};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
@@ -67,6 +67,18 @@ impl RestoreProgress for RestoreReporter {
         let database = self.database.escape_debug();
         self.notes
             .problem(format!("database {database}: {what}"), remedy)
+    }
+
+    fn shortfall(&self, shortfall: Shortfall) -> Result<(), Fault> {
+        if !lock(&self.problems).insert(shortfall.what.clone()) {
+            return Ok(());
+        }
+        let what = format!(
+            "database {}: {}",
+            self.database.escape_debug(),
+            shortfall.what
+        );
+        self.notes.shortfall(Shortfall { what, ..shortfall })
     }
 
     fn is_masked(&self) -> bool {

@@ -12,6 +12,7 @@
 pub(crate) mod last_step;
 pub(crate) mod late_definitions;
 mod partitioned_keys;
+mod shortfalls;
 
 use futures::FutureExt;
 use holdfast_postgres_restore::load::postponed_rows;
@@ -28,6 +29,7 @@ use holdfast_types::{Fault, NEXT_STEP, NoteKind, OPEN_EARLY, RowSum};
 
 use self::last_step::{ClaimedStandby, LastStep, end_standby};
 use self::late_definitions::{DEFINED, LateDefinitions, OPENED};
+use self::shortfalls::check_last_step;
 use super::cutover::record::CutoverRecord;
 use super::position::mark_unlogged_rows;
 use super::readers::{self, OldSnapshots};
@@ -160,6 +162,7 @@ impl<'a> StandbyPromotion<'a> {
                 .await?;
             self.commit_last_step(&mut claimed).boxed().await?;
         }
+        self.restore.notes.stop_refusing();
         let next = &claimed.next;
         let database = next.database();
         if self
@@ -276,6 +279,14 @@ impl<'a> StandbyPromotion<'a> {
             .await?;
             late.enclose_in(&session);
             add_needed(&late, self.restore, next, self.layer_reader).await?;
+            check_last_step(
+                &self.resources.server,
+                self.restore,
+                next.database(),
+                &inside,
+            )
+            .boxed()
+            .await?;
             late.record(OPENED).await
         };
         let added = readers::overrule(&self.resources.server, &session, true, adding.boxed()).await;
@@ -308,6 +319,14 @@ impl<'a> StandbyPromotion<'a> {
             &mut position,
             self.layer_reader,
         )
+        .await?;
+        check_last_step(
+            &self.resources.server,
+            self.restore,
+            claimed.next.database(),
+            &session,
+        )
+        .boxed()
         .await?;
         readers::commit(&self.resources.server, &session, &position, snapshots).await
     }

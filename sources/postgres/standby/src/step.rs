@@ -18,7 +18,7 @@ use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::increment::{Increment, KnownState};
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_postgres_state::{DatabaseState, SelectedRelation, TableCheck, TableReader};
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -415,20 +415,22 @@ impl<'a> Step<'a> {
         }
         for problem in compute_columns(self.session, tables).await? {
             if self.is_promotion() {
-                self.restore.notes.problem(problem, None)?;
+                self.restore
+                    .notes
+                    .shortfall(ShortfallKind::Rows.describe(problem, None))?;
             }
         }
         Ok(())
     }
 
     /// Acts on the result of a table's checks. A failed check fails an ordinary step, so the standby waits for
-    /// an exact state. A promotion goes on, and reports the table as a problem.
+    /// an exact state. For a promotion, the table is a shortfall.
     fn judge(&self, checked: Result<(), Fault>) -> Result<(), Fault> {
         match checked {
             Err(fault) if self.is_promotion() => self
                 .restore
                 .notes
-                .problem(fault.message, fault.hint.as_deref()),
+                .shortfall(ShortfallKind::Rows.describe(fault.message, fault.hint.as_deref())),
             other => other,
         }
     }

@@ -57,6 +57,7 @@ impl Checker<'_> {
         // Otherwise an earlier state would do, which no mark knows.
         command
             .args(&mark.options)
+            .args(program::ACCEPT_SHORTFALLS)
             .args(mark.needs_log().then_some("--strict"));
         let output = program::run(&mut command)?;
         if !output.has_result() {

@@ -91,6 +91,7 @@ impl Checker<'_> {
         let mut command = self.holdfast("query", &self.collection);
         command
             .args(["--server", &self.target().dsn("postgres")])
+            .args(crate::program::ACCEPT_SHORTFALLS)
             .args(&mark.options);
         command.args(mark.needs_log().then_some("--strict"));
         let output = Invocation::start(&mut command, &statement)?.wait()?;

@@ -131,7 +131,7 @@ impl Checker<'_> {
     pub(super) fn promote_standby(&mut self, mark: &Mark) -> Result<Reading> {
         let mut command = self.prepare_standby("promote");
         let output = program::run(
-            command.arg("--json").args(
+            command.arg("--json").args(program::ACCEPT_SHORTFALLS).args(
                 mark.options
                     .iter()
                     .filter(|option| option.starts_with("--as-of")),

@@ -12,5 +12,5 @@ expect_fresh_staging() (
   says shop "SELECT count(*) FROM orders" 1000
   says shop "SELECT count(*) FROM users WHERE name NOT LIKE 'user %' AND password = 'no login'" 20
   says shop "SELECT count(*) FROM audit.log" 0
-  says shop "SELECT datname FROM pg_database WHERE datname LIKE 'shop%'" shop
+  says shop "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE datname LIKE 'shop%'" "shop shop_before_restore"
 )

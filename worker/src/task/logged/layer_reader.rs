@@ -10,11 +10,12 @@ use holdfast_source::{
     KeyLookup, LayerReader, LogReader, LoggedBackup, LoggedRestore, LostCommitSink, Notes,
     POINT_LAYER, Row, RowBatch, TupleBlock,
 };
+use holdfast_types::standby::Promotion;
 use holdfast_types::undo::LaterChain;
 use holdfast_types::{
     BackupSpec, ByteCount, DatabaseName, DatabaseSummary, ErrorCode, Fault, HoldUse, JobId,
     JobOptions, JobSpec, KeyRange, LayerPath, MemberName, Mismatch, ObjectRef, Position,
-    RelationId, RestoreSpec, SegmentId, Target, Timestamp,
+    RelationId, RestorePurpose, RestoreSpec, SegmentId, Target, Timestamp,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -460,6 +461,19 @@ fn notes_of(options: &JobOptions) -> Notes {
     }
 }
 
+/// Returns the sink for a restore's problems and shortfalls. A restore test and a standby only report what they
+/// find. An undo and a cutover check their own plans.
+fn notes_of_restore(options: &JobOptions) -> Notes {
+    let notes = notes_of(options);
+    match options.purpose() {
+        RestorePurpose::Test(_)
+        | RestorePurpose::Standby(_)
+        | RestorePurpose::Undo(_)
+        | RestorePurpose::Promotion(Promotion::Cutover) => notes,
+        RestorePurpose::Restore | RestorePurpose::Promotion(_) => notes.refusing(&options.accept),
+    }
+}
+
 /// Builds the description of a backup that is passed to its source.
 pub(crate) async fn backup_of(
     context: &TaskContext,
@@ -561,7 +575,7 @@ pub(crate) fn restore_from(
         options: spec.options,
         part_size: ByteCount(part_limit(spec.part_size)),
         job_options: spec.job_options.clone(),
-        notes: notes_of(&spec.job_options),
+        notes: notes_of_restore(&spec.job_options),
         steps: layer_reader.activity.steps(),
     }
 }

@@ -6,6 +6,7 @@ use holdfast_postgres_schema::expressions::join_paths;
 use holdfast_postgres_schema::{Kind, MaterializedView, application_path};
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::text_row::run;
+use holdfast_source::ShortfallKind;
 use holdfast_types::{Fault, printable};
 use std::collections::BTreeMap;
 
@@ -118,7 +119,8 @@ impl ScratchDatabase<'_> {
                 "the server lacks the source's {name} {value}, so results that depend on it differ; install it, or choose another --server"
             );
             if is_wrong {
-                self.reporter.problem(&what, None)?;
+                self.reporter
+                    .report_wrong_rows(&ShortfallKind::Settings, what)?;
             } else {
                 self.reporter.warning(&what);
             }

@@ -1,5 +1,6 @@
 //! Fills a scratch database.
 
+use holdfast_postgres_restore::load::absent_tables::is_present;
 use holdfast_postgres_restore::{
     ComputedTable, LoadTarget, RestoreProgress, TableReads, compute_unindexed_columns, exists,
     is_check_violation, is_rejection, load_large_objects, load_noted, prefer_fast_compression,
@@ -8,6 +9,7 @@ use holdfast_postgres_schema::Plan;
 use holdfast_postgres_server::identifier::qualified;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run;
+use holdfast_source::ShortfallKind;
 use holdfast_types::{ExportPart, Fault};
 
 use super::needs::Needs;
@@ -23,6 +25,24 @@ impl ScratchDatabase<'_> {
 
     pub(super) async fn load_all_tables(&mut self) -> Result<(), Fault> {
         self.load_matching(|_| true).await
+    }
+
+    /// Reports the rows of the tables that the server has refused to create. Those of extensions serve only them.
+    pub(super) async fn report_absent_tables(&self) -> Result<(), Fault> {
+        let session = self.database.session().await?;
+        for table in &self.contents.tables {
+            let is_empty = self.empty.contains(&name_of(table)) && !table.is_of_extension();
+            if is_empty && !is_present(&session, &table.layout).await? {
+                let name = table.layout.display_name();
+                let what = format!(
+                    "the rows of {} are missing, because the scratch database lacks the table",
+                    name.escape_debug()
+                );
+                self.reporter
+                    .report_wrong_rows(&ShortfallKind::Table(name), what)?;
+            }
+        }
+        Ok(())
     }
 
     /// Loads and builds what one statement needs.
@@ -120,7 +140,8 @@ impl ScratchDatabase<'_> {
         }
         run(&session, CONTEXT, "BEGIN").await?;
         for problem in Box::pin(compute_unindexed_columns(&session, computed)).await? {
-            self.reporter.problem(&problem, None)?;
+            self.reporter
+                .report_wrong_rows(&ShortfallKind::Rows, problem)?;
         }
         run(&session, CONTEXT, "COMMIT").await
     }
@@ -182,7 +203,8 @@ impl ScratchDatabase<'_> {
             name.escape_debug(),
             differences.missing
         );
-        self.reporter.problem(&what, None)
+        self.reporter
+            .report_wrong_rows(&ShortfallKind::Table(name), what)
     }
 
     pub(super) async fn load_large_objects(&self) -> Result<(), Fault> {
@@ -212,7 +234,8 @@ impl ScratchDatabase<'_> {
                 Err(fault) if !fault.is_retryable() => {
                     let name = sequence.name.escape_debug();
                     let what = format!("sequence {name} lacks its value: {}", fault.message);
-                    self.reporter.problem(&what, None)?;
+                    self.reporter
+                        .report_wrong_rows(&ShortfallKind::Sequences, what)?;
                 }
                 other => other?,
             }

@@ -95,7 +95,8 @@ impl ScratchDatabase<'_> {
             fetch(&session, statement, result).await?;
             // An extension's function may read a table although it is declared immutable.
             if self.is_complete || self.find_empty_locked(&session).await?.is_empty() {
-                return run(&session, CONTEXT, "ROLLBACK").await;
+                run(&session, CONTEXT, "ROLLBACK").await?;
+                return self.reporter.notes.check_shortfalls();
             }
             // Start again in a new session. This session holds locks, and its plans may have cached what it
             // read from the empty tables.

@@ -53,6 +53,8 @@ impl ScratchDatabase<'_> {
         if let Some(condition) = condition {
             self.prepare_condition(condition).await?;
         }
+        self.report_absent_tables().await?;
+        self.reporter.notes.check_shortfalls()?;
         let session = self.open_for_text(TextStyle::Exact).await?;
         let mut entries = list_entries(self.contents);
         let triggers: BTreeSet<_> = entries
@@ -121,6 +123,10 @@ impl ScratchDatabase<'_> {
         let layout = &table.layout;
         let name = table.layout.display_name();
         if self.empty.contains(&name_of(table)) || is_of_cron(self.contents, table) {
+            // The lack of any other table is a shortfall, which the user has accepted.
+            if !table.is_of_extension() {
+                return Ok(());
+            }
             return self.reporter.problem(
                 &format!(
                     "the rows of {} are missing, because the scratch database lacks the table",

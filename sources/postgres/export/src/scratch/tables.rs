@@ -30,6 +30,8 @@ impl ScratchDatabase<'_> {
     /// # Errors
     /// Any error of the server.
     pub async fn list_tables(&self, is_for_copy: bool) -> Result<Vec<ScratchTable>, Fault> {
+        self.report_absent_tables().await?;
+        self.reporter.notes.check_shortfalls()?;
         let entries = self.archive.entries.iter();
         let own = entries.filter(|entry| entry.kind() == Kind::Table);
         let own: BTreeSet<_> = own

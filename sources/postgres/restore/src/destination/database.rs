@@ -40,6 +40,8 @@ pub struct DatabaseRestore {
     pub replaces_standby: bool,
     /// Whether any database may have `name`, as the user has allowed.
     pub(crate) replaces_any: bool,
+    /// Whether the database is marked as a copy that a later replacement may drop.
+    pub(crate) is_masked_copy: bool,
     /// What the database had before, if it is restored in place.
     pub(crate) prepared: Option<Arc<PreparedDatabase>>,
     pub(crate) provider_tables: ProviderTables,
@@ -66,6 +68,7 @@ impl DatabaseRestore {
                 settings: facts.result_settings(),
                 test_mark: hidden.test_mark(),
                 joins_live_tables: false,
+                completes_open_database: false,
                 validates: true,
                 spare_sessions: Arc::default(),
                 transaction: None,
@@ -75,6 +78,7 @@ impl DatabaseRestore {
             spare: None,
             replaces_standby: false,
             replaces_any: false,
+            is_masked_copy: false,
             prepared: None,
             provider_tables: ProviderTables::default(),
         }

@@ -6,12 +6,14 @@ use super::marks::Marks;
 use super::progress::RestoreProgress;
 use super::work_database::WorkDatabase;
 use crate::finish::duplicates::{build, count_shared_keys};
+use crate::select::skipped_objects::name_lost_rows;
 use holdfast_postgres_schema::definition::rights::split_statements;
 use holdfast_postgres_schema::{Lookup, Step, UniqueIndex, unique_index};
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::{Session, sql_state};
 use holdfast_postgres_server::text_row::{query_rows, run};
-use holdfast_types::Fault;
+use holdfast_source::ShortfallKind;
+use holdfast_types::{Fault, Shortfall};
 use tokio_postgres::error::SqlState;
 
 /// The prefix of the marks that record rejections until the restore ends.
@@ -22,6 +24,15 @@ const LEFT_OUT: &str = "problem/left out/";
 
 /// The prefix for objects that have a substitute.
 const REPLACED: &str = "problem/kept/";
+
+/// The prefix for rows that are missing from a table that exists. The table's name follows it.
+const LOST_ROWS: &str = "problem/lost rows/";
+
+/// The prefix for foreign keys that are not valid, because a live table lacks the rows that they refer to.
+const ORPHANS: &str = "problem/orphans/";
+
+/// The prefix for constraints that are missing, because the rows break them.
+const BROKEN: &str = "problem/left out/broken/";
 
 /// The prefix for objects that exist but are incomplete.
 const LESS: &str = "problem/less/";
@@ -175,8 +186,13 @@ impl WorkDatabase {
                 format!("put back NOT VALID: {}: {reason}", step.name),
                 format!("correct the rows, then {}", step.manual_sql()),
             ),
+            // The late tables of an open database have the backup's rows, whatever the application did since.
             StepFallback::Orphans => (
-                REPLACED,
+                if self.completes_open_database {
+                    REPLACED
+                } else {
+                    ORPHANS
+                },
                 format!("put back NOT VALID: {}: {reason}", step.name),
                 format!(
                     "put back the rows that it refers to, then {}",
@@ -184,7 +200,11 @@ impl WorkDatabase {
                 ),
             ),
             _ => (
-                LEFT_OUT,
+                if is_violation(&fault) {
+                    BROKEN
+                } else {
+                    LEFT_OUT
+                },
                 format!("{} is missing: {reason}", step.name),
                 step.manual_sql(),
             ),
@@ -228,12 +248,12 @@ impl WorkDatabase {
     /// Like [`Self::problem`], for rows that are missing from a table that exists.
     pub(super) fn record_loss(
         &self,
-        mark: &str,
+        table: &str,
         what: &str,
         remedy: &str,
         progress: &dyn RestoreProgress,
     ) -> Result<String, Fault> {
-        self.problem(REPLACED, mark, what, remedy, progress)
+        self.problem(LOST_ROWS, table, what, remedy, progress)
     }
 
     /// Reports all recorded problems again, before the marks are dropped.
@@ -254,13 +274,31 @@ impl WorkDatabase {
         Ok(())
     }
 
+    /// Reports the recorded shortfalls again, which an earlier attempt may have found.
+    pub async fn report_recorded_shortfalls(
+        &self,
+        session: &Session,
+        progress: &dyn RestoreProgress,
+    ) -> Result<(), Fault> {
+        for (mark, note) in self.marks.notes(session, REFUSED).await? {
+            let (what, remedy) = note.split_once(SEPARATOR).unwrap_or((&note, ""));
+            if let Some(shortfall) = find_shortfall(progress, &mark, what, Some(remedy)) {
+                progress.shortfall(shortfall)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the marks of the steps whose objects are missing.
     pub async fn left_out(
         &self,
         session: &Session,
     ) -> Result<std::collections::BTreeSet<String>, Fault> {
         let marks = self.marks.with_prefix(session, LEFT_OUT).await?;
-        let marks = marks.iter().filter_map(|mark| mark.strip_prefix(LEFT_OUT));
+        let marks = marks.iter().filter_map(|mark| {
+            mark.strip_prefix(BROKEN)
+                .or_else(|| mark.strip_prefix(LEFT_OUT))
+        });
         Ok(marks.map(str::to_owned).collect())
     }
 
@@ -405,7 +443,7 @@ impl WorkDatabase {
                 ),
             )
         };
-        let kind = if is_unique { AS_IT_WAS } else { LEFT_OUT };
+        let kind = if is_unique { AS_IT_WAS } else { BROKEN };
         let problem = self.problem(kind, &step.mark, &what, &remedy, progress)?;
         run(
             session,
@@ -505,6 +543,23 @@ pub async fn list_problems(marks: &Marks, session: &Session) -> Result<Vec<Strin
         .collect())
 }
 
+/// Returns the shortfall that a rejection is, if its mark's prefix indicates one.
+fn find_shortfall(
+    progress: &dyn RestoreProgress,
+    mark: &str,
+    what: &str,
+    remedy: Option<&str>,
+) -> Option<Shortfall> {
+    if progress.is_masked() && (mark.starts_with(AS_IT_WAS) || mark.starts_with(LESS)) {
+        return Some(ShortfallKind::Constraints.describe(what, Some(MASK_REMEDY)));
+    }
+    if mark.starts_with(BROKEN) || mark.starts_with(ORPHANS) {
+        return Some(ShortfallKind::Constraints.describe(what, remedy));
+    }
+    let table = mark.strip_prefix(LOST_ROWS)?;
+    Some(name_lost_rows(table)?.describe(what, remedy))
+}
+
 /// Reports a rejection with the severity that its mark's prefix indicates.
 fn report(
     progress: &dyn RestoreProgress,
@@ -512,8 +567,8 @@ fn report(
     what: &str,
     remedy: Option<&str>,
 ) -> Result<(), Fault> {
-    if progress.is_masked() && (mark.starts_with(AS_IT_WAS) || mark.starts_with(LESS)) {
-        return progress.problem(what, Some(MASK_REMEDY));
+    if let Some(shortfall) = find_shortfall(progress, mark, what, remedy) {
+        return progress.shortfall(shortfall);
     }
     if mark.starts_with(AS_IT_WAS) {
         progress.warning(&match remedy {
@@ -531,6 +586,11 @@ fn report(
     } else {
         progress.problem(what, remedy)
     }
+}
+
+/// Whether rows violate the constraint that a step adds.
+fn is_violation(fault: &Fault) -> bool {
+    sql_state(fault).is_some_and(|state| state.starts_with("23"))
 }
 
 fn is_forbidden(fault: &Fault) -> bool {

@@ -1,6 +1,6 @@
 //! Progress reporting for a restore.
 
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use std::fmt::Debug;
 
 /// Receives the progress of a restore.
@@ -30,6 +30,15 @@ pub trait RestoreProgress: Debug + Send + Sync {
     /// # Errors
     /// The problem itself, if the restore is strict.
     fn problem(&self, what: &str, remedy: Option<&str>) -> Result<(), Fault>;
+
+    /// Reports that rows are missing or wrong, or break a constraint. By default, that is a problem like any other.
+    ///
+    /// # Errors
+    /// As [`RestoreProgress::problem`].
+    fn shortfall(&self, shortfall: Shortfall) -> Result<(), Fault> {
+        let remedy = Some(shortfall.remedy.as_str()).filter(|remedy| !remedy.is_empty());
+        self.problem(&shortfall.what, remedy)
+    }
 
     /// Whether the rows are masked. Then the source is no excuse for a violated constraint.
     fn is_masked(&self) -> bool {

@@ -150,12 +150,10 @@ impl DatabaseRestore {
                 layout.display_name().escape_debug()
             );
             let remedy = "add them in the provider's own way; `holdfast query` shows them";
-            records += &self.work_db.record_loss(
-                &format!("rows/{}", layout.oid),
-                &what,
-                remedy,
-                progress,
-            )?;
+            records +=
+                &self
+                    .work_db
+                    .record_loss(&layout.display_name(), &what, remedy, progress)?;
         }
         run(&session, CONTEXT, &format!("{records} COMMIT")).await
     }

@@ -1,6 +1,6 @@
 //! Lets a restored database take the name of one that is in use, as in a nightly refresh of staging.
 //!
-//! One transaction swaps the names. The old database is dropped only after the new one has passed its checks.
+//! One transaction swaps the names. The old database is dropped only if it is an earlier masked copy.
 
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
@@ -43,12 +43,11 @@ impl DatabaseRestore {
         Err(Fault::precondition(message).hint(hint))
     }
 
-    /// Drops the database whose name the restored one has taken. With a `reason_to_keep` it, gives it a
-    /// visible name instead.
+    /// Drops the database whose name the restored one has taken, if it is empty or a masked copy. Any other may have
+    /// rows that no backup has, and gets a visible name instead.
     pub(crate) async fn dispose_of_replaced(
         &self,
         session: &Session,
-        reason_to_keep: Option<&str>,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
         let target = &self.work_db.target;
@@ -56,11 +55,12 @@ impl DatabaseRestore {
         if !target.has_database(session, &replaced).await? {
             return Ok(());
         }
-        let is_half_dropped = target.is_half_dropped(session, &replaced).await?;
-        let reason = match reason_to_keep {
-            Some(reason) if !is_half_dropped => reason,
-            _ => return target.drop_hidden(session, &replaced).await,
-        };
+        if target.is_half_dropped(session, &replaced).await?
+            || self.has_replaced_copy(session).await?
+            || target.is_vacant(&replaced).await?
+        {
+            return target.drop_hidden(session, &replaced).await;
+        }
         let mut kept = with_ending(&self.name, "_before_restore");
         let mut number = 1;
         while target.has_database(session, &kept).await? {
@@ -75,7 +75,7 @@ impl DatabaseRestore {
         );
         run(session, "cannot preserve the existing database", &sql).await?;
         progress.warning(&format!(
-            "the database that had this name is kept as {}, because {reason}; drop it when you no longer need it",
+            "the database that had this name is kept as {}, because it may have rows that no backup has; drop it when you no longer need it",
             kept.escape_debug()
         ));
         Ok(())

@@ -115,6 +115,7 @@ impl TableRestore {
                 search_path: Some(application_path(&facts)),
                 settings: facts.result_settings(),
                 test_mark: None,
+                completes_open_database: false,
                 joins_live_tables: tables
                     .iter()
                     .any(|table| table.to_schema == table.schema && table.to_name == table.name),

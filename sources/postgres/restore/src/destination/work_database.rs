@@ -41,6 +41,8 @@ pub struct WorkDatabase {
     /// Whether an application will use the restored tables together with live ones. A copy beside
     /// a live table is only for reading.
     pub joins_live_tables: bool,
+    /// Whether those live tables are the first tables of the same restore.
+    pub(crate) completes_open_database: bool,
     /// Whether foreign keys and deferred checks are validated. Otherwise a repetition of their phase does that.
     pub validates: bool,
     /// The sessions that earlier phases left for later ones.
@@ -224,7 +226,7 @@ impl WorkDatabase {
 
     /// Runs the steps that follow rows and indexes. Foreign keys are added first and validated in
     /// parallel at the end. If the rows violate a foreign key, it stays unvalidated. That is a
-    /// problem if they join live tables.
+    /// shortfall if they join live tables.
     pub async fn after(
         &self,
         steps: &[OrderedStep],

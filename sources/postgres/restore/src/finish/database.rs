@@ -8,7 +8,7 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::run;
 use holdfast_postgres_state::TableCheck;
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{Fault, KeyRange, RowSum};
 use std::collections::BTreeSet;
 
@@ -22,20 +22,19 @@ use crate::load::small_tables::load_groups;
 use crate::load::table_reads::TableReads;
 use crate::load::{NoProgress, OnRejection, SpanLoader, parts_of, postponed_rows, table_of};
 use crate::plan::definitions::{DatabaseSchema, read_definitions};
-use crate::plan::needed_roles::is_original;
 use crate::resources::Resources;
 use crate::role_check::check_roles;
 use crate::select::sequence_values::sequence_values;
 use crate::select::{SelectedDatabase, SelectionStage, TargetDatabase};
 use crate::{
-    DatabaseDestination, DatabaseRestore, PlanLevel, RestoreProgress, RestoreReporter,
-    RestoreServer, Sums, TableRestore, TargetFacts, surroundings,
+    DatabaseDestination, DatabaseRestore, RestoreProgress, RestoreReporter, RestoreServer, Sums,
+    TableRestore, TargetFacts, surroundings,
 };
 
 const CANNOT_FINISH: &str = "cannot finish the restore";
 
-/// The mark that the target's contents were verified. The objects that follow the rows are only
-/// created after it.
+/// The mark that the target's contents were verified. The user's own SQL, which may change them, only
+/// runs after it.
 const COMPARED: &str = "phase/compared";
 
 /// Fails if an earlier call finished a database with tables, but the database is now empty. It
@@ -109,29 +108,8 @@ impl<'a> DatabaseFinisher<'a> {
             return Ok(());
         }
         let session = new.leave_database(server.maintenance().await?).await?;
-        let catalog = &self.database.newest()?.catalog;
-        let is_incomplete = self.restore.notes.has_problems()
-            || !self.restore.job_options.shortfalls.is_empty()
-            || self
-                .database
-                .findings
-                .iter()
-                .cloned()
-                .chain(self.database.without.findings())
-                .any(|finding| matches!(finding.level, PlanLevel::Missing | PlanLevel::Flawed));
-        let reason_to_keep = if is_incomplete {
-            Some("the restore has problems")
-        } else if is_original(&session, catalog, &new.replaced()).await? {
-            Some("it is the one that was backed up, and may have later commits")
-        } else {
-            None
-        };
-        new.dispose_of_replaced(
-            &session,
-            reason_to_keep,
-            &RestoreReporter::of(self.restore, &self.database.name),
-        )
-        .await
+        let reporter = RestoreReporter::of(self.restore, &self.database.name);
+        new.dispose_of_replaced(&session, &reporter).await
     }
 
     pub(crate) async fn finish_new(
@@ -222,7 +200,7 @@ impl<'a> DatabaseFinisher<'a> {
                 values = keep_existing(&session, values).await?;
             }
             for refused in sequences::restore(&session, &values).await? {
-                reporter.problem(&refused, None)?;
+                reporter.shortfall(ShortfallKind::Sequences.describe(refused, None))?;
             }
         }
         new.after(&steps, self.resources.limits.for_indexes(), &reporter)
@@ -249,6 +227,11 @@ impl<'a> DatabaseFinisher<'a> {
                 reporter.warning(&note);
             }
         }
+        // Once the marks are gone, a later attempt would publish the database without a look at it.
+        new.work_db
+            .report_recorded_shortfalls(&session, &reporter)
+            .await?;
+        self.restore.notes.check_shortfalls()?;
         new.run_own_sql(&self.restore.job_options.run_sql, &reporter)
             .boxed()
             .await?;
@@ -274,7 +257,7 @@ impl<'a> DatabaseFinisher<'a> {
         if !self.restore.options.schema_only {
             let values = sequence_values(self.database, self.layer_reader).await?;
             for refused in tables.sequences(&values).await? {
-                reporter.problem(&refused, None)?;
+                reporter.shortfall(ShortfallKind::Sequences.describe(refused, None))?;
             }
         }
         tables
@@ -366,24 +349,30 @@ impl<'a> DatabaseFinisher<'a> {
             sent.entry(oid).or_default().merge(sums.sent());
         }
         let reporter = RestoreReporter::of(self.restore, &self.database.name);
-        // A table that differs is kept, and does not stop the others. A test has nothing to keep.
+        // The user may accept a table that differs. A test has nothing to keep.
         let is_test =
             self.restore.job_options.purpose().is_test() || self.restore.options.verify_data;
-        let report = |mismatch: Fault| {
+        let report = |kind: ShortfallKind, mismatch: Fault| {
             if is_test {
                 return Err(mismatch);
             }
-            reporter.problem(&mismatch.message, mismatch.hint.as_deref())
+            reporter.shortfall(kind.describe(mismatch.message, mismatch.hint.as_deref()))
         };
         let mut total = RowSum::default();
         for relation in relations() {
             let find = |sums: &Sums| sums.get(&relation.layout.oid).copied().unwrap_or_default();
             let check = TableCheck::of(&self.database.state, relation)?;
-            if self.database.sample.is_partial(relation.layout.oid) {
-                check.check_later_layers().or_else(report)?;
+            let checked = if self.database.sample.is_partial(relation.layout.oid) {
+                check.check_later_layers()
             } else {
-                check.check(&find(&read), true).or_else(report)?;
-            }
+                check.check(&find(&read), true)
+            };
+            checked.or_else(|mismatch| {
+                report(
+                    ShortfallKind::Table(relation.layout.display_name()),
+                    mismatch,
+                )
+            })?;
             total.merge(&find(&sent).stored);
         }
         let differing =
@@ -412,10 +401,13 @@ impl<'a> DatabaseFinisher<'a> {
             // reloads them.
             marks.exist(session).await?;
             for mismatch in compared? {
-                report(mismatch)?;
+                report(ShortfallKind::Rows, mismatch)?;
             }
-            let phase = COMPARED.trim_start_matches("phase/");
-            marks.flush(session, phase).await?;
+            // A later attempt must find the same shortfalls.
+            if self.restore.notes.check_shortfalls().is_ok() {
+                let phase = COMPARED.trim_start_matches("phase/");
+                marks.flush(session, phase).await?;
+            }
         }
         Ok(total)
     }

@@ -1,12 +1,12 @@
 //! Notices that the end of the log follows a loss of most rows, which no backup has seen yet.
 
 use holdfast_postgres_layer::catalog::RelationEntry;
-use holdfast_source::LoggedRestore;
+use holdfast_source::{LoggedRestore, ShortfallKind};
 use holdfast_types::{Fault, RowSum, TimeRequest, count_of, has_lost_most_rows};
 
 use crate::select::{SelectedDatabase, SelectionStage};
 
-/// Reports that a whole database has far fewer rows than its last backup. That is a problem as of `latest`,
+/// Reports that a whole database has far fewer rows than its last backup. That is a shortfall as of `latest`,
 /// and a note for a time that the user has chosen.
 pub(super) fn report(
     restore: &LoggedRestore,
@@ -67,5 +67,7 @@ pub(super) fn report(
     }
     let what = format!("the newest state follows a loss: {loss} at the end of the log");
     let remedy = "find the transaction with `holdfast changes`, and restore as of before it; if the change was intended, take a backup and confirm it";
-    restore.notes.problem(what, Some(remedy))
+    restore
+        .notes
+        .shortfall(ShortfallKind::Emptied.describe(what, Some(remedy)))
 }

@@ -172,6 +172,7 @@ impl DatabaseRestore {
             // The properties may close the database.
             let inside = self.work_db.open().await?;
             Box::pin(self.set_properties(&session, &self.name, rights, owners, progress)).await?;
+            Box::pin(self.mark_copy(&session, progress)).await?;
             return self.release_claim(&inside).await;
         }
         let session = self.leave_database(session).await?;
@@ -183,6 +184,7 @@ impl DatabaseRestore {
         }
         let name = self.free_name(&session).await?;
         Box::pin(self.set_properties(&session, self.hidden(), rights, owners, progress)).await?;
+        Box::pin(self.mark_copy(&session, progress)).await?;
         if name != self.name {
             let remedy = format!("ALTER DATABASE {} RENAME TO …", quote(name));
             progress.problem(&self.explain_name(name), Some(&remedy))?;
@@ -346,14 +348,10 @@ impl DatabaseRestore {
         session: &Session,
         progress: &dyn RestoreProgress,
     ) -> Result<(), Fault> {
-        let target = &self.work_db.target;
-        if self.replaces_any || !target.has_database(session, &self.replaced()).await? {
+        if self.replaces_any {
             return Ok(());
         }
-        let is_vacant = target.is_vacant(&self.replaced()).await?;
-        let reason_to_keep = (!is_vacant).then_some("objects were created in it meanwhile");
-        self.dispose_of_replaced(session, reason_to_keep, progress)
-            .await
+        self.dispose_of_replaced(session, progress).await
     }
 }
 

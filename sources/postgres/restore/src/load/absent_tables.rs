@@ -9,6 +9,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use crate::reporter::RestoreReporter;
+use crate::select::skipped_objects::name_lost_rows;
 use crate::select::{SelectedDatabase, SelectedRelation, broken};
 use crate::{DatabaseRestore, Marks, RestoreProgress, exists};
 
@@ -30,7 +31,7 @@ pub async fn is_present(session: &Session, layout: &Layout) -> Result<bool, Faul
     .await
 }
 
-/// Finds the tables that were not created, reports each as a problem, and records it in the marks.
+/// Finds the tables that were not created, reports their rows as missing, and records them in the marks.
 pub async fn find_absent(
     new: &DatabaseRestore,
     database: &SelectedDatabase,
@@ -44,38 +45,59 @@ pub async fn find_absent(
             name.escape_debug(),
             fault.message
         );
-        reporter.problem(&what, None)?;
+        report_lost_rows(&name, &what, None, reporter)?;
         mark_absent(new, &session, layout).await?;
     }
     let has_left_out = new.has_left_out(&session).await?;
     for relation in &database.state.relations {
         let layout = &relation.layout;
-        let cause = match (is_of_extension(relation), has_left_out) {
-            (true, _) => "extension",
-            (false, true) => "table",
-            (false, false) => continue,
-        };
-        if new.name_stand_in(layout).is_some() || is_present(&session, layout).await? {
-            continue;
-        }
-        let entry = database.newest()?.relation(layout.oid);
-        if is_of_extension(relation)
-            && entry.is_some_and(|entry| entry.rows == Some(0))
-            && !database.state.has_changes(relation)
+        let may_be_absent = has_left_out || is_of_extension(relation);
+        if !may_be_absent
+            || new.name_stand_in(layout).is_some()
+            || is_present(&session, layout).await?
         {
-            mark_absent(new, &session, layout).await?;
             continue;
         }
-        let name = layout.display_name();
-        let what = format!(
-            "the rows of {} are missing, because the {cause} is missing",
-            name.escape_debug()
-        );
-        let remedy = format!("restore the database again once the {cause} can be created");
-        reporter.problem(&what, Some(&remedy))?;
+        report_absent(database, relation, reporter)?;
         mark_absent(new, &session, layout).await?;
     }
     absent(new.marks(), &session).await
+}
+
+/// Reports that the rows of an absent table are missing, unless it is an extension's and has none.
+pub fn report_absent(
+    database: &SelectedDatabase,
+    relation: &SelectedRelation,
+    reporter: &RestoreReporter,
+) -> Result<(), Fault> {
+    let layout = &relation.layout;
+    let entry = database.newest()?.relation(layout.oid);
+    let is_empty =
+        entry.is_some_and(|entry| entry.rows == Some(0)) && !database.state.has_changes(relation);
+    let cause = match is_of_extension(relation) {
+        true if is_empty => return Ok(()),
+        true => "extension",
+        false => "table",
+    };
+    let name = layout.display_name();
+    let what = format!(
+        "the rows of {} are missing, because the {cause} is missing",
+        name.escape_debug()
+    );
+    let remedy = format!("restore the database again once the {cause} can be created");
+    report_lost_rows(&name, &what, Some(&remedy), reporter)
+}
+
+fn report_lost_rows(
+    table: &str,
+    what: &str,
+    remedy: Option<&str>,
+    reporter: &RestoreReporter,
+) -> Result<(), Fault> {
+    match name_lost_rows(table) {
+        Some(kind) => reporter.shortfall(kind.describe(what, remedy)),
+        None => reporter.problem(what, remedy),
+    }
 }
 
 async fn mark_absent(

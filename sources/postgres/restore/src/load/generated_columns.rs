@@ -7,12 +7,14 @@ use holdfast_postgres_server::identifier::{literal, qualified, quote};
 use holdfast_postgres_server::layout::Layout;
 use holdfast_postgres_server::session::{Session, hide_row_values};
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, query_rows, run};
-use holdfast_source::LoggedRestore;
+use holdfast_source::{LoggedRestore, ShortfallKind};
 use holdfast_types::Fault;
 
 use super::table_reads::TableReads;
 use crate::select::SelectedDatabase;
-use crate::{DatabaseRestore, RestoreProgress, RestoreReporter, set_path, try_in_savepoint};
+use crate::{
+    DatabaseRestore, Finding, RestoreProgress, RestoreReporter, set_path, try_in_savepoint,
+};
 
 /// How often the columns are computed at most. A path in a tree needs one pass for each level.
 const MAX_PASSES: usize = 64;
@@ -136,33 +138,27 @@ pub async fn compute_unindexed_columns(
     Ok(problems)
 }
 
-/// Reports the columns of tables that join an existing database. Their functions read the tables that it has.
-pub(crate) fn report_joining_columns(
-    database: &SelectedDatabase,
-    archive: &Archive,
-    reporter: &RestoreReporter,
-) -> Result<(), Fault> {
+/// Describes the columns of tables that join an existing database. Their functions read the tables that it has.
+pub(crate) fn find_joining_columns(database: &SelectedDatabase, archive: &Archive) -> Vec<Finding> {
     let reading = archive.rank_reading_tables();
     let layouts = database
         .state
         .relations
         .iter()
         .map(|relation| &relation.layout);
-    for layout in
-        layouts.filter(|layout| !layout.generated.is_empty() && reading.contains_key(&layout.oid))
-    {
-        let what = format!(
-            "a generated column of table {} may read other rows, and is computed from those that the database has now",
-            layout.display_name().escape_debug()
-        );
-        if archive.reads_itself(layout.oid) {
-            let remedy = "it reads its own table, so restore the whole database under another name";
-            reporter.problem(&what, Some(remedy))?;
-        } else {
-            reporter.warning(&what);
+    let layouts =
+        layouts.filter(|layout| !layout.generated.is_empty() && reading.contains_key(&layout.oid));
+    let describe = |layout: &Layout| {
+        let table = layout.display_name();
+        let object = format!("a generated column of table {}", table.escape_debug());
+        let how = "it may read other rows, and is computed from those that the database has now";
+        if !archive.reads_itself(layout.oid) {
+            return Finding::changed(object, how);
         }
-    }
-    Ok(())
+        Finding::flawed(ShortfallKind::Table(table), object, how)
+            .help("it reads its own table, so restore the whole database under another name")
+    };
+    layouts.map(describe).collect()
 }
 
 impl DatabaseRestore {
@@ -201,8 +197,10 @@ impl DatabaseRestore {
         let reporter = RestoreReporter::of(restore, &database.name);
         reporter.phase("computing generated columns", 0, 0);
         for problem in compute_unindexed_columns(session, tables.collect()).await? {
-            reporter.problem(&problem, None)?;
+            reporter.shortfall(ShortfallKind::Rows.describe(problem, None))?;
         }
+        // No later attempt computes the columns again.
+        restore.notes.check_shortfalls()?;
         run(session, CONTEXT, "COMMIT").await
     }
 }

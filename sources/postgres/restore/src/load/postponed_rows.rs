@@ -7,6 +7,7 @@ use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run;
+use holdfast_source::ShortfallKind;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,13 +110,14 @@ pub async fn report(
             ..
         }) = by_table.get(&Some(layout.oid))
         {
+            let kind = ShortfallKind::Table(name.clone());
             let name = name.escape_debug();
             let what = format!(
                 "table {name} lacks {missing} of its rows, which the server rejects: {reason}"
             );
             let remedy =
                 "remove the cause and restore the table again, or correct these rows at the source";
-            reporter.problem(&what, Some(remedy))?;
+            reporter.shortfall(kind.describe(what, Some(remedy)))?;
             differing.tables.insert(layout.oid);
             differing.missing_rows += missing;
         }

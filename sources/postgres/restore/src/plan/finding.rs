@@ -1,6 +1,7 @@
 //! The planned outcome for each object of a restore, and any obstacles. A dry run shows this list,
 //! and a restore follows it.
 
+use holdfast_source::{Notes, ShortfallKind};
 use holdfast_types::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
@@ -19,9 +20,9 @@ pub enum PlanLevel {
     /// The object is restored with a difference, or skipped because of an option. The job gets a
     /// note.
     Changed,
-    /// The object is restored, but is not what the user asked for. The job records a problem.
+    /// The object is restored, but is not what the user asked for. That is a shortfall.
     Flawed,
-    /// The object is left out. The job records a problem.
+    /// The object is left out. The job records a problem, unless that is a shortfall.
     Missing,
     /// The server will reject the object. The job records a problem when it does.
     Refused,
@@ -40,6 +41,8 @@ pub struct Finding {
     pub what: String,
     /// The statement, option or step that fixes it.
     pub help: Option<String>,
+    /// Set if rows are missing or wrong. The restore then needs the user's consent.
+    pub shortfall: Option<ShortfallKind>,
 }
 
 impl Finding {
@@ -49,6 +52,7 @@ impl Finding {
             level,
             what: what.into(),
             help: None,
+            shortfall: None,
         }
     }
 
@@ -71,6 +75,15 @@ impl Finding {
     /// Creates a finding for an object that is left out.
     pub fn missing(object: impl Into<String>, why: impl Into<String>) -> Self {
         Self::new(object, PlanLevel::Missing, why)
+    }
+
+    /// Creates a finding for an object whose rows are not what the user asked for.
+    pub(crate) fn flawed(
+        kind: ShortfallKind,
+        object: impl Into<String>,
+        how: impl Into<String>,
+    ) -> Self {
+        Self::new(object, PlanLevel::Flawed, how).with_shortfall(kind)
     }
 
     /// Creates a finding for an object that the server will reject.
@@ -116,6 +129,38 @@ impl Finding {
         self.help = Some(help.into());
         self
     }
+
+    /// Makes the finding a shortfall.
+    #[must_use]
+    pub(crate) fn with_shortfall(mut self, kind: ShortfallKind) -> Self {
+        self.shortfall = Some(kind);
+        self
+    }
+
+    /// Records the finding in a job's notes, which call the object `name`.
+    ///
+    /// # Errors
+    /// The finding itself if it blocks the job, or if it is a problem of a strict job.
+    pub fn record(&self, name: &str, notes: &Notes) -> Result<(), Fault> {
+        let help = self.help.as_deref();
+        let text = match self.level {
+            PlanLevel::Missing | PlanLevel::Refused => format!("{name} is missing: {}", self.what),
+            _ => format!("{name}: {}", self.what),
+        };
+        match (self.level, &self.shortfall) {
+            (PlanLevel::Restored | PlanLevel::Remark, _) => Ok(()),
+            (PlanLevel::Changed, _) => {
+                notes.add(text);
+                Ok(())
+            }
+            (PlanLevel::Blocks, _) => Err(Fault {
+                hint: self.help.clone(),
+                ..Fault::precondition(text)
+            }),
+            (_, Some(kind)) => notes.shortfall(kind.describe(text, help)),
+            (_, None) => notes.problem(text, help),
+        }
+    }
 }
 
 /// Joins names into a comma-separated list.
@@ -149,6 +194,8 @@ pub(crate) fn merge_findings(
     for other in others {
         let place = places.get(&other.object).copied();
         match place.and_then(|place| findings.get_mut(place)) {
+            // No other finding hides a shortfall.
+            Some(_) if other.shortfall.is_some() => findings.push(other),
             Some(finding) if stands(finding, &other) => {}
             Some(finding) => *finding = other,
             None => findings.push(other),

@@ -1,8 +1,8 @@
 //! Presents a restore plan's findings as a dry run's report, as one error, or as job notes.
 
-use holdfast_source::{CheckFinding, CheckLevel, LayerReader, LoggedRestore, MemberCheck};
+use holdfast_source::{CheckFinding, CheckLevel, LayerReader, LoggedRestore, MemberCheck, Notes};
 use holdfast_types::Fault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::try_condition;
 use super::speed::advise;
@@ -59,32 +59,30 @@ impl ObjectPlan<'_> {
         })
     }
 
+    /// Records the findings that mean missing or wrong rows.
+    fn record_shortfalls(&self, notes: &Notes) -> Result<(), Fault> {
+        for (database, finding) in &self.findings {
+            if finding.shortfall.is_some() {
+                finding.record(&name_in_note(database.as_deref(), &finding.object), notes)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds job notes for the objects that are restored with a difference or left out.
     ///
     /// # Errors
-    /// If the job is strict, the first object that is missing or that the server will reject.
+    /// The shortfalls that the user has not accepted. If the job is strict, the first object that is missing or
+    /// that the server will reject.
     pub fn note(&self, restore: &LoggedRestore) -> Result<(), Fault> {
         let notes = &restore.notes;
+        self.record_shortfalls(notes)?;
+        notes.check_shortfalls()?;
         for (database, finding) in &self.findings {
-            let Finding { object, what, .. } = finding;
-            let of = database.as_deref();
-            let of = of.map(|name| format!("database {}", name.escape_debug()));
-            let named = match of {
-                Some(of) if of != *object => format!("{of}: {object}"),
-                _ => object.clone(),
-            };
-            match finding.level {
-                PlanLevel::Changed => notes.add(format!("{named}: {what}")),
-                PlanLevel::Flawed => {
-                    notes.problem(format!("{named}: {what}"), finding.help.as_deref())?
-                }
-                // The step that fails reports this itself. A strict job fails before that.
-                PlanLevel::Refused if !notes.is_strict() => {}
-                PlanLevel::Missing | PlanLevel::Refused => {
-                    let problem = format!("{named} is missing: {what}");
-                    notes.problem(problem, finding.help.as_deref())?;
-                }
-                PlanLevel::Restored | PlanLevel::Remark | PlanLevel::Blocks => {}
+            // The step that fails reports a rejection itself. A strict job fails before that.
+            let comes_later = finding.level == PlanLevel::Refused && !notes.is_strict();
+            if finding.shortfall.is_none() && !comes_later {
+                finding.record(&name_in_note(database.as_deref(), &finding.object), notes)?;
             }
         }
         for database in &self.databases {
@@ -157,6 +155,14 @@ impl ObjectPlan<'_> {
                 format!("{tables} tables would be restored into existing databases, {rows}")
             }
         }
+    }
+}
+
+/// Like [`placed`], for a job's note.
+fn name_in_note(database: Option<&str>, object: &str) -> String {
+    match database.map(|name| format!("database {}", name.escape_debug())) {
+        Some(database) if database != object => format!("{database}: {object}"),
+        _ => object.to_owned(),
     }
 }
 
@@ -236,7 +242,18 @@ pub(crate) async fn check_restore(
     }
     check.roles_without_password = Some(plan.globals.roles_without_password.clone());
     check.missing_objects = plan.list_missing();
-    check.findings = plan.report();
+    let notes = Notes::default().refusing(&restore.job_options.accept);
+    plan.record_shortfalls(&notes)?;
+    if let Err(fault) = notes.check_shortfalls() {
+        let refusal = Finding::of_fault(CheckFinding::SHORTFALLS, fault)?;
+        check.findings.push(check_finding(None, refusal));
+    }
+    let mut named = BTreeSet::new();
+    check.shortfalls = notes.list_shortfalls();
+    check
+        .shortfalls
+        .retain(|shortfall| named.insert(shortfall.names.clone()));
+    check.findings.extend(plan.report());
     for database in selection
         .databases
         .iter()

@@ -6,14 +6,14 @@ use holdfast_postgres_customer::{
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_schema::Archive;
 use holdfast_postgres_state::RowLookup;
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::customer::CustomerChoice;
 use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
 
 use super::SelectedDatabase;
+use crate::Finding;
 use crate::plan::{join_names, list_in_notes};
-use crate::{Finding, PlanLevel};
 
 /// Keeps the only database that has the customer's table, and selects its rows.
 pub(super) async fn narrow_to_customer(
@@ -56,7 +56,8 @@ pub(super) async fn narrow_to_customer(
         let omitted = Finding::missing(
             format!("the data of {}", count_of(large_objects, "large object")),
             why,
-        );
+        )
+        .with_shortfall(ShortfallKind::LargeObjects);
         database
             .findings
             .push(omitted.help("restore the whole database, and copy those that you need"));
@@ -163,22 +164,22 @@ fn describe_rows(rows: &CustomerRows) -> Vec<Finding> {
         },
     );
     let help = format!(
-        "look at them before you give the copy away; they come by {}",
+        "look at the links that bring them: {}",
         rows.list_foreign_links().join(", ")
     );
-    findings.extend(foreign.into_iter().map(|finding| Finding {
-        level: PlanLevel::Flawed,
-        ..finding.help(&help)
+    findings.extend(foreign.into_iter().map(|finding| {
+        Finding::flawed(ShortfallKind::OtherCustomers, finding.object, finding.what).help(&help)
     }));
     findings.extend(rows.problems.iter().cloned().map(describe_problem));
     findings
 }
 
 fn describe_problem(problem: LinkProblem) -> Finding {
-    Finding {
-        object: problem.table,
-        level: PlanLevel::Flawed,
-        what: problem.what,
-        help: Some(problem.remedy),
-    }
+    // Each table needs a link of its own, and a refusal has only one hint.
+    let what = format!("{} ({})", problem.what, problem.remedy);
+    Finding::flawed(
+        ShortfallKind::Links(problem.table.clone()),
+        problem.table,
+        what,
+    )
 }

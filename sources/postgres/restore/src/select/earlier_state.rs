@@ -6,7 +6,8 @@
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::quiet_period::QuietPeriod;
-use holdfast_source::CheckFinding;
+use holdfast_postgres_state::segment::SegmentState;
+use holdfast_source::{CheckFinding, ShortfallKind};
 use holdfast_types::{AsOf, Fault, Millis, Target, TimeRequest, Timestamp};
 
 use super::SelectedDatabase;
@@ -189,11 +190,16 @@ impl LogRestore<'_> {
             describe_lag(lag),
             gaps.summarize()
         );
+        let has_later_commits = Box::pin(self.has_commits_after(selected, state.time)).await?;
         Ok(match fallback.request {
             _ if options.strict => None,
             // A name promises every commit before it.
             TimeRequest::Name if selected.unusable_points.is_some() => None,
             _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
+            // Nobody continues the application's work in a masked copy, so it need not have the last commits.
+            TimeRequest::Latest if options.mask.is_some() || !has_later_commits => {
+                Some(Finding::changed(RESTORE_POINT, why))
+            }
             TimeRequest::Latest => {
                 let lost = format!("{LATER_COMMITS} {requested}");
                 let help = match self.restore.target {
@@ -204,9 +210,33 @@ impl LogRestore<'_> {
                         "tables that the log covers can be restored further, by their names"
                     }
                 };
-                Some(Finding::missing(lost, format!("restoring {why}")).help(help))
+                Some(
+                    Finding::missing(lost, format!("restoring {why}"))
+                        .help(help)
+                        .with_shortfall(ShortfallKind::LastCommits),
+                )
             }
             TimeRequest::Time | TimeRequest::Name => None,
+        })
+    }
+
+    /// Returns whether the collected log may have a commit of the database after `time`.
+    async fn has_commits_after(
+        &self,
+        selected: &SelectedDatabase,
+        time: Timestamp,
+    ) -> Result<bool, Fault> {
+        let database = selected.newest()?.catalog.relation_id(Oid(0));
+        let Some(segment) = self.log.last_segment(database) else {
+            return Ok(true);
+        };
+        let details = SegmentState::read(self.log, database, segment)
+            .await?
+            .details;
+        Ok(match details.last_commit {
+            Some(last) => last.time.is_none_or(|committed| committed > time),
+            // Segments of earlier releases record neither.
+            None => details.reached_at.is_none(),
         })
     }
 

@@ -11,7 +11,7 @@ use holdfast_postgres_server::layout::{Oid, WalPosition};
 use holdfast_postgres_state::logged_state::LogSelection;
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_postgres_state::segment::SegmentState;
-use holdfast_source::{LayerReader, LogReader, LoggedRestore};
+use holdfast_source::{LayerReader, LogReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{Fault, Hlc, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use super::log_gaps::GapFinder;
 use super::point::UsablePoint;
 use super::unknown_objects::UnknownObjects;
 use super::{LayerCatalog, SelectedDatabase, short_lived_partitions};
+use crate::Finding;
 
 /// What a restore adds to a database's layers.
 pub(super) enum LogAddition {
@@ -339,19 +340,12 @@ impl LogRestore<'_> {
         Ok(best)
     }
 
-    /// Tells the user that a database ends before replicated commits, at the time `reached`.
-    fn report_undated(
-        &self,
-        database: &str,
-        selection: &LogSelection,
-        reached: Timestamp,
-    ) -> Result<(), Fault> {
-        let Some(time) = selection.as_of.time() else {
-            return Ok(());
-        };
+    /// Describes that a database ends before replicated commits, at the time `reached`.
+    fn describe_undated(&self, selection: &LogSelection, reached: Timestamp) -> Option<Finding> {
+        let time = selection.as_of.time()?;
+        let object = format!("the state as of {reached}");
         let what = format!(
-            "database {} is restored as of {reached}: it applied replicated transactions around {time}, and their local times are not recorded",
-            database.escape_debug()
+            "the database applied replicated transactions around {time}, and their local times are not recorded"
         );
         self.restore.notes.add_time(reached);
         // The end of another database's log is no time that the user chose.
@@ -360,12 +354,13 @@ impl LogRestore<'_> {
             .flat_map(|point| &point.segments)
             .any(|(.., id)| id.until == time)
         {
-            self.restore.notes.add(what);
-            return Ok(());
+            return Some(Finding::changed(object, what));
         }
         let last = selection.segments.last();
-        let later = last.map(|id| format!("restore AS OF {} to get them", id.until));
-        self.restore.notes.problem(what, later.as_deref())
+        Some(Finding {
+            help: last.map(|id| format!("restore AS OF {} to get them", id.until)),
+            ..Finding::flawed(ShortfallKind::OlderState, object, what)
+        })
     }
 
     /// Folds the log up to the restore point, and adds it to the database as a layer unless it
@@ -386,9 +381,9 @@ impl LogRestore<'_> {
         self.restore.steps.clear();
         let newest = selected.newest()?;
         let name = &newest.catalog.facts.name;
-        if let Some(reached) = log.reached {
-            self.report_undated(name, &selection, reached)?;
-        }
+        let undated = log
+            .reached
+            .and_then(|reached| self.describe_undated(&selection, reached));
         let findings = short_lived_partitions::check_log(
             selected,
             self.log,
@@ -404,7 +399,9 @@ impl LogRestore<'_> {
         if !unknown.is_empty() {
             return Ok(());
         }
-        selected.findings.extend(findings);
+        selected
+            .findings
+            .extend(undated.into_iter().chain(findings));
         selected.earlier_time = log.reached.or(selected.earlier_time);
         selected.state.add_log(log, selection.state)
     }

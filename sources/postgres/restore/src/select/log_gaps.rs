@@ -151,7 +151,7 @@ impl<'a> GapFinder<'a> {
         Ok(found.into_iter().collect())
     }
 
-    /// Whether a database that no layer has is a problem of the job, instead of a gap.
+    /// Whether a database that no layer has is a shortfall of the job, instead of a gap.
     fn spares_new_databases(&self) -> bool {
         let options = &self.restore.job_options;
         options.fallback.is_some() && !options.strict && !options.purpose().is_test()

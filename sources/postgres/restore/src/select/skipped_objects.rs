@@ -4,18 +4,21 @@
 use holdfast_postgres_layer::catalog::{Partitions, RelationEntry};
 use holdfast_postgres_schema::{Archive, Entry, EntryId, Kind};
 use holdfast_postgres_server::layout::{Handling, Oid, WholeReason};
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{ExclusionPatterns, Fault, Globals, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LayerCatalog, SelectedDatabase, TargetDatabase};
 use crate::Finding;
+use crate::plan::name_table;
 
 /// The extension that a restore test leaves out. It can exist in only one database of a server, and
 /// would run its jobs there.
 pub const PG_CRON: &str = "pg_cron";
 /// The schema of that extension's objects.
 pub const CRON_SCHEMA: &str = "cron";
+/// Its tables there.
+const CRON_TABLES: [&str; 2] = ["job", "job_run_details"];
 
 /// The objects of a database that a restore does not create.
 #[derive(Debug, Clone, Default)]
@@ -23,8 +26,10 @@ pub struct SkippedObjects {
     /// The skipped entries of the schema archive.
     pub entries: BTreeSet<EntryId>,
     pub relations: BTreeSet<Oid>,
-    /// The objects that are missing although they were not excluded, each with the reason.
-    missing: Vec<(String, String)>,
+    /// The tables that the backup could not read and that are not excluded, as `schema.table`, each with the reason.
+    unread: BTreeMap<String, String>,
+    /// The objects that are missing because they depend on others.
+    dependents: Vec<Finding>,
     /// The patterns of the tables that the backup has without their rows.
     backup_patterns: Vec<String>,
     /// Whether pg_cron is skipped.
@@ -46,12 +51,10 @@ impl SkippedObjects {
         let patterns = exclude.read()?;
         let left_out = &newest.catalog.left_out;
         let mut without = Self::default();
+        let database = newest.catalog.facts.name.as_str();
         if *into == TargetDatabase::New(None) {
-            let unread = left_out.unread.iter().map(|(table, why)| {
-                let why = format!("the backup was made without it: {why}");
-                (format!("table {table}"), why)
-            });
-            without.missing.extend(unread);
+            without.unread.clone_from(&left_out.unread);
+            without.forget_missing(|schema, table| patterns.has_table(database, schema, table));
         }
         without.patterns = patterns.clone();
         let is_excluding = exclude.affects_tables();
@@ -70,7 +73,6 @@ impl SkippedObjects {
             .blob(newest.layer, &newest.catalog.schema)
             .await?;
         let archive = Archive::parse(&bytes)?;
-        let database = newest.catalog.facts.name.as_str();
         let excluded = archive.entries.iter();
         let excluded = excluded.filter(|entry| is_excluded(&patterns, database, entry));
         let excluded: BTreeSet<EntryId> = excluded.map(|entry| entry.id).collect();
@@ -91,8 +93,16 @@ impl SkippedObjects {
             let gone = &without.entries;
             if !excluded.contains(&entry.id) && is_missed(&by_id, gone, chosen.as_ref(), entry) {
                 let why = "it depends on an object that is excluded or not in the backup";
-                let missing = (entry.display_name(), why.to_owned());
-                without.missing.push(missing);
+                let mut missing = Finding::missing(entry.display_name(), why);
+                // A partition or an heir goes with its parent.
+                let mut needs = entry.needs.iter().filter_map(|need| by_id.get(need));
+                let has_lost_parent = needs.any(|need| need.is_table() && gone.contains(&need.id));
+                if entry.kind() == Kind::Table && !has_lost_parent {
+                    missing = missing
+                        .with_shortfall(ShortfallKind::Table(name_table(entry)))
+                        .help("exclude that table too");
+                }
+                without.dependents.push(missing);
             }
         }
         // The tables of extensions have rows in the backup, but no entries in its schema.
@@ -105,6 +115,11 @@ impl SkippedObjects {
                 without.relations.insert(layout.oid);
             }
         }
+        let unread = left_out
+            .unread
+            .keys()
+            .filter_map(|name| name.split_once('.'));
+        names.extend(unread.map(|(schema, table)| [database, schema, table]));
         without.skip_rows(newest);
         without.use_patterns(exclude, &patterns, database, &archive, names);
         if without.skips_cron {
@@ -135,11 +150,9 @@ impl SkippedObjects {
 
     /// Forgets the missing tables, given as `schema.table`, that are no loss.
     pub(crate) fn forget_missing(&mut self, is_no_loss: impl Fn(&str, &str) -> bool) {
-        self.missing.retain(|(object, _)| {
-            let name = object
-                .strip_prefix("table ")
-                .and_then(|name| name.split_once('.'));
-            name.is_none_or(|(schema, table)| !is_no_loss(schema, table))
+        self.unread.retain(|name, _| {
+            name.split_once('.')
+                .is_none_or(|(schema, table)| !is_no_loss(schema, table))
         });
     }
 
@@ -196,7 +209,19 @@ impl SkippedObjects {
 
     /// Returns a finding for each object that is skipped although it was not excluded.
     pub fn findings(&self) -> impl Iterator<Item = Finding> {
-        let missing = self.missing.iter();
+        let unread = self.unread.iter().map(|(table, why)| {
+            let why = format!("the backup was made without it: {why}");
+            Finding {
+                shortfall: name_lost_rows(table),
+                ..Finding::missing(format!("table {table}"), why).help("use a backup that has it")
+            }
+        });
+        // Whoever accepts the lack of a table accepts that of the views on it.
+        let cause = self.unread.keys().find_map(|table| name_lost_rows(table));
+        let dependents = self.dependents.iter().cloned().map(move |mut finding| {
+            finding.shortfall = finding.shortfall.or_else(|| cause.clone());
+            finding
+        });
         let how = "a restore test or a masked copy leaves it out, with its jobs and whatever depends on it";
         let cron = self
             .skips_cron
@@ -208,11 +233,17 @@ impl SkippedObjects {
                 "they are empty, because the backup was made without their rows",
             )
         });
-        missing
-            .map(|(object, why)| Finding::missing(object, why))
-            .chain(cron)
-            .chain(empty)
+        unread.chain(dependents).chain(cron).chain(empty)
     }
+}
+
+/// Returns the shortfall of a result that lacks the rows of `schema.table`. The jobs of pg_cron are only a problem:
+/// they are no data of the application, and only one database of a server can have them.
+pub(crate) fn name_lost_rows(table: &str) -> Option<ShortfallKind> {
+    let is_of_cron = table
+        .split_once('.')
+        .is_some_and(|(schema, name)| schema == CRON_SCHEMA && CRON_TABLES.contains(&name));
+    (!is_of_cron).then(|| ShortfallKind::Table(table.to_owned()))
 }
 
 /// Returns pg_cron, the privileges on its objects, and whatever depends on it.
@@ -285,6 +316,7 @@ pub(crate) fn missing_databases(
         .map(|(name, why)| {
             let object = format!("database {}", name.escape_debug());
             Finding::missing(object, format!("the backup was made without it: {why}"))
+                .with_shortfall(ShortfallKind::Database(name))
         })
         .collect())
 }

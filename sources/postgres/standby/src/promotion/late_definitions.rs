@@ -26,7 +26,7 @@ use holdfast_postgres_schema::sequences::{self, SequenceValue};
 use holdfast_postgres_schema::{Entry, Kind, MaterializedView, Plan, Section, Step};
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::{Session, sql_state};
-use holdfast_source::{LayerReader, LoggedRestore};
+use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -293,7 +293,8 @@ impl LateDefinitions {
         let session = self.standby.session().await?;
         CutoverRecord::update_sequences(&session, time, &mut values).await?;
         for refused in sequences::restore(&session, &values).await? {
-            self.reporter.problem(&refused, None)?;
+            self.reporter
+                .shortfall(ShortfallKind::Sequences.describe(refused, None))?;
         }
         Ok(())
     }
