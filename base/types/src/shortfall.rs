@@ -23,6 +23,10 @@ pub struct Shortfall {
 impl Shortfall {
     /// The name that accepts a collection without the last commits of a server.
     pub const LAST_COMMITS: &str = "last-commits";
+    /// The name that accepts an older state than the requested one.
+    pub const OLDER_STATE: &str = "older-state";
+    /// The name that accepts the newest state of a database that was emptied or replaced.
+    pub const EMPTIED: &str = "emptied";
 
     /// Creates a shortfall with one name.
     pub fn new(

@@ -48,3 +48,22 @@ async fn without_a_cluster_the_last_commits_are_collected_or_the_restore_is_refu
     assert_ends(&table, 0, "notes: 1 row");
     assert_eq!(shop.sql("SELECT count(*) FROM pg_replication_slots"), "1");
 }
+
+#[tokio::test]
+async fn a_database_that_was_emptied_after_its_last_backup_is_not_the_newest_state() {
+    let shop = ShopServer::new(&format!("{TABLES}; {MORE_ORDERS}; ANALYZE"));
+    let _follower = shop.follow().await;
+    shop.sql("DELETE FROM orders");
+    for line in ["restore ./c --to $SERVER/copy", "export ./c -o shop.dump"] {
+        assert_ends(
+            &shop.types(&format!("holdfast {line}")),
+            4,
+            "--accept emptied",
+        );
+    }
+    assert!(!shop.directory.exists("shop.dump"));
+    assert_eq!(
+        shop.sql("SELECT count(*) FROM pg_database WHERE datname LIKE '%copy%'"),
+        "0"
+    );
+}

@@ -9,11 +9,6 @@ use super::request::RestoreRequest;
 use crate::core::Core;
 use crate::losses;
 
-/// The name that accepts a state before a part of the collection that is missing.
-const OLDER_STATE: &str = "older-state";
-/// The name that accepts the state of a database that was emptied or replaced.
-const EMPTIED: &str = "emptied";
-
 /// Finds what keeps a restore as of `at` from being the newest state of the collection.
 pub(super) async fn find_shortfalls(
     core: &Core,
@@ -62,7 +57,7 @@ pub(super) async fn find_shortfalls(
             "the state as of {} is not the newest one: {reason}",
             reached.wall
         );
-        Shortfall::new(OLDER_STATE, what, remedy)
+        Shortfall::new(Shortfall::OLDER_STATE, what, remedy)
     };
     Ok(reasons.into_iter().map(describe).collect())
 }
@@ -96,7 +91,7 @@ pub(super) async fn describe_losses(
             "the newest state follows a loss that nobody has confirmed: {}",
             alarm.text
         );
-        Shortfall::new(EMPTIED, what, remedy)
+        Shortfall::new(Shortfall::EMPTIED, what, remedy)
     };
     Ok(alarms.into_iter().map(describe).collect())
 }
@@ -106,5 +101,5 @@ fn describe_former_server(found: &RestoreChain) -> Option<Shortfall> {
     let (full, database) = found.former_server.as_ref()?;
     let what = format!("the newest backup is of a new server, which lacks database {database}");
     let remedy = format!("restore the former server with --subdir {full} --as-of latest");
-    Some(Shortfall::new(EMPTIED, what, remedy))
+    Some(Shortfall::new(Shortfall::EMPTIED, what, remedy))
 }

@@ -8,7 +8,9 @@ use crate::context::Context;
 
 /// Returns the names that a form accepts.
 pub(crate) fn read_accepted(cx: &Context) -> Vec<String> {
-    cx.params("accept").into_iter().map(str::to_owned).collect()
+    let names = cx.params("accept").into_iter().map(str::trim);
+    let names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// Renders a box for each name that a refusal has, or that the form has accepted already.

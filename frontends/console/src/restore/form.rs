@@ -179,6 +179,9 @@ fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
                             }))
                         }
                     }
+                    (ui::field("Accept a shortfall", "Its name, if a job has failed for one that no dry run shows.", html! {
+                        input type="text" name="accept" spellcheck="false";
+                    }))
                     @if is_rich {
                         div.stack hidden data-for="database" {
                             (render_row_field(cx, false))

@@ -2,7 +2,10 @@
 
 use axum::extract::Path;
 use holdfast_client::{parse_instant, v1, wire_to_fault};
-use holdfast_types::{AsOf, Fault, Timestamp, name_server, with_ending};
+use holdfast_types::check::CheckFinding;
+use holdfast_types::{
+    AsOf, Fault, Shortfall, Timestamp, check_shortfalls, name_server, with_ending,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -25,6 +28,8 @@ struct MemberReport {
     #[serde(default)]
     advice: Vec<String>,
     findings: Vec<PlanFinding>,
+    #[serde(default)]
+    shortfalls: Vec<Shortfall>,
 }
 
 #[derive(Deserialize)]
@@ -47,6 +52,8 @@ struct DryRun {
     different: Vec<PlanFinding>,
     unchanged: Vec<PlanFinding>,
     advice: Vec<String>,
+    /// Those that the request has not accepted.
+    shortfalls: Vec<Shortfall>,
 }
 
 impl DryRun {
@@ -77,7 +84,12 @@ impl DryRun {
                 }
             };
             run.advice.extend(report.advice.into_iter().map(of_member));
+            run.shortfalls.extend(report.shortfalls);
             for mut finding in report.findings {
+                // It repeats the shortfalls in the words of the command line.
+                if finding.object == CheckFinding::SHORTFALLS {
+                    continue;
+                }
                 if is_several {
                     finding.object = format!("{} on {}", finding.object, member.name);
                 }
@@ -152,7 +164,12 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
         None
     };
     let checked = run.as_ref().and_then(|run| run.as_ref().ok());
-    let can_start = run.is_none() || checked.is_some_and(|run| run.refused.is_empty());
+    let refusal = match &run {
+        Some(Ok(run)) => check_shortfalls(&run.shortfalls, &[]).err(),
+        Some(Err(fault)) => Some(fault.clone()),
+        None => None,
+    };
+    let can_start = refusal.is_none() && checked.is_none_or(|run| run.refused.is_empty());
     let new_name = match checked.and_then(|run| run.new_name.as_deref()) {
         Some(name) => name,
         None if request.new_db_name.is_empty() => object.name(),
@@ -174,12 +191,10 @@ pub(super) async fn dry_run(cx: Context, Path(name): Path<String>) -> Reply {
             (hidden("request_key", &cx.request_key()))
             div.stack.pad {
                 (summary(&cx, &object, new_name, &request, checked.and_then(|run| run.as_of)))
-                @match &run {
-                    Some(Ok(run)) => { (findings(run)) }
-                    Some(Err(fault)) => { (ui::fault(fault)) }
-                    None => { p.muted { "A source of kind " (source.kind) " has no dry run." } }
-                }
-                (render_boxes(&cx, run.as_ref().and_then(|run| run.as_ref().err())))
+                @if let Some(fault) = &refusal { (ui::fault(fault)) }
+                (render_boxes(&cx, refusal.as_ref()))
+                @if let Some(run) = checked { (findings(run)) }
+                @if run.is_none() { p.muted { "A source of kind " (source.kind) " has no dry run." } }
                 div.actions {
                     button.button.primary type="button" id="start" disabled[!can_start] { (label) }
                     button.button.after-failure[can_start] type="button" data-check { "Check again" }
@@ -223,6 +238,10 @@ fn summary(
 
 fn findings(run: &DryRun) -> Markup {
     let (tone, title) = match (run.refused.len(), run.different.len()) {
+        (0, _) if !run.shortfalls.is_empty() => (
+            Tone::Bad,
+            "Dry run: rows would be missing or wrong".to_owned(),
+        ),
         (0, 0) => (
             Tone::Ok,
             "Dry run: nothing is refused, and every definition can be restored as it was"

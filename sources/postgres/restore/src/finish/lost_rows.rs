@@ -2,16 +2,16 @@
 
 use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_source::{LoggedRestore, ShortfallKind};
-use holdfast_types::{Fault, RowSum, TimeRequest, count_of, has_lost_most_rows};
+use holdfast_types::{Fault, TimeRequest, count_of, has_lost_most_rows};
 
 use crate::select::{SelectedDatabase, SelectionStage};
 
 /// Reports that a whole database has far fewer rows than its last backup. That is a shortfall as of `latest`,
 /// and a note for a time that the user has chosen.
-pub(super) fn report(
+pub fn report(
     restore: &LoggedRestore,
     database: &SelectedDatabase,
-    restored: &RowSum,
+    rows: u64,
 ) -> Result<(), Fault> {
     let fallback = restore.job_options.fallback.as_ref();
     let is_latest = fallback.is_some_and(|fallback| fallback.request == TimeRequest::Latest);
@@ -49,7 +49,7 @@ pub(super) fn report(
         .filter(is_customers)
         .filter_map(|entry| entry.row_estimate)
         .sum();
-    if !has_lost_most_rows(before, restored.rows.0) {
+    if !has_lost_most_rows(before, rows) {
         return Ok(());
     }
     let loss = format!(
@@ -57,7 +57,7 @@ pub(super) fn report(
         database.name.escape_debug(),
         count_of(before, "row"),
         backup.ended_at,
-        count_of(restored.rows.0, "row")
+        count_of(rows, "row")
     );
     if !is_latest {
         restore.notes.add(format!(
