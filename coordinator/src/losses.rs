@@ -11,7 +11,8 @@ pub(crate) mod watch;
 use holdfast_collection::{Census, CollectionStore, DatabaseCensus, MemberCensus, is_damage};
 use holdfast_format::{Manifest, ManifestMember};
 use holdfast_types::{
-    DatabaseSummary, Digest, Exclusions, Fault, Hlc, LayerPath, LossAlarm, Target, printable,
+    DatabaseSummary, Digest, Exclusions, Fault, Hlc, LayerPath, LossAlarm, MemberName, Target,
+    printable,
 };
 use std::cmp::Reverse;
 use std::fmt::Display;
@@ -71,16 +72,17 @@ fn count_member(
         manifest.source.to_string()
     };
     Some(MemberCensus {
-        coverage: Census::tag(&format!(
-            "{source} {} {}",
-            member.name,
-            manifest.target.normal()
-        )),
+        coverage: tag_coverage(&source, &member.name, &manifest.target),
         exclusions: Census::tag(&exclusions.to_string()),
         server: Digest::of(&system_id.to_be_bytes()),
         major: major.unwrap_or(0),
         databases,
     })
+}
+
+/// Returns the tag by which a census names a member's backups.
+pub(crate) fn tag_coverage(source: &str, member: &MemberName, target: &Target) -> String {
+    Census::tag(&format!("{source} {member} {}", target.normal()))
 }
 
 /// An earlier backup of a member.

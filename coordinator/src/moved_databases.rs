@@ -7,6 +7,8 @@ use holdfast_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::submit::is_same_server;
+
 /// A database of a source: its member and its name.
 type DatabaseKey<'a> = (&'a SourceName, String, String);
 
@@ -34,6 +36,17 @@ pub(crate) fn list_met(job: &Job) -> Vec<(String, MovedDatabase)> {
     moves.collect()
 }
 
+/// Returns whether a job's member still has its address. What the job has met at a former one is past.
+fn is_still_there(ledger: &Ledger, job: &Job, member: &str) -> bool {
+    let source = job.spec().source().and_then(|name| ledger.source(name));
+    let mut present = source.into_iter().flat_map(|source| &source.members);
+    let mut own = job.spec().members().into_iter();
+    let own = own.find(|own| own.name.as_str() == member);
+    own.is_some_and(|own| {
+        present.any(|now| now.name == own.name && is_same_server(&now.address, &own.address))
+    })
+}
+
 /// Returns the moved databases of each source. A move counts until a later backup of the same target
 /// succeeds without meeting it, or a follower reads the database again.
 pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDatabase>> {
@@ -49,6 +62,7 @@ pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDataba
                 .members()
                 .get(index as usize)
                 .map(|member| member.name.to_string())
+                .filter(|member| is_still_there(ledger, job, member))
             else {
                 continue;
             };
@@ -73,6 +87,9 @@ pub(crate) fn list(ledger: &Ledger) -> BTreeMap<&SourceName, Vec<v1::MovedDataba
             continue;
         }
         for (member, moved) in list_met(job) {
+            if !is_still_there(ledger, job, &member) {
+                continue;
+            }
             let key = (&spec.source, member, moved.database);
             if followed_until.get(&key).is_none_or(|until| *until < end) {
                 places.entry(key).or_insert(moved.place);

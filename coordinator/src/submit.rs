@@ -15,7 +15,7 @@ use holdfast_types::{
 use crate::core::Core;
 
 pub(crate) use schedulable::read_template;
-pub(crate) use server_address::is_same_server;
+pub(crate) use server_address::{is_same_server, with_database_of};
 pub(crate) use sources::{identify, lost_passwords, read_source, source_view};
 pub(crate) use target::{read_target, wire_target};
 

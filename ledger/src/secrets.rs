@@ -94,6 +94,11 @@ impl Ledger {
             {
                 visit(SealPurpose::ScheduleKeys, standby.keys.as_mut());
             }
+            if let JobSpec::Restore(restore) = spec
+                && let Some(old) = &mut restore.job_options.old_server
+            {
+                visit_passwords(&mut old.member, &mut visit);
+            }
             for member in spec.members_mut() {
                 visit_passwords(member, &mut visit);
             }

@@ -81,6 +81,13 @@ impl Script {
         }
         let request = v1::SubmitRestoreRequest {
             request_key: "promotion".to_owned(),
+            // The source stays in service.
+            options: Some(v1::JobOptions {
+                given: vec![v1::JobOption {
+                    name: "accept".to_owned(),
+                    values: vec![holdfast_types::standby::OLD_OPEN.to_owned()],
+                }],
+            }),
             ..describe_restore()
         };
         let job = surely(|| self.client.promote_standby(request.clone()))

@@ -11,6 +11,7 @@ use holdfast_postgres_testing::{Options, Server};
 use holdfast_test_application::{Application, require_passwords};
 use holdfast_tests::{
     Output, Process, STEP_TIMEOUT, TestDirectory, assert_ends, eventually, type_line, wait_for_sql,
+    wait_until,
 };
 use std::time::Duration;
 
@@ -118,6 +119,8 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
     let has_deploy = "(SELECT score_1 = 1 FROM shop.customers WHERE id = 1)
         AND NOT EXISTS (TABLE shop.feature_1)";
     wait_for_sql(&spare, "shop", has_deploy).await;
+    // Only the follower shows this command that the old database is in service.
+    assert_ends(&terminal.run(&promote), 1, "--accept old-open");
     let acknowledged = application.acknowledged();
     // A later commit could reach the log without a complete point, and the promotion would report its loss.
     application.stop();
@@ -130,7 +133,15 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
     application.assert_works(&spare, "shop", &acknowledged);
     assert_eq!(keeper.wait(STEP_TIMEOUT), 0, "{}", keeper.log_tail());
     let again = terminal.run(&format!("standby add {standby}"));
-    assert_ends(&again, 1, "already exists");
+    assert_ends(&again, 4, "--accept moved");
+    let restore = format!("restore ./c --to {}", spare.dsn("copy"));
+    let place = format!("has moved to shop on 127.0.0.1:{}", spare.port());
+    assert_ends(&terminal.run(&restore), 4, &place);
+    assert_ends(
+        &terminal.run(&format!("{restore} --as-of last --dry-run")),
+        0,
+        "",
+    );
 }
 
 #[test]
@@ -161,6 +172,53 @@ fn a_cutover_moves_the_application_with_every_acknowledged_commit() {
     machine.expect(&format!("{unconfirmed} --yes"), 0, "can be used");
     application.assert_closed_out(MAX_PAUSE);
     application.assert_works(&new, "shop", &application.acknowledged());
-    machine.expect("holdfast unprotect shop --yes", 0, "What is left");
-    assert_eq!(old.psql("postgres", "TABLE pg_replication_slots"), "");
+    assert_backups_have_moved(&machine, &old, &new);
+}
+
+#[test]
+fn a_promotion_closes_an_old_database_that_answers_and_loses_no_commit() {
+    let old = start_server();
+    let new = start_server();
+    let application = Application::start(&old);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let options = format!(
+        "--standby {} --prove never --recovery-point 1s",
+        new.dsn("shop")
+    );
+    machine.expect(
+        &machine.protect_at(&old.dsn("shop"), &options),
+        0,
+        "keeps the standby",
+    );
+
+    let promote = "holdfast standby promote shop --into-source shop_standby";
+    old.psql(
+        "shop",
+        "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')",
+    );
+    machine.expect(promote, 1, "--accept feed:warehouse");
+    old.psql("shop", "SELECT pg_drop_replication_slot('warehouse')");
+    application.assert_undisturbed();
+
+    machine.expect(promote, 0, "the old database is closed");
+    application.assert_closed_out(MAX_PAUSE);
+    application.assert_works(&new, "shop", &application.acknowledged());
+    assert_backups_have_moved(&machine, &old, &new);
+}
+
+/// Checks that the source `shop` goes on with the new server, and has left nothing on the old one.
+fn assert_backups_have_moved(machine: &Machine<'_>, old: &Server, new: &Server) {
+    new.psql("shop", "CREATE TABLE public.later AS SELECT 1 AS id");
+    wait_until("the old server has no slot", || {
+        old.psql("postgres", "TABLE pg_replication_slots")
+            .is_empty()
+    });
+    wait_until("a query finds the new table", || {
+        let query =
+            machine.types("holdfast query shop --as-of latest 'SELECT id + 41 FROM public.later'");
+        query.code == 0 && query.stdout.contains("42")
+    });
+    wait_until("all is well", || machine.types("holdfast health").code == 0);
 }

@@ -54,6 +54,15 @@ pub(crate) async fn wait_for_time(
     .await;
 }
 
+/// Without a cluster, no promotion can close the source, and no cutover can move its backups.
+fn list_accepted(verb: &str) -> &'static [&'static str] {
+    match verb {
+        "promote" => &["--accept", "old-open"],
+        "cutover" => &["--accept", "backups"],
+        _ => &[],
+    }
+}
+
 /// A followed database, and the server of its standby. The role there is no superuser.
 struct StandbyPair {
     /// Dropped first, so that a failed test can still print its log.
@@ -108,14 +117,16 @@ impl StandbyPair {
             "--state-dir",
             &state,
         ];
-        let words = words.iter().chain(options).map(ToString::to_string);
+        let words = words.iter().chain(options).chain(list_accepted(verb));
+        let words = words.map(ToString::to_string);
         Process::start(name, directory.root(), words.collect())
     }
 
     fn run(&self, verb: &str, options: &str) -> Output {
         let to = self.spare.dsn_as("keeper", "shop");
+        let accepted = list_accepted(verb).join(" ");
         self.source.types(&format!(
-            "holdfast standby {verb} shop FROM ./c --to '{to}' {options}"
+            "holdfast standby {verb} shop FROM ./c --to '{to}' {options} {accepted}"
         ))
     }
 

@@ -14,7 +14,7 @@ use crate::name_pattern::NamePattern;
 use crate::scratch_mark::ScratchMark;
 use crate::source::TableName;
 use crate::spec::JobSpec;
-use crate::standby::{Promotion, Standby};
+use crate::standby::{OldServer, Promotion, Standby};
 use crate::test_sample::TestSample;
 use crate::undo::{LaterChain, Undo};
 use crate::units::Millis;
@@ -89,6 +89,8 @@ pub struct JobOptions {
     pub standby: Option<Box<Standby>>,
     /// Makes a restore finish such a database.
     pub promotion: Option<Promotion>,
+    /// For a promotion, the server on which it closes the old database. Only a coordinator sets it.
+    pub old_server: Option<Box<OldServer>>,
     /// For a restore, whether a complete database takes the name of an existing one, which is dropped.
     pub replace: bool,
     /// For a restore from the log, the tables of its target that were created or renamed after its newest layer.
@@ -214,6 +216,7 @@ pub(crate) enum StoredOption {
     RunSql(String),
     Refresh(Refresh),
     Accept(Vec<String>),
+    OldServer(Box<OldServer>),
 }
 
 impl StoredOption {
@@ -258,7 +261,7 @@ impl StoredOption {
             | Self::ProveLimitMib(_)
             | Self::Sample(_) => 4,
             Self::Customer(_) | Self::Mask(_) | Self::RunSql(_) | Self::Refresh(_) => 5,
-            Self::Accept(_) => 6,
+            Self::Accept(_) | Self::OldServer(_) => 6,
         }
     }
 }
@@ -319,6 +322,7 @@ impl From<JobOptions> for Vec<StoredOption> {
             (!options.run_sql.is_empty()).then_some(StoredOption::RunSql(options.run_sql)),
             (!options.refresh.is_empty()).then_some(StoredOption::Refresh(options.refresh)),
             patterns(options.accept, StoredOption::Accept),
+            options.old_server.map(StoredOption::OldServer),
         ];
         all.into_iter().flatten().collect()
     }
@@ -369,6 +373,7 @@ impl From<Vec<StoredOption>> for JobOptions {
                 StoredOption::RunSql(sql) => options.run_sql = sql,
                 StoredOption::Refresh(refresh) => options.refresh = refresh,
                 StoredOption::Accept(names) => options.accept = names,
+                StoredOption::OldServer(server) => options.old_server = Some(server),
             }
         }
         options

@@ -82,7 +82,10 @@ pub fn check_shortfalls(shortfalls: &[Shortfall], accepted: &[String]) -> Result
     let remedy = described
         .iter()
         .find(|shortfall| !shortfall.remedy.is_empty())
-        .map_or_else(|| "mend that".to_owned(), |first| printable(&first.remedy));
+        .map_or_else(
+            || "mend that".to_owned(),
+            |first| printable(first.remedy.trim_end_matches(';')),
+        );
     let names = names.into_iter().cloned().collect();
     let kind = FaultKind::Shortfalls { names }.bounded();
     let hint = format!("{remedy}{}", describe_options(&kind));

@@ -175,6 +175,16 @@ impl Target {
         }
     }
 
+    /// Returns whether the target covers anything in a database.
+    #[must_use]
+    pub fn has_database(&self, name: &str) -> bool {
+        match self {
+            Self::Source => true,
+            Self::Databases(databases) => databases.iter().any(|database| database == name),
+            Self::Tables(tables) => tables.iter().any(|table| table.database == name),
+        }
+    }
+
     /// Returns one of the target's patterns, if it has any.
     #[must_use]
     pub fn pattern(&self) -> Option<&TableName> {

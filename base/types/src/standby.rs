@@ -4,9 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::seal::SealedBytes;
 use crate::units::Millis;
+use crate::{MemberRecord, RelationId, SourceName};
 
 /// The text of the last note of a job whose standby somebody has dropped.
 pub const DROPPED_NOTE: &str = "the standby was dropped";
+
+/// The shortfall of a promotion that leaves the old database open. Accepting it makes the promotion a drill.
+pub const OLD_OPEN: &str = "old-open";
+
+/// The shortfall of a cutover after which nothing would back up the new database, or those that stay.
+pub const BACKUPS: &str = "backups";
 
 /// How a job keeps a standby.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,4 +37,22 @@ pub enum Promotion {
     Named,
     /// The one at which a cutover has stopped the source's writes. The job waits for that cutover's orders.
     Cutover,
+}
+
+/// The server whose database a promotion replaces, as it was registered when the job was accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldServer {
+    /// Its source.
+    pub source: SourceName,
+    /// Its address and password.
+    pub member: MemberRecord,
+}
+
+/// Tells a database from all others, whatever its name and its server's address are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DatabaseIdentity {
+    /// The system identifier of its server.
+    pub system_id: u64,
+    /// The relation that stands for it in a backup.
+    pub relation: RelationId,
 }

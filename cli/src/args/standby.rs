@@ -26,12 +26,12 @@ pub enum StandbyCommand {
         #[command(flatten)]
         standby: StandbyArgs,
     },
-    /// Open a standby for the application, as a restore would have left it
+    /// Open a standby for the application, and close the old database if its server answers
     Promote {
         /// The time or named point, as for `restore`. Default: latest, unless the standby is delayed
         #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
         as_of: Option<RestoreTime>,
-        /// Go on in spite of a shortfall, by the name that the refusal gives it
+        /// Go on in spite of a shortfall, by the name that the refusal gives it; old-open makes a drill
         #[arg(long, value_name = "NAME")]
         accept: Vec<String>,
         #[command(flatten)]

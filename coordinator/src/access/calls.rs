@@ -176,6 +176,27 @@ impl ControlApi for Guard {
         self.submit(rule, self.inner.prepare_cutover(request)).await
     }
 
+    async fn check_cutover(
+        &self,
+        request: v1::CheckCutoverRequest,
+    ) -> Result<v1::CheckCutoverResponse, Fault> {
+        let restore = request.restore.clone().unwrap_or_default();
+        let rule = restoring(Rule::read("CheckCutover", Stores(PROMOTER)), &restore);
+        self.run(rule, self.inner.check_cutover(request)).await
+    }
+
+    // `call::check_promotion_on` checks the source that gets another address.
+    async fn complete_cutover(
+        &self,
+        request: v1::CompleteCutoverRequest,
+    ) -> Result<v1::CompleteCutoverResponse, Fault> {
+        let need = Source(PROMOTER, request.into_source.clone());
+        let rule =
+            Rule::change("CompleteCutover", need).with("databases", request.databases.join(","));
+        self.outside_ledger(rule, self.inner.complete_cutover(request))
+            .await
+    }
+
     async fn expire_backups(
         &self,
         request: v1::ExpireBackupsRequest,

@@ -158,6 +158,7 @@ impl LeaderTasks {
                 restore_test::clock::start(core, &term),
                 restore_test::recorder::start(core, &term),
                 standby::clock::start(core, &term),
+                standby::handover_watch::start(core, &term),
                 compactor::start(core, &term),
                 key_watch::start(core, &term),
                 notify::start_watch(core, &term),

@@ -351,6 +351,20 @@ impl ControlApi for Coordinator {
         Box::pin(standby::prepare_cutover(self.core(), request)).await
     }
 
+    async fn check_cutover(
+        &self,
+        request: v1::CheckCutoverRequest,
+    ) -> Result<v1::CheckCutoverResponse, Fault> {
+        self.answer_cutover_check(request).await
+    }
+
+    async fn complete_cutover(
+        &self,
+        request: v1::CompleteCutoverRequest,
+    ) -> Result<v1::CompleteCutoverResponse, Fault> {
+        Box::pin(standby::cutover::complete(self.core(), request)).await
+    }
+
     async fn show_definitions(
         &self,
         request: v1::ShowBackupRequest,

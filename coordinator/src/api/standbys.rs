@@ -34,6 +34,22 @@ impl Coordinator {
         }
         Box::pin(standby::promote(self.core(), request)).await
     }
+
+    /// Only the leader has a worker to check the new server.
+    pub(super) async fn answer_cutover_check(
+        &self,
+        request: v1::CheckCutoverRequest,
+    ) -> Result<v1::CheckCutoverResponse, Fault> {
+        let forwarding = self.forward_to_leader(
+            CHECK_TIMEOUT,
+            request.clone(),
+            |mut client, request| async move { client.check_cutover(request).await },
+        );
+        match forwarding.await {
+            Some(answer) => answer,
+            None => Box::pin(standby::cutover::check(self.core(), request)).await,
+        }
+    }
 }
 
 pub(super) fn standby_view(

@@ -121,11 +121,13 @@ impl CopiedSchedule {
         core.open_collection(&to.collection, &to.access).await
     }
 
-    /// Passes the first collection's pins on to the copy.
+    /// Passes the first collection's pins and records of moves on to the copy.
     pub(crate) async fn copy_pins(&self, core: &Core) -> Result<(), Fault> {
         let first = self.open_first(core).await?;
         let copy = self.open_copy(core).await?;
         core.bounded("copying the pins", first.copy_pins_to(&copy))
+            .await?;
+        core.bounded("copying the records of moves", first.copy_moves_to(&copy))
             .await
     }
 

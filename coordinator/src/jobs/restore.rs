@@ -6,6 +6,7 @@ mod fallback;
 mod free_names;
 mod from_log;
 mod members;
+mod moves;
 mod names;
 mod newest_state;
 mod read_chain;
@@ -28,6 +29,7 @@ use self::fallback::find_fallback;
 use self::free_names::free_names;
 
 use self::members::{check_missing, choose, map_members};
+use self::moves::find_moves;
 use self::newest_state::{find_current_chain, open_own_chains};
 use self::read_chain::find_chain;
 pub(crate) use self::request::StateUse;
@@ -175,7 +177,8 @@ async fn resolve(
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
-    let mut shortfalls = commits.shortfalls;
+    let mut shortfalls = Box::pin(find_moves(core, parsed, &found.store, newest)).await?;
+    shortfalls.extend(commits.shortfalls);
     if parsed.state_use != StateUse::Standby {
         shortfalls.extend(Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?);
         shortfalls.extend(Box::pin(describe_losses(core, parsed, &found)).await?);

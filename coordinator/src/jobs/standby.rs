@@ -3,10 +3,13 @@
 //! Each job follows one chain. The [`clock`] starts the job for the next chain.
 
 pub(crate) mod clock;
+pub(crate) mod cutover;
+mod handover;
+pub(crate) mod handover_watch;
 
 use holdfast_ledger::{Job, Ledger};
 use holdfast_proto::v1;
-use holdfast_types::standby::{Promotion, Standby};
+use holdfast_types::standby::{OLD_OPEN, Promotion, Standby};
 use holdfast_types::{
     AsOf, ErrorCode, Fault, JobSpec, Millis, RestoreSpec, Target, Timestamp, parse_interval,
 };
@@ -14,6 +17,7 @@ use prost::Message;
 use std::collections::BTreeSet;
 use zeroize::Zeroizing;
 
+use self::handover::find_old_server;
 use super::restore::{StateUse, restore_spec};
 use crate::access::call;
 use crate::core::Core;
@@ -58,10 +62,7 @@ impl<'a> StandbyJob<'a> {
 
     /// Returns the name of its database in the backup.
     pub(crate) fn origin(&self) -> &'a str {
-        match &self.spec.target {
-            Target::Databases(names) => names.first().map_or("", String::as_str),
-            Target::Source | Target::Tables(_) => "",
-        }
+        find_origin(self.spec)
     }
 
     /// Whether another job writes the same standby.
@@ -111,13 +112,17 @@ impl<'a> StandbyJob<'a> {
     }
 }
 
-fn find_name(spec: &RestoreSpec) -> &str {
+/// Returns the name that the database of a standby's job has in the backup.
+fn find_origin(spec: &RestoreSpec) -> &str {
     match &spec.target {
-        Target::Databases(names) => names
-            .first()
-            .map_or("", |name| spec.renamed.get(name).unwrap_or(name)),
+        Target::Databases(names) => names.first().map_or("", String::as_str),
         Target::Source | Target::Tables(_) => "",
     }
+}
+
+fn find_name(spec: &RestoreSpec) -> &str {
+    let origin = find_origin(spec);
+    spec.renamed.get(origin).map_or(origin, String::as_str)
 }
 
 /// Starts the job that keeps a standby.
@@ -198,9 +203,16 @@ async fn submit_promotion(
         Promotion::Cutover => StateUse::DryRun,
         Promotion::Unnamed | Promotion::Latest | Promotion::Named => StateUse::Result,
     };
-    let (mut spec, notes) = resolve(core, request, state_use).await?;
+    let (mut spec, mut notes) = resolve(core, request, state_use).await?;
     call::check_promotion_on(&spec.source)?;
     spec.job_options.promotion = Some(promotion);
+    let is_drill = spec.job_options.accept.iter().any(|name| name == OLD_OPEN);
+    if promotion != Promotion::Cutover && !is_drill {
+        let old = core.replica.read(|ledger| find_old_server(ledger, &spec));
+        let old = old.filter(|old| call::check_promotion_on(&old.source).is_ok());
+        spec.job_options.old_server = old.map(Box::new);
+        notes.extend(Box::pin(handover_watch::foretell(core, &spec)).await);
+    }
     let submitted = propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })
 }
@@ -241,7 +253,7 @@ async fn resolve(
             .is_some_and(|options| options.given.iter().any(|option| option.name != "accept"))
     {
         return Err(Fault::invalid("a standby is one whole database")
-            .hint("name one database, and no options of a restore"));
+            .hint("name one database, and no option of a restore but accept"));
     }
     let (spec, notes) = Box::pin(restore_spec(core, request, state_use)).await?;
     if !spec.kind.is_logged() {

@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use holdfast_format::Manifest;
 use holdfast_ledger::CLOCK_TOLERANCE;
-use holdfast_types::{Fault, FollowCadence, JobState, Millis, Target, Timestamp};
+use holdfast_types::{Fault, FollowCadence, JobState, Millis, Timestamp};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl<'a> LogWait<'a> {
             let mut logs = chain.open_logs(layer).await?;
             logs.retain(|log| {
                 let is_of_member = scope.members.is_empty() || scope.members.contains(&&log.member);
-                is_of_member && (!layer.kind.is_logged() || has_database(scope.target, &log.name))
+                is_of_member && (!layer.kind.is_logged() || scope.target.has_database(&log.name))
             });
             try_join_all(logs.iter_mut().map(WatchedLog::refresh)).await?;
             Ok((logs, chain.store.list_follower_marks().await?))
@@ -201,12 +201,4 @@ impl<'a> LogWait<'a> {
 fn read_cadence(log: &WatchedLog) -> FollowCadence {
     let points = log.last.as_ref().and_then(|last| last.points.as_ref());
     FollowCadence::of(points.map_or(USUAL_RECOVERY_POINT, |points| points.recovery_point))
-}
-
-fn has_database(target: &Target, database: &str) -> bool {
-    match target {
-        Target::Source => true,
-        Target::Databases(names) => names.iter().any(|name| name == database),
-        Target::Tables(names) => names.iter().any(|name| name.database == database),
-    }
 }

@@ -28,6 +28,22 @@ pub(crate) fn is_same_server(one: &str, other: &str) -> bool {
     }
 }
 
+/// Returns a connection string with the database of another one. It keeps its own role, server and settings.
+pub(crate) fn with_database_of(address: &str, other: &str) -> String {
+    let (login, _, settings) = split_database(address);
+    let (_, database, _) = split_database(other);
+    format!("{login}{database}{settings}")
+}
+
+/// Splits a connection string before and after its `/database`.
+fn split_database(address: &str) -> (&str, &str, &str) {
+    let (rest, settings) = address.split_at(address.find('?').unwrap_or(address.len()));
+    let server = rest.find("://").map_or(0, |scheme| scheme + "://".len());
+    let slash = rest[server..].find('/').map(|slash| server + slash);
+    let (login, database) = rest.split_at(slash.unwrap_or(rest.len()));
+    (login, database, settings)
+}
+
 /// Builds an error that never quotes the string, which may contain a password.
 fn invalid(why: &str) -> Fault {
     Fault::invalid(format!("the connection string {why}")).hint(
@@ -169,6 +185,20 @@ mod tests {
             host: host.into(),
             port,
             role: role.into(),
+        }
+    }
+
+    #[test]
+    fn only_the_database_of_an_address_is_replaced() {
+        let old = "postgres://backup@db1/shop?sslrootcert=/old.pem";
+        for (address, expected) in [
+            ("postgres://admin@db9", "postgres://admin@db9/shop"),
+            (
+                "postgres://admin@db9:6543/postgres?sslrootcert=/ca.pem",
+                "postgres://admin@db9:6543/shop?sslrootcert=/ca.pem",
+            ),
+        ] {
+            assert_eq!(with_database_of(address, old), expected);
         }
     }
 

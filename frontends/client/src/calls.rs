@@ -129,6 +129,12 @@ macro_rules! control_calls {
                 /// Starts the promotion of a cutover, which waits for that command's orders.
                 prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse: Submission, long,
                     else "this cluster is too old for this cutover: upgrade it";
+                /// Says why a database's backups could not go on with its standby's server.
+                check_cutover(CheckCutoverRequest) -> CheckCutoverResponse: Read, long,
+                    else "this cluster is too old for this cutover: upgrade it";
+                /// Records that a cutover has moved databases, and lets their backups follow.
+                complete_cutover(CompleteCutoverRequest) -> CompleteCutoverResponse: IdempotentChange, long,
+                    else "this cluster is too old for this cutover: upgrade it";
                 /// Keeps a chain from expiring, or ends that.
                 pin_backup(PinBackupRequest) -> PinBackupResponse: IdempotentChange, long,
                     else "this cluster has no pins";

@@ -231,7 +231,10 @@ impl Health {
     fn check_protection(&self, found: &mut Problems, now: Timestamp, max_age: Option<Millis>) {
         for source in &self.sources {
             let name = &source.name;
-            if source.protection.is_empty() && !self.is_scratch(name) {
+            if source.protection.is_empty()
+                && !self.is_scratch(name)
+                && !self.is_second_name(source)
+            {
                 found.warning(
                     format!("source {name} has no backup"),
                     self.first_backup(name),

@@ -158,6 +158,8 @@ impl Control for Fake {
         create_standby(CreateStandbyRequest) -> SubmitJobResponse,
         promote_standby(SubmitRestoreRequest) -> SubmitJobResponse,
         prepare_cutover(SubmitRestoreRequest) -> SubmitJobResponse,
+        check_cutover(CheckCutoverRequest) -> CheckCutoverResponse,
+        complete_cutover(CompleteCutoverRequest) -> CompleteCutoverResponse,
         pin_backup(PinBackupRequest) -> PinBackupResponse,
         compare(CompareRequest) -> Comparison,
         list_trends(ListTrendsRequest) -> ListTrendsResponse,

@@ -22,8 +22,8 @@ use holdfast_types::Timestamp;
 
 use self::commands::{
     commands, commands_with_options, cutover_commands, held_commands, history_commands,
-    later_commands, later_table_commands, mask_commands, moving_commands, placing_commands,
-    replacement_commands, replica_commands, resealing_commands, sample_commands,
+    later_commands, later_table_commands, mask_commands, moving_commands, old_server_commands,
+    placing_commands, replacement_commands, replica_commands, resealing_commands, sample_commands,
     shortfall_commands, waiting_commands,
 };
 
@@ -199,6 +199,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("sample", sample_commands(), 2),
         ("later-tables", later_table_commands(), 2),
         ("histories", history_commands(), 2),
+        ("old-server", old_server_commands(), 2),
         ("kinds", crate::kinds::commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");

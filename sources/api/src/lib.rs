@@ -14,6 +14,7 @@ mod logged;
 mod lost_commits;
 mod notes;
 mod point;
+mod promotion;
 mod row;
 mod shortfalls;
 mod source;
@@ -36,6 +37,7 @@ pub use logged::{
 pub use lost_commits::LostCommitSink;
 pub use notes::{Note, Notes};
 pub use point::{POINT_LAYER, PointAttempt, PointMaker, PointSink};
+pub use promotion::{OldDatabaseState, PromotionPreview, ReplacedDatabase};
 pub use row::{Change, Row, RowBatch};
 pub use shortfalls::ShortfallKind;
 pub use source::{

@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::check::ScheduleScope;
+use holdfast_types::standby::DatabaseIdentity;
 use holdfast_types::{
     ByteCount, DatabaseName, Fault, HoldId, JobId, JobOptions, KeyRange, LogEnd, LogRemainder,
     Mismatch, Position, Relation, RelationId, RestoreOptions, RowCount, RowSum, SettledDatabase,
@@ -30,6 +31,7 @@ use crate::follow::{LogFollower, LogReader, LoggedFollow};
 use crate::keys::{KeyLookup, TupleKey};
 use crate::lost_commits::LostCommitSink;
 use crate::notes::Notes;
+use crate::promotion::{OldDatabaseState, PromotionPreview};
 use crate::row::RowBatch;
 use crate::standby::StandbyStep;
 use crate::standby_server::StandbyServer;
@@ -593,6 +595,21 @@ pub trait LoggedSource: Debug + Send + Sync {
     /// Returns the promotion of a cutover, which has not done anything yet.
     fn begin_cutover(&self) -> Result<Box<dyn crate::CutoverPromotion + '_>, Fault> {
         Err(Fault::unsupported("this kind of source has no cutover"))
+    }
+
+    /// Returns `None` if a promotion onto this kind of source closes no database.
+    fn preview_promotion(&self) -> Option<Box<dyn PromotionPreview + '_>> {
+        None
+    }
+
+    /// Looks for the database that a promotion on another member replaces. It gives up on the server within seconds.
+    async fn find_old_database(
+        &self,
+        name: &str,
+        identity: DatabaseIdentity,
+    ) -> Result<OldDatabaseState, Fault> {
+        let _ = (name, identity);
+        Ok(OldDatabaseState::Gone)
     }
 
     /// Returns the time that a promotion must take instead of that of `restore`, because the standby is past

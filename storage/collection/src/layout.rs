@@ -53,6 +53,8 @@ pub(crate) const FOLLOWERS: &str = "metadata/followers";
 pub(crate) const DISMISSED: &str = "metadata/dismissed";
 /// The directory of the records of undos.
 pub(crate) const UNDOS: &str = "metadata/undos";
+/// The directory of the records of databases that have moved.
+pub(crate) const MOVES: &str = "metadata/moves";
 /// The directory of the records of restore tests.
 pub(crate) const RESTORE_TESTS: &str = "metadata/restore-tests";
 /// The name suffix of a full's index entry.

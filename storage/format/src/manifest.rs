@@ -2,6 +2,7 @@
 
 pub(crate) mod codec;
 
+use holdfast_types::standby::DatabaseIdentity;
 use holdfast_types::{
     ByteCount, ClusterId, DatabaseName, DatabaseSummary, Digest, Hlc, JobId, LayerPath, Locality,
     MemberName, MissingObjects, ParentLayer, Relation, RelationId, RowCount, SourceKind,
@@ -41,6 +42,17 @@ impl ManifestMember {
     pub fn databases(&self) -> impl Iterator<Item = &Relation> {
         let relations = self.relations.iter().map(|held| &held.relation);
         relations.filter(|relation| relation.name.is_database() && relation.dropped_at.is_none())
+    }
+
+    /// Identifies one of its databases, if the layer names the server.
+    #[must_use]
+    pub fn identify_database(&self, name: &str) -> Option<DatabaseIdentity> {
+        let database = self.databases().find(|own| own.name.database == name)?;
+        let (system_id, _) = DatabaseSummary::of_definition(&database.definition)?.server?;
+        Some(DatabaseIdentity {
+            system_id,
+            relation: database.id,
+        })
     }
 
     /// Looks up a relation by id.

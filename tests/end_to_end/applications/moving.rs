@@ -108,6 +108,8 @@ async fn wagtail_serves_every_request_while_its_database_moves() {
                 "--yes",
                 "--accept",
                 "types",
+                "--accept",
+                "backups",
             ],
         ]
         .concat());

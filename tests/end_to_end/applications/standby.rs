@@ -125,7 +125,12 @@ async fn a_standby_follows_the_migrations_in_place_and_is_promoted_equal_to_a_re
     );
 
     run(&["point", "add", "last", &from]).assert_ok();
-    run(&[&line("promote")[..], &["--as-of", "last"]].concat()).assert_ok();
+    run(&[
+        &line("promote")[..],
+        &["--as-of", "last", "--accept", "old-open"],
+    ]
+    .concat())
+    .assert_ok();
     let restored = start_spare();
     run(&[
         "restore",

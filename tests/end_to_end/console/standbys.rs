@@ -77,6 +77,7 @@ async fn a_standby_is_added_shown_and_promoted_by_those_who_may() {
     shows(&admin, &promotion, "status ok").await;
     let written = "INSERT INTO audit.log VALUES (0); SELECT count(*) FROM orders";
     assert_eq!(spare.psql("<b>copy", written), "3");
+    assert!(server.try_psql("shop", "SELECT").is_err());
     shows(&admin, "/standbys", "No standbys").await;
 }
 

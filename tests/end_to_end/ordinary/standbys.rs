@@ -69,7 +69,7 @@ async fn a_promoted_standby_equals_a_restore() {
         );
 
         let promotion = run(format!(
-            "holdfast standby promote {name} FROM ./c --to '{to}'"
+            "holdfast standby promote {name} FROM ./c --to '{to}' --accept old-open"
         ));
         let restore = run(format!(
             "holdfast restore FROM ./c --to '{}'",

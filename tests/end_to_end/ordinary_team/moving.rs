@@ -55,7 +55,7 @@ impl<'a> MovingTeam<'a> {
         wait_for_sql(new, name, "count(*) > 0 FROM holdfast_standby.marks").await;
         Self {
             line: format!(
-                "standby cutover {standby} --old {} --yes {ACCEPT_TYPES}",
+                "standby cutover {standby} --old {} --yes --accept backups {ACCEPT_TYPES}",
                 old.dsn(database)
             ),
             terminal,
@@ -132,12 +132,13 @@ async fn the_application_moves_to_a_newer_version_without_an_error() {
         "timezone will be 'Asia/Tokyo'",
         "role shop_app is a member of shop_reader only on the new server",
         "replication slot warehouse stays",
+        "--accept feed:warehouse",
         "--accept login:shop_app",
     ] {
         assert_ends(&refused, 4, expected);
     }
     // Accepting one difference does not accept the others.
-    let accept = format!("{login} --accept setting:timezone");
+    let accept = format!("{login} --accept setting:timezone --accept feed:warehouse");
     assert_ends(&team.run(&accept), 4, "--accept login:shop_app");
     new.psql("postgres", &format!("DROP ROLE {WRITER}, {READER}"));
 
@@ -321,6 +322,10 @@ fn move_all_databases(course: Course) {
     }
     // The pooler's wildcard serves `crm` too, but nobody uses that way, so it cannot be tried.
     let cutover = format!("{cutover} --accept database:forgotten --accept pooler");
+    if course == Course::WithMishaps {
+        machine.expect(&cutover, 4, "where it backs up 1 other database");
+    }
+    let cutover = format!("{cutover} --accept backups");
     if course == Course::WithMishaps {
         let killed = format!("HOLDFAST_FAIL_POINT=cutover-closed {cutover}");
         machine.expect(&killed, 137, "writes wait from now on");

@@ -170,7 +170,7 @@ fn a_promotion_has_the_last_commit_and_a_standby_does_not_stop_a_removal() {
     standby("add", "promoted");
     standby("add", "kept");
     shop.sql("DELETE FROM orders WHERE id > 7");
-    standby("promote", "promoted");
+    standby("promote", "promoted --accept old-open");
     let count = "SELECT count(*) FROM orders";
     assert_eq!(spare.server.psql("promoted", count), "7");
 

@@ -310,7 +310,7 @@ async fn follow_events(seed: u64, mut events: Vec<Event>) {
     });
     system.try_command("point add last $C").assert_ok();
     system
-        .try_command("standby promote shop FROM $C --into-source spare")
+        .try_command("standby promote shop FROM $C --into-source spare --accept old-open")
         .assert_ok();
     assert_eq!(
         differences(system.source, &system.spare, "shop"),

@@ -256,7 +256,10 @@ impl StandbyBench<'_> {
         figures.promotion = self
             .bench
             .meter
-            .measure(vec![self.write_command("promote", &standby)?])
+            .measure(vec![
+                self.write_command("promote", &standby)?
+                    .args(["--accept", "old-open"]),
+            ])
             .await?
             .seconds;
         self.target.drop(&standby).await
@@ -282,6 +285,7 @@ impl StandbyBench<'_> {
             self.catch_up(&standby).await?;
             let cutover = self.write_command("cutover", &standby)?.args([
                 "--yes",
+                "--accept=backups",
                 "--old",
                 self.bench.server.address(),
             ]);

@@ -310,6 +310,7 @@ async fn finish(context: &TaskContext, both: &Collections<'_>) -> Result<(), Hal
     // The pins come first, so that no expiry finds a chain without its pin.
     let recording = async {
         both.from.record_target(&both.to).await?;
+        both.from.copy_moves_to(&both.to).await?;
         both.from.copy_pins_to(&both.to).await
     };
     context

@@ -3,14 +3,15 @@
 
 mod chain_watch;
 pub(crate) mod cutover;
+pub(crate) mod promotion;
 mod server_watch;
 
 use holdfast_proto::v1;
 use holdfast_source::{LoggedRestore, StandbyStep};
 use holdfast_types::standby::{DROPPED_NOTE, Standby};
 use holdfast_types::{
-    ErrorCode, Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, NoteKind, RestoreSpec, RowSum,
-    TimeRequest, Timestamp,
+    Fallback, Fault, Hlc, MAX_NOTE_BYTES, Millis, NoteKind, RestoreSpec, RowSum, TimeRequest,
+    Timestamp,
 };
 use std::time::Duration;
 
@@ -179,47 +180,6 @@ pub(crate) async fn keep(
         }
     }
     send_notes(context, notes).await?;
-    context.report_done(Some(sum)).await
-}
-
-/// Promotes to the job's state, unless the standby has passed it, or an earlier promotion has chosen another.
-pub(crate) async fn promote_latest(
-    context: &TaskContext,
-    spec: &RestoreSpec,
-    member: u32,
-) -> Result<(), Halt> {
-    let source = context.logged(spec.kind, member)?;
-    let (restore, first) = restore_of(context, spec, member).await?;
-    let mut chain = ChainWatch::new(
-        context.collection().await?,
-        spec,
-        &restore_member(spec, member)?.from,
-    );
-    let promoting = async {
-        loop {
-            let reached = source.read_standby_time(&restore, &first).await?;
-            let promoted = match reached {
-                None => source.finish_restore(&restore, &first).await,
-                Some(time) => {
-                    let state = chain.find_state(time).await?;
-                    let later = describe_state(&restore, state.time_in_log());
-                    source
-                        .finish_restore(&later, &first.move_to(state.layers, state.run))
-                        .await
-                }
-            };
-            let is_overtaken = promoted
-                .as_ref()
-                .is_err_and(|fault| fault.code == ErrorCode::NotCovered)
-                && source.read_standby_time(&restore, &first).await? != reached;
-            if !is_overtaken {
-                return promoted;
-            }
-        }
-    };
-    let doing = "promoting the standby";
-    let promoting = context.write(doing, LOGGED_DEADLINE, Box::pin(promoting));
-    let sum = noting(context, &restore.notes, doing, promoting).await?;
     context.report_done(Some(sum)).await
 }
 

@@ -90,6 +90,9 @@ pub(super) async fn run(
         if restore.into_source.is_some() {
             restore.to = None;
         }
+        if !arguments.accept.is_empty() {
+            restore.options.set("accept", &arguments.accept)?;
+        }
         let reading = Box::pin(read_invocation(context, restore)).await;
         let (invocation, _) = reading.map_err(|fault| explain_no_collection(fault, recovery))?;
         invocations.push(invocation);
@@ -101,12 +104,13 @@ pub(super) async fn run(
         traffic,
         route,
     };
-    if typed.into_source.is_none() {
+    let Some(source) = typed.into_source.clone() else {
         return Box::pin(run_here(&mut run, recovery, typed, invocations, new)).await;
-    }
+    };
     let requests = invocations.into_iter().map(RestoreInvocation::wire);
     let api = context.client()?;
-    let promotions = Promotions::new(context, &api, requests.collect::<Result<_, _>>()?, true);
+    let requests = requests.collect::<Result<_, _>>()?;
+    let promotions = Promotions::new(context, &api, requests, Some(source));
     Box::pin(run.perform(recovery, promotions)).await
 }
 
@@ -144,7 +148,7 @@ async fn run_here(
                 requests.push(invocation.onto(source.clone())?);
             }
         }
-        run.perform(recovery, Promotions::new(context, api, requests, false))
+        run.perform(recovery, Promotions::new(context, api, requests, None))
             .await
     };
     let done = Box::pin(performing).await;

@@ -67,14 +67,8 @@ async fn list(
         None => chosen_members(&parsed.members),
     };
     let exclude = parsed.job_options.exclude.read()?;
-    let is_restored = |database: &str| {
-        let is_named = match &parsed.target {
-            Target::Source => true,
-            Target::Databases(names) => names.iter().any(|name| name == database),
-            Target::Tables(names) => names.iter().any(|name| name.database == database),
-        };
-        is_named && !exclude.has_database(database)
-    };
+    let is_restored =
+        |database: &str| parsed.target.has_database(database) && !exclude.has_database(database);
     let is_wanted = |member: &MemberName, database: Option<&str>| {
         database.is_none_or(is_restored) && (members.is_empty() || members.contains(&member))
     };

@@ -83,6 +83,10 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
             api.create_standby(with!(CreateStandbyRequest { restore: Some(restore("bank")) }));
         PromoteStandby: Scoped(&["promoter"]), api.promote_standby(restore("bank"));
         PrepareCutover: Scoped(&["promoter"]), api.prepare_cutover(restore("bank"));
+        CheckCutover: Scoped(&["promoter"]),
+            api.check_cutover(with!(CheckCutoverRequest { restore: Some(restore("bank")) }));
+        CompleteCutover: Scoped(&["promoter"]),
+            api.complete_cutover(with!(CompleteCutoverRequest { into_source: "bank" }));
         CheckRestore: RESTORER, api.check_restore(restore("bank"));
         SubmitVerify: EITHER, api.submit_verify(with!(SubmitVerifyRequest { from: VAULT }));
         CreatePoint: OPERATOR, api.create_point(with!(CreatePointRequest { source: "bank" }));

@@ -4,7 +4,7 @@
 use holdfast_proto::v1;
 use holdfast_types::{JobKind, printable};
 
-use super::new_protection::{NewPlace, write_commands};
+use super::new_protection::{NewPlace, is_same_server, write_commands};
 use super::{Health, Problems};
 
 /// The database that every server has. It hardly needs backups by itself.
@@ -195,6 +195,22 @@ impl Health {
                 stop,
             );
         }
+    }
+
+    /// Whether a source without a schedule only names servers that another source backs up. That is what is left of a
+    /// standby's source after the backups have moved to it.
+    pub(super) fn is_second_name(&self, source: &v1::Source) -> bool {
+        let is_backed_up = |member: &v1::Member| {
+            let mut others = self.sources.iter();
+            others.any(|other| {
+                let mut members = other.members.iter();
+                !other.protection.is_empty()
+                    && members.any(|own| is_same_server(&own.address, &member.address))
+            })
+        };
+        let mut schedules = self.schedules.iter();
+        schedules.all(|schedule| schedule.source != source.name)
+            && source.members.iter().all(is_backed_up)
     }
 
     /// Whether a schedule backs up a database.

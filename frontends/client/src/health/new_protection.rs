@@ -36,6 +36,12 @@ impl<'a> NewPlace<'a> {
     }
 }
 
+/// Returns whether two addresses of PostgreSQL name the same host and port.
+pub(super) fn is_same_server(one: &str, other: &str) -> bool {
+    let read = |address| split_address(address).1.trim_end_matches(DEFAULT_PORT);
+    one.contains("://") && !read(one).is_empty() && read(one) == read(other)
+}
+
 /// Returns the role, the servers and the parameters of a member's address.
 fn split_address(address: &str) -> (&str, &str, Option<&str>) {
     let (address, parameters) = match address.split_once('?') {

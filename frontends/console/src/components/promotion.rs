@@ -3,15 +3,15 @@
 use holdfast_client::standbys::has_vanished;
 use holdfast_client::v1;
 use holdfast_types::Role;
+use holdfast_types::standby::OLD_OPEN;
 use maud::{Markup, html};
 
 use super::standby_options;
 use crate::context::Context;
 use crate::ui::{self, ActionButton};
 
-const EFFECT: &str = "It opens for the application, and stops following the backups. This cannot be undone. \
-    The old database is not closed: if it still runs, both accept writes. To move a live database, use \
-    holdfast standby cutover.";
+const EFFECT: &str = "It opens for the application, and stops following the backups. If the old server answers, its \
+    database is closed first. This cannot be undone.";
 
 pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Markup {
     if !cx.may(Role::Promoter, &job.source) || has_vanished(standby) {
@@ -30,9 +30,13 @@ pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) 
                 input name="as_of" placeholder=(if is_delayed { "" } else { "The latest state" })
                     required[is_delayed] autocomplete="off" spellcheck="false";
             }))
+            div { (ui::checkbox(OLD_OPEN, "Only a drill: leave the old database open", false)) }
             details.fold {
                 summary { "More options" }
                 div.stack {
+                    (ui::field("Accept", "The names that a refused promotion has given, separated by commas.", html! {
+                        input name="accept" autocomplete="off" spellcheck="false";
+                    }))
                     (standby_options::render_options([standby.no_owner, standby.no_grants, standby.skip_missing_roles]))
                 }
             }

@@ -217,6 +217,24 @@ pub(super) fn later_table_commands() -> Vec<Command> {
     world.log.into_iter().map(|(_, command)| command).collect()
 }
 
+/// Returns a promotion that closes the old database.
+pub(super) fn old_server_commands() -> Vec<Command> {
+    let mut world = World::new();
+    world.done(Action::RaiseLevel { level: 6 });
+    let mut spec = specs::restore("app", &["eu"]);
+    if let JobSpec::Restore(restore) = &mut spec {
+        let old = holdfast_types::standby::OldServer {
+            source: restore.source.clone(),
+            member: restore.members[0].member.clone(),
+        };
+        restore.job_options.promotion = Some(holdfast_types::standby::Promotion::Unnamed);
+        restore.job_options.old_server = Some(Box::new(old));
+    }
+    assert_eq!(world.submission(spec.clone()).level(), 6);
+    world.submit(spec);
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
 /// Returns the promotion of a cutover.
 pub(super) fn cutover_commands() -> Vec<Command> {
     let mut world = World::new();

@@ -4,12 +4,15 @@ use async_trait::async_trait;
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_layer::definitions;
 use holdfast_postgres_standby::StandbyKeeper;
+use holdfast_postgres_standby::cutover::find_old_database;
 use holdfast_source::{
     HoldStatus, LayerReader, LayerWriter, LoadProgress, LogFollower, LoggedBackup,
     LoggedCompaction, LoggedFollow, LoggedRelation, LoggedRestore, LoggedSource, MemberCheck,
-    ObjectDefinition, SettledDatabase, StandbyServer, StandbyStep,
+    ObjectDefinition, OldDatabaseState, PromotionPreview, SettledDatabase, StandbyServer,
+    StandbyStep,
 };
 use holdfast_types::check::ScheduleScope;
+use holdfast_types::standby::DatabaseIdentity;
 use holdfast_types::{
     Fault, HoldId, JobId, KeyRange, LogEnd, LogRemainder, Position, Relation, RelationId, RowSum,
     TableName, Target, Timestamp,
@@ -208,6 +211,18 @@ impl LoggedSource for PostgresMember {
 
     fn begin_cutover(&self) -> Result<Box<dyn holdfast_source::CutoverPromotion + '_>, Fault> {
         Ok(self.standbys().begin_cutover())
+    }
+
+    fn preview_promotion(&self) -> Option<Box<dyn PromotionPreview + '_>> {
+        Some(self.standbys().preview_promotion())
+    }
+
+    async fn find_old_database(
+        &self,
+        name: &str,
+        identity: DatabaseIdentity,
+    ) -> Result<OldDatabaseState, Fault> {
+        Box::pin(find_old_database(&self.env, &self.dsn, name, identity)).await
     }
 
     async fn read_standby_time(

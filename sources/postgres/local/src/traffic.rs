@@ -10,8 +10,8 @@ use holdfast_env::Env;
 use holdfast_postgres::server::dsn::{Dsn, Host};
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::text_row::query_rows;
-use holdfast_postgres::standby::cutover::{Difference, Findings, MovedNames, PoolUsers};
-use holdfast_types::Fault;
+use holdfast_postgres::standby::cutover::{Findings, MovedNames, PoolUsers};
+use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -57,7 +57,7 @@ pub enum TrialStage<'a> {
 /// What a trial of the poolers' logins has found.
 #[derive(Debug, Default)]
 pub struct LoginTrial {
-    pub differences: Vec<Difference>,
+    pub differences: Vec<Shortfall>,
     /// The roles as which a pooler has logged in to the new server.
     pub proved_roles: BTreeSet<String>,
 }

@@ -34,6 +34,7 @@ mod plan;
 mod prepared;
 pub(crate) mod record;
 mod recovery;
+mod replacement;
 mod settings;
 pub(crate) mod signal;
 mod trial_rights;
@@ -45,7 +46,7 @@ use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::text_row::run;
-use holdfast_types::{ByteCount, Fault, JobId, Timestamp};
+use holdfast_types::{ByteCount, Fault, JobId, Shortfall, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -56,11 +57,12 @@ use self::pause::{ArmedDatabase, check_estimate};
 use self::record::CutoverRecord;
 use self::recovery::{Course, Obstacle, choose_recovery};
 
-pub use self::findings::{Difference, Findings};
+pub use self::findings::Findings;
 pub use self::logins::LoginFacts;
 pub(crate) use self::ordered_promotion::OrderedPromotion;
 pub use self::plan::DatabasePlan;
 pub use self::recovery::Recovery;
+pub use self::replacement::find_old_database;
 pub use self::trial_rights::PoolUsers;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -85,7 +87,7 @@ pub struct CutoverOptions {
     pub logins: Vec<Dsn>,
     /// Whether the application's processes go on running through the move.
     pub keeps_clients: bool,
-    /// The names of the [differences](Difference) that stop nothing.
+    /// The names of the [shortfalls](Shortfall) that stop nothing.
     pub accepted: Vec<String>,
 }
 
@@ -112,7 +114,7 @@ pub struct ArmedCutover {
 pub struct Cutover {
     moves: Vec<DatabaseMove>,
     /// The databases of the old server that have no standby, if all are to move.
-    pub left_behind: Vec<Difference>,
+    pub left_behind: Vec<Shortfall>,
     pub options: CutoverOptions,
 }
 

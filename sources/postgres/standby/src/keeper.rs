@@ -10,6 +10,7 @@ use crate::advance::step_standby;
 use crate::cutover::OrderedPromotion;
 use crate::opening::StandbyOpening;
 use crate::promotion::StandbyPromotion;
+use crate::promotion::preview::StandbyPreview;
 use crate::read_standby_time;
 use crate::server::inspect_standby_server;
 
@@ -71,6 +72,11 @@ impl<'a> StandbyKeeper<'a> {
     /// See [`holdfast_source::LoggedSource::begin_cutover`].
     pub fn begin_cutover(self) -> Box<dyn holdfast_source::CutoverPromotion + 'a> {
         Box::new(OrderedPromotion::new(self.restorer.resources()))
+    }
+
+    /// See [`holdfast_source::LoggedSource::preview_promotion`].
+    pub fn preview_promotion(self) -> Box<dyn holdfast_source::PromotionPreview + 'a> {
+        Box::new(StandbyPreview(self.restorer.resources()))
     }
 
     /// See [`holdfast_source::LoggedSource::advance_standby`].

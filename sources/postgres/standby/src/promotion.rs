@@ -12,6 +12,7 @@
 pub(crate) mod last_step;
 pub(crate) mod late_definitions;
 mod partitioned_keys;
+pub(crate) mod preview;
 mod shortfalls;
 
 use futures::FutureExt;
@@ -215,9 +216,12 @@ impl<'a> StandbyPromotion<'a> {
             .wait_for_standbys(self.restore)
             .boxed()
             .await;
-        self.restore.notes.with_kind(NoteKind::NextStep).add(format!(
-            "{NEXT_STEP}protect the promoted database in a new collection, with `holdfast protect`"
-        ));
+        // Otherwise the cluster or the cutover says what becomes of the backups.
+        if !is_move && self.restore.job_options.old_server.is_none() {
+            self.restore.notes.with_kind(NoteKind::NextStep).add(format!(
+                "{NEXT_STEP}protect the promoted database in a new collection, with `holdfast protect`"
+            ));
+        }
         self.restore.steps.clear();
         Ok(RowSum::default())
     }

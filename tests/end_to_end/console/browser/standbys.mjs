@@ -26,6 +26,7 @@ export async function addAndPromote({ page, checkLooks }) {
   await page.goto("/standbys");
   await page.getByRole("button", { name: "Promote", exact: true }).click();
   await page.getByRole("dialog").locator("[name=as_of]").fill("latest");
+  await page.getByRole("dialog").locator("[name=old-open]").check();
   await page.evaluate(() => new Promise((done) => document.addEventListener("holdfast:updated", done)));
   await checkLooks();
   await page.getByRole("button", { name: "Promote shop on spare" }).click();

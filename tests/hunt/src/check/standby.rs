@@ -130,6 +130,7 @@ impl Checker<'_> {
 
     pub(super) fn promote_standby(&mut self, mark: &Mark) -> Result<Reading> {
         let mut command = self.prepare_standby("promote");
+        command.args(["--accept", "old-open"]);
         let output = program::run(
             command.arg("--json").args(program::ACCEPT_SHORTFALLS).args(
                 mark.options

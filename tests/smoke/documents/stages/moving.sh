@@ -60,8 +60,6 @@ check_that_no_order_failed_or_was_lost() {
   on_db9 says shop "SELECT count(*) FROM orders" "$(cat last_order)"
   says "postgres://app@localhost:6432/shop" "SHOW port" "$DB9_PORT"
   says postgres "SELECT datallowconn FROM pg_database WHERE datname = 'shop'" f
-  wait_until prints "holdfast protect" holdfast health
-  test -z "$(holdfast health | grep "schedule add")"
+  wait_until says postgres "SELECT count(*) FROM pg_replication_slots" 0
+  wait_until holdfast health
 }
-
-check_that_no_slot_is_left() { says postgres "SELECT count(*) FROM pg_replication_slots" 0; }

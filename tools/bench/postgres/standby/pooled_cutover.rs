@@ -131,7 +131,14 @@ impl StandbyBench<'_> {
         ]);
         let old = self.bench.server.address();
         let cutover = self.write_command("cutover", standby)?;
-        let cutover = cutover.args(["--yes", "--old", old, "--pgbouncer", pooler.address()]);
+        let cutover = cutover.args([
+            "--yes",
+            "--accept=backups",
+            "--old",
+            old,
+            "--pgbouncer",
+            pooler.address(),
+        ]);
         let moving = async {
             let began = self.read_clock();
             cutover.run().await?;

@@ -21,12 +21,11 @@ pub(crate) async fn restore(
         (Work::Finish { member, .. }, RestorePurpose::Standby(options)) => {
             Box::pin(standby::keep(context, spec, options, *member)).await
         }
-        (
-            Work::Finish { member, .. },
-            RestorePurpose::Promotion(Promotion::Unnamed | Promotion::Latest),
-        ) => Box::pin(standby::promote_latest(context, spec, *member)).await,
         (Work::Finish { member, .. }, RestorePurpose::Promotion(Promotion::Cutover)) => {
             Box::pin(standby::cutover::promote(context, spec, *member)).await
+        }
+        (Work::Finish { member, .. }, RestorePurpose::Promotion(_)) => {
+            Box::pin(standby::promotion::promote(context, spec, *member)).await
         }
         (Work::Finish { member, .. }, _) => super::logged_end::finish(context, spec, *member).await,
         (Work::Revert { member }, _) => super::logged_end::revert(context, spec, *member).await,

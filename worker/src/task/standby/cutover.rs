@@ -4,7 +4,8 @@ use holdfast_source::CutoverTurn;
 use holdfast_types::{RestoreSpec, Timestamp};
 
 use super::chain_watch::ChainWatch;
-use super::{describe_state, promote_latest};
+use super::describe_state;
+use super::promotion::PromotionTask;
 use crate::bounds::LOGGED_DEADLINE;
 use crate::task::context::TaskContext;
 use crate::task::halt::Halt;
@@ -39,5 +40,7 @@ pub(crate) async fn promote(
     let doing = "preparing the cutover";
     let following = context.read(doing, LOGGED_DEADLINE, Box::pin(following));
     noting(context, &restore.notes, doing, following).await?;
-    Box::pin(promote_latest(context, spec, member)).await
+    let task = PromotionTask::new(context, spec, member).await?;
+    let sum = Box::pin(task.open_standby(None)).await?;
+    context.report_done(Some(sum)).await
 }

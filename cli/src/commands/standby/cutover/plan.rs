@@ -1,10 +1,9 @@
-//! Shows the plan of a cutover, and decides whether its differences stop it.
+//! Shows the plan of a cutover.
 
-use holdfast_postgres_local::cutover::{DatabasePlan, Difference, Findings};
+use holdfast_postgres_local::cutover::{DatabasePlan, Findings};
 use holdfast_postgres_local::traffic::{Route, Traffic};
-use holdfast_types::{Fault, count_of, printable};
+use holdfast_types::{Shortfall, count_of, printable};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
 
 use crate::args::CutoverArgs;
 use crate::views::sheet;
@@ -115,7 +114,7 @@ pub(super) fn list_lines(findings: &Findings, accepted: &[String]) -> Vec<String
         .iter()
         .map(|remark| format!("note: {}", printable(remark)))
         .collect();
-    let (allowed, stopping): (Vec<&Difference>, Vec<&Difference>) = findings
+    let (allowed, stopping): (Vec<&Shortfall>, Vec<&Shortfall>) = findings
         .differences
         .iter()
         .partition(|difference| difference.is_accepted(accepted));
@@ -131,83 +130,4 @@ pub(super) fn list_lines(findings: &Findings, accepted: &[String]) -> Vec<String
         }
     }
     lines
-}
-
-/// Quotes a word for a shell, unless it is plain.
-fn quote_word(word: &str) -> String {
-    if word
-        .chars()
-        .all(|letter| letter.is_ascii_alphanumeric() || ":_-.".contains(letter))
-    {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
-}
-
-/// Fails if a difference would break the application, and the user has not accepted it.
-pub(super) fn check_differences(findings: &Findings, accepted: &[String]) -> Result<(), Fault> {
-    let stopping: Vec<&Difference> = findings
-        .differences
-        .iter()
-        .filter(|difference| !difference.is_accepted(accepted))
-        .collect();
-    let Some(first) = stopping.first() else {
-        return Ok(());
-    };
-    let mut message = format!(
-        "the application would notice the move: {}",
-        printable(&first.what)
-    );
-    if stopping.len() > 1 {
-        message += &format!(
-            "; and {} above",
-            count_of(stopping.len() - 1, "other difference")
-        );
-    }
-    let names: BTreeSet<&String> = stopping
-        .iter()
-        .flat_map(|difference| &difference.names)
-        .collect();
-    let missing = names.into_iter().filter(|name| !accepted.contains(name));
-    let options: Vec<String> = missing
-        .map(|name| format!("--accept {}", quote_word(&printable(name))))
-        .collect();
-    Err(Fault::precondition(message).hint(format!(
-        "mend that, or move in spite of it with {}",
-        options.join(" ")
-    )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_difference_stops_the_move_until_all_its_names_are_accepted() {
-        let mut shared =
-            Difference::new("rights:app", "roles app, o'neil cannot read 2 tables", "");
-        shared.names.insert("rights:o'neil".to_owned());
-        let findings = Findings {
-            differences: vec![
-                shared,
-                Difference::new("setting:timezone", "timezone differs", ""),
-            ],
-            remarks: vec!["a slot stays".to_owned()],
-        };
-        let check = |names: &[&str]| {
-            let accepted: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            check_differences(&findings, &accepted)
-                .err()
-                .and_then(|fault| fault.hint)
-        };
-        let hint = check(&["rights:app"]).expect("a refusal");
-        assert!(
-            hint.ends_with(r"with --accept 'rights:o'\''neil' --accept setting:timezone"),
-            "{hint}"
-        );
-        assert_eq!(
-            check(&["rights:app", "rights:o'neil", "setting:timezone"]),
-            None
-        );
-    }
 }

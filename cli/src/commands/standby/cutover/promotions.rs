@@ -2,15 +2,17 @@
 
 use holdfast_client::standbys::list_standbys;
 use holdfast_client::{ControlApi, v1};
-use holdfast_postgres_local::cutover::{DatabasePlan, Difference, Findings};
+use holdfast_postgres_local::cutover::{DatabasePlan, Findings};
+use holdfast_postgres_local::traffic::Route;
 use holdfast_proto::wire_to_fault;
-use holdfast_types::{Fault, JobId, JobState, Timestamp};
+use holdfast_types::standby::OLD_OPEN;
+use holdfast_types::{Fault, JobId, JobState, Shortfall, Timestamp, printable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::follow::follow_to_end;
+use crate::follow::{WaitCondition, detached, follow, follow_to_end};
 use crate::output::ProgressDisplay;
 use crate::views::DryRunView;
 
@@ -35,7 +37,8 @@ pub(super) struct Promotions<'a> {
     api: &'a dyn ControlApi,
     /// One for each database.
     requests: Vec<v1::SubmitRestoreRequest>,
-    is_by_cluster: bool,
+    /// The registered source that has the standbys. `None` without a cluster.
+    cluster_source: Option<String>,
     jobs: Vec<u64>,
 }
 
@@ -44,13 +47,13 @@ impl<'a> Promotions<'a> {
         context: &'a Context,
         api: &'a dyn ControlApi,
         requests: Vec<v1::SubmitRestoreRequest>,
-        is_by_cluster: bool,
+        cluster_source: Option<String>,
     ) -> Self {
         Self {
             context,
             api,
             requests,
-            is_by_cluster,
+            cluster_source,
             jobs: Vec::new(),
         }
     }
@@ -63,7 +66,7 @@ impl<'a> Promotions<'a> {
         name: &str,
     ) -> Result<TrialRestore, Fault> {
         let request = &self.requests[index];
-        if self.is_by_cluster {
+        if self.cluster_source.is_some() {
             let keeper = self.api.get_job(plan.job.0).await;
             if !keeper.is_ok_and(|job| job.source == request.into_source) {
                 let message = format!(
@@ -87,7 +90,7 @@ impl<'a> Promotions<'a> {
         for difference in restore.list_differences() {
             let line = difference.line.replace(TRIAL_NAME, name);
             if difference.is_missing {
-                findings.differences.push(Difference::of_object(line));
+                findings.differences.push(Shortfall::of_object(line));
             } else {
                 findings.remarks.push(line);
             }
@@ -99,9 +102,97 @@ impl<'a> Promotions<'a> {
         })
     }
 
+    /// Checks that a database's backups can move with it.
+    pub(super) async fn check_backups(
+        &self,
+        index: usize,
+        plan: &DatabasePlan,
+        route: &Route,
+    ) -> Result<Findings, Fault> {
+        let request = v1::CheckCutoverRequest {
+            restore: Some(v1::SubmitRestoreRequest {
+                as_of: plan.time.to_string(),
+                ..self.requests[index].clone()
+            }),
+            databases: route
+                .databases
+                .iter()
+                .map(|names| names.old.clone())
+                .collect(),
+        };
+        let answer = self.api.check_cutover(request).await?;
+        let mut findings = Findings::default();
+        for wire in answer.shortfalls {
+            findings.differences.push(Shortfall {
+                names: wire.names.into_iter().collect(),
+                what: wire.what,
+                remedy: wire.remedy,
+            });
+        }
+        if !answer.source.is_empty() {
+            let remark = format!("source {} will back up the new server", answer.source);
+            findings.remarks.push(remark);
+        }
+        Ok(findings)
+    }
+
+    /// Records the move in the collections, so that no restore takes the old database for the newest state.
+    pub(super) async fn record_move(&self, route: &Route) -> Result<(), Fault> {
+        self.complete(route, true).await.map(drop)
+    }
+
+    /// Lets the backups go on with the new server, and follows its first ones. The promotions must have ended.
+    pub(super) async fn move_backups(&self, route: &Route) -> Result<Exit, Fault> {
+        let answer = self.complete(route, false).await?;
+        for note in &answer.notes {
+            self.context.output.note(printable(note));
+        }
+        for job in answer.jobs {
+            match follow(self.context, self.api, job, WaitCondition::Ended).await? {
+                None => return Ok(detached(self.context, job)),
+                Some(full) => {
+                    if let Some(fault) = explain_failure(&full) {
+                        return Err(fault.context("the first backup of the new server has failed"));
+                    }
+                }
+            }
+            let note = format!("job {job} has taken the first backup of the new server");
+            self.context.output.note(note);
+        }
+        Ok(Exit::Ok)
+    }
+
+    async fn complete(
+        &self,
+        route: &Route,
+        record_only: bool,
+    ) -> Result<v1::CompleteCutoverResponse, Fault> {
+        let own_source = self.requests.first().map(|request| &request.into_source);
+        // Without a cluster, nothing is known of a promotion that has ended in an earlier run.
+        let Some(source) = self.cluster_source.as_ref().or(own_source) else {
+            return Ok(v1::CompleteCutoverResponse::default());
+        };
+        let request = v1::CompleteCutoverRequest {
+            into_source: source.clone(),
+            databases: route
+                .databases
+                .iter()
+                .map(|names| names.new.clone())
+                .collect(),
+            server: route.new.address(),
+            record_only,
+        };
+        let completed = self.api.complete_cutover(request).await;
+        completed.map_err(|fault| {
+            fault
+                .context("the database has moved, but its backups have not")
+                .hint("run this command again")
+        })
+    }
+
     /// Refuses more promotions than the cluster can run at once. They would wait for each other for ever.
     pub(super) async fn check_slots(&self) -> Result<(), Fault> {
-        if !self.is_by_cluster {
+        if self.cluster_source.is_none() {
             return Ok(());
         }
         // The check is skipped after an error, because the caller may lack the right to list
@@ -145,8 +236,12 @@ impl<'a> Promotions<'a> {
         self.jobs.clear();
         for request in &self.requests {
             if let Some(time) = times.get(name_standby(request)) {
+                // The cutover has closed the old database, and will move its backups.
+                let mut options = request.options.clone().unwrap_or_default().read()?;
+                options.accept.push(OLD_OPEN.to_owned());
                 let request = v1::SubmitRestoreRequest {
                     as_of: time.to_string(),
+                    options: v1::JobOptions::of(options.values()),
                     ..request.clone()
                 };
                 let submitted = self.api.promote_standby(request).await;
@@ -158,7 +253,7 @@ impl<'a> Promotions<'a> {
     }
 
     fn offer_own_jobs(&self, fault: Fault) -> Fault {
-        if self.is_by_cluster && fault.is_retryable() {
+        if self.cluster_source.is_some() && fault.is_retryable() {
             return fault.hint(WITHOUT_CLUSTER);
         }
         fault

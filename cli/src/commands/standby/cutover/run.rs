@@ -7,11 +7,11 @@
 
 use holdfast_postgres_local::cutover::{ArmedCutover, Cutover, Findings, LoginFacts, Recovery};
 use holdfast_postgres_local::traffic::{Route, Traffic};
-use holdfast_types::{Fault, fail_point, printable};
+use holdfast_types::{Fault, check_shortfalls, fail_point, printable};
 use std::time::Duration;
 use tokio::time::Instant;
 
-use super::plan::{PlanView, check_differences, describe_places, list_lines};
+use super::plan::{PlanView, describe_places, list_lines};
 use super::promotions::Promotions;
 use crate::args::CutoverArgs;
 use crate::context::Context;
@@ -177,6 +177,7 @@ impl CutoverRun<'_> {
             logins.passwordless.extend(trial.passwordless);
             findings.merge(trial.findings);
             findings.merge(plan.findings.clone());
+            findings.merge(promotions.check_backups(index, plan, &self.route).await?);
         }
         findings.merge(Box::pin(self.try_planned_logins(logins)).await?);
         let view = PlanView::new(
@@ -196,7 +197,7 @@ impl CutoverRun<'_> {
                 "the promotion would be refused; nothing was changed",
             ));
         }
-        check_differences(&findings, &self.arguments.accept)?;
+        check_shortfalls(&findings.differences, &self.arguments.accept)?;
         if self.arguments.dry_run {
             output.note("the move can go ahead; this dry run has left everything as it was");
             return Ok(None);
@@ -239,7 +240,7 @@ impl CutoverRun<'_> {
         for line in list_lines(&news, &self.arguments.accept) {
             output.note(line);
         }
-        check_differences(&news, &self.arguments.accept)?;
+        check_shortfalls(&news.differences, &self.arguments.accept)?;
         if let Some(way) = self.traffic.describe_way_out() {
             output.note(format!(
                 "if this command is killed, run it again at once. While the old database is open, you can also let the traffic go on by hand: {}",
@@ -408,6 +409,7 @@ impl CutoverRun<'_> {
                 began.elapsed().as_secs_f64()
             ));
         }
+        let recorded = promotions.record_move(&self.route).await;
         if let Err(fault) = self.cutover.mark_moved().await {
             output.warning(&format!(
                 "the old database must stay closed, but is not marked as moved: {fault}"
@@ -415,22 +417,31 @@ impl CutoverRun<'_> {
         }
         let confirmed = Box::pin(self.confirm_move(paused_at.is_none())).await;
         let mut exit = promotions.report().await?;
-        confirmed?;
         // This attempt's job also fails if the job of an earlier attempt has just completed the
         // promotion.
         if exit == Exit::Failed && self.cutover.list_unfinished().await?.is_empty() {
             output.note("another job has completed the promotion");
             exit = Exit::Ok;
         }
-        let pointing = if self.traffic.is_switched() {
-            format!("the application uses {new_place}")
-        } else {
-            format!("point the application at {new_place}")
+        if confirmed.is_ok() {
+            output.note(if self.traffic.is_switched() {
+                format!("the application uses {new_place}")
+            } else {
+                format!("next: point the application at {new_place}")
+            });
+        }
+        // The backups must follow even if the application has not.
+        let backed_up = match exit {
+            Exit::Interrupted | Exit::Failed => {
+                output.note("run this command again, so that the backups move too");
+                Ok(Exit::Ok)
+            }
+            _ => promotions.move_backups(&self.route).await,
         };
-        output.note(format!(
-            "next: {pointing}; stop the backups of the old database, whose replication slot \
-             keeps WAL (on a cluster, `holdfast health` prints the commands)"
-        ));
+        confirmed.and(recorded)?;
+        if backed_up? == Exit::Interrupted {
+            return Ok(Exit::Interrupted);
+        }
         Ok(exit)
     }
 

@@ -2,9 +2,8 @@
 
 use holdfast_postgres_local::cutover::{Findings, LoginFacts};
 use holdfast_postgres_local::traffic::{LoginTrial, TrialStage};
-use holdfast_types::{Fault, printable};
+use holdfast_types::{Fault, check_shortfalls, printable};
 
-use super::plan::check_differences;
 use super::run::CutoverRun;
 use crate::roles::interrupted;
 
@@ -47,7 +46,7 @@ impl CutoverRun<'_> {
         self.traffic.check_processes().await?;
         let trial = Box::pin(self.traffic.try_logins(TrialStage::Prepared)).await;
         let mut findings = self.conclude_trial(trial, facts).await?;
-        if check_differences(&findings, &self.arguments.accept).is_err() {
+        if check_shortfalls(&findings.differences, &self.arguments.accept).is_err() {
             let remark =
                 "the created roles stay, so the next run can try them in the database itself";
             findings.remarks.push(remark.to_owned());

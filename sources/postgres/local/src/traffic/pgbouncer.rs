@@ -8,8 +8,8 @@ use futures::future::try_join_all;
 use holdfast_env::Env;
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{ConsoleRow, PoolerConnection};
-use holdfast_postgres::standby::cutover::{Difference, MovedNames};
-use holdfast_types::Fault;
+use holdfast_postgres::standby::cutover::MovedNames;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -395,7 +395,7 @@ impl PgBouncer {
         text
     }
 
-    pub(super) fn list_differences(&self) -> impl Iterator<Item = Difference> {
+    pub(super) fn list_differences(&self) -> impl Iterator<Item = Shortfall> {
         let with_sessions = self.entries.iter().filter(|entry| entry.has_sessions);
         let left = self.left_auth_entries.iter().map(|name| {
             let what = format!(
@@ -403,7 +403,7 @@ impl PgBouncer {
                 self.name(),
                 name.escape_debug()
             );
-            Difference::new(
+            Shortfall::new(
                 "auth-database",
                 what,
                 "point that entry at the new server, or move its database too",
@@ -415,7 +415,7 @@ impl PgBouncer {
                 self.name(),
                 entry.name.escape_debug()
             );
-            Difference::new(format!("pool:{}", entry.name), what, "set pool_mode = transaction, if the application allows that")
+            Shortfall::new(format!("pool:{}", entry.name), what, "set pool_mode = transaction, if the application allows that")
         });
         left.chain(unpausable)
     }

@@ -3,52 +3,61 @@
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_log::hold::PREFIX;
 use holdfast_postgres_server::identifier::{literal, quote};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeMap;
 
 use super::old_database::{OldDatabase, OldSession, ask};
-use super::{Difference, Findings};
 
-/// Names the replication slots and subscriptions, which stay behind, and the jobs that would stop.
-pub(super) async fn find(database: &OldDatabase) -> Result<Findings, Fault> {
-    let mut findings = Findings::default();
+/// Names the replication slots, the subscriptions and the jobs, which all stop with the old database.
+pub(super) async fn find(database: &OldDatabase) -> Result<Vec<Shortfall>, Fault> {
+    let mut shortfalls = Vec::new();
     let session = &database.outside;
     let oid = database.oid;
     let slots = format!(
-        "SELECT slot_name, coalesce(a.application_name, ''), active FROM pg_replication_slots \
-         LEFT JOIN pg_stat_activity a ON a.pid = active_pid \
+        "SELECT slot_name, active FROM pg_replication_slots \
          WHERE datoid = {oid} AND NOT temporary AND NOT starts_with(slot_name, '{PREFIX}') ORDER BY 1"
     );
     for row in ask(session, &slots).await? {
         let slot = row.text(0);
-        let consumer = row.text(1);
-        let is_active = row.flag(2);
-        let reader = match (is_active, consumer.as_str()) {
-            (false, _) => "nobody reads it now".to_owned(),
-            (true, "") => "a consumer reads it".to_owned(),
-            (true, name) => format!("{} reads it", name.escape_debug()),
+        let is_active = row.flag(1);
+        let loss = if is_active {
+            "its consumer gets no change of the new database"
+        } else {
+            "nobody can fetch its unread changes from the closed database"
         };
-        findings.remarks.push(format!(
-            "replication slot {slot} stays on the old server, and gets no more changes ({reader}); \
-             start its consumer anew on the new server, and drop the slot, which keeps WAL"
+        shortfalls.push(Shortfall::new(
+            format!("feed:{slot}"),
+            format!("replication slot {slot} stays on the old server, and {loss}"),
+            format!(
+                "keep its consumer connected through the move, and then start it anew on the new server; \
+                 or if nobody needs the slot, SELECT pg_drop_replication_slot({})",
+                literal(&slot)
+            ),
         ));
     }
-    let subscriptions =
-        format!("SELECT subname FROM pg_subscription WHERE subdbid = {oid} ORDER BY 1");
+    let subscriptions = format!(
+        "SELECT subname FROM pg_subscription WHERE subdbid = {oid} AND subenabled ORDER BY 1"
+    );
     for row in ask(session, &subscriptions).await? {
-        findings.remarks.push(format!(
-            "subscription {} brings no more rows; enable it on the new server",
-            row.text(0).escape_debug()
+        let name = row.text(0);
+        shortfalls.push(Shortfall::new(
+            format!("subscription:{name}"),
+            format!(
+                "subscription {} arrives disabled, and brings no more rows",
+                name.escape_debug()
+            ),
+            format!(
+                "ALTER SUBSCRIPTION {} DISABLE, and enable it on the new server after the move",
+                quote(&name)
+            ),
         ));
     }
-    findings
-        .differences
-        .extend(find_outside_jobs(database).await?);
-    Ok(findings)
+    shortfalls.extend(find_outside_jobs(database).await?);
+    Ok(shortfalls)
 }
 
 /// pg_cron usually lives in the maintenance database, and runs jobs in others from there.
-async fn find_outside_jobs(database: &OldDatabase) -> Result<Option<Difference>, Fault> {
+async fn find_outside_jobs(database: &OldDatabase) -> Result<Option<Shortfall>, Fault> {
     let session = &database.outside;
     if ask(
         session,
@@ -79,7 +88,7 @@ async fn find_outside_jobs(database: &OldDatabase) -> Result<Option<Difference>,
         list(&jobs)
     );
     let remedy = "schedule them on the new server after the move, with cron.schedule_in_database";
-    Ok(Some(Difference::new("jobs", what, remedy)))
+    Ok(Some(Shortfall::new("jobs", what, remedy)))
 }
 
 /// Returns the name under which the user accepts that a role's sessions stay in the old database.
@@ -88,7 +97,7 @@ pub(super) fn name_sessions(role: &str) -> String {
 }
 
 /// Names the sessions that could go on writing into the closed database.
-pub(super) fn find_staying_sessions(sessions: &[OldSession], own_role: &str) -> Vec<Difference> {
+pub(super) fn find_staying_sessions(sessions: &[OldSession], own_role: &str) -> Vec<Shortfall> {
     let staying = sessions.iter().filter(|session| !session.may_end);
     let roles: BTreeMap<&String, bool> = staying
         .map(|session| (&session.role, session.is_superuser))
@@ -104,7 +113,7 @@ pub(super) fn find_staying_sessions(sessions: &[OldSession], own_role: &str) -> 
         } else {
             format!("GRANT pg_signal_backend TO {own_role};")
         };
-        Difference::new(name_sessions(role), what, remedy)
+        Shortfall::new(name_sessions(role), what, remedy)
     });
     differences.collect()
 }

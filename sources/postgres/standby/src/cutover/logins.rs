@@ -9,11 +9,11 @@ use holdfast_postgres_server::provider::Provider;
 use holdfast_postgres_server::session::{
     Purpose, Session, is_password_missing, is_past_login, sql_state,
 };
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeSet;
 
+use super::Findings;
 use super::database_move::DatabaseMove;
-use super::{Difference, Findings};
 
 /// What other checks have found out about the roles.
 #[derive(Debug, Clone, Default)]
@@ -114,8 +114,8 @@ async fn knock(server: &RestoreServer, role: &str, login: Option<&Dsn>) -> Recep
     }
 }
 
-pub(super) fn describe_missing_password(role: &str) -> Difference {
-    Difference::new(
+pub(super) fn describe_missing_password(role: &str) -> Shortfall {
+    Shortfall::new(
         format!("login:{role}"),
         format!(
             "role {} cannot log in, because it has no password on the new server",
@@ -128,7 +128,7 @@ pub(super) fn describe_missing_password(role: &str) -> Difference {
     )
 }
 
-fn describe_untried(role: &str, reception: Reception, stored: StoredPassword) -> Difference {
+fn describe_untried(role: &str, reception: Reception, stored: StoredPassword) -> Shortfall {
     let shown = role.escape_debug();
     let (what, remedy) = match (reception, stored) {
         (Reception::Refused, _) => (
@@ -148,7 +148,7 @@ fn describe_untried(role: &str, reception: Reception, stored: StoredPassword) ->
             "give the role and its password with --login",
         ),
     };
-    Difference::new(format!("login:{role}"), what, remedy)
+    Shortfall::new(format!("login:{role}"), what, remedy)
 }
 
 /// `logins` have the passwords that work on the old server.
@@ -234,7 +234,7 @@ pub(super) async fn check(
         } else {
             "cannot"
         };
-        findings.differences.push(Difference::new(
+        findings.differences.push(Shortfall::new(
             format!("login:{name}"),
             format!("role {shown} {verdict} log in, because {what}"),
             remedy,

@@ -6,9 +6,9 @@ use holdfast_postgres_restore::surroundings::{
 };
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 
-use super::{Difference, Findings};
+use super::Findings;
 
 /// The transactions that the old server may yet begin between the last check and its closing.
 const HEADROOM: u64 = 100_000;
@@ -36,7 +36,7 @@ pub(super) async fn compare_types(
                       then add --accept types";
         findings
             .differences
-            .push(Difference::new("types", what, remedy));
+            .push(Shortfall::new("types", what, remedy));
     } else {
         findings.remarks.push(what);
     }
@@ -58,7 +58,7 @@ async fn read_counter(session: &Session) -> Result<(u64, String), Fault> {
 pub(super) async fn compare_transactions(
     old: &Session,
     new: &Session,
-) -> Result<Option<Difference>, Fault> {
+) -> Result<Option<Shortfall>, Fault> {
     let columns = list_transaction_columns(new).await?;
     if columns.is_empty() {
         return Ok(None);
@@ -76,5 +76,5 @@ pub(super) async fn compare_transactions(
     let remedy = format!(
         "advance the new server, in its maintenance database: DO 'BEGIN WHILE txid_current() < {goal} LOOP COMMIT; END LOOP; END';"
     );
-    Ok(Some(Difference::new("transaction-ids", what, remedy)))
+    Ok(Some(Shortfall::new("transaction-ids", what, remedy)))
 }

@@ -79,35 +79,38 @@ impl OldDatabase {
         self.provider.profile().roles.has(role)
     }
 
-    /// Checks that the role can close the database, and that a follower reads the database's log.
-    pub(super) async fn check(&self) -> Result<(), Fault> {
-        let role = quote(&self.outside.info().user);
-        // A clone of the server has its identifier, but no follower.
+    /// Checks that a follower reads the database's log. A clone of the server has its identifier, but no follower.
+    pub(super) async fn check_followed(&self) -> Result<(), Fault> {
         let sql = format!(
-            "SELECT pg_has_role(datdba, 'USAGE'), datdba::regrole, NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_replication_slots \
-             WHERE datoid = d.oid AND starts_with(slot_name, '{PREFIX}')) FROM pg_database d WHERE oid = {}",
+            "SELECT FROM pg_replication_slots WHERE datoid = {} AND starts_with(slot_name, '{PREFIX}') \
+             AND NOT pg_is_in_recovery()",
             self.oid
         );
-        for row in ask(&self.outside, &sql).await? {
-            let is_owner = row.flag(0);
-            let owner = row.text(1);
-            let is_followed = row.flag(2);
-            if !is_followed {
-                return Err(Fault::precondition(
-                    "the old server is not a primary whose own log is followed",
-                )
-                .hint("name the primary after --old, and back it up with a recovery point"));
-            }
-            if !is_owner {
-                let message = format!(
-                    "role {role} does not own the old database {}",
-                    self.name.escape_debug()
-                );
-                let hint = format!("log in as its owner, or GRANT {owner} TO {role}");
-                return Err(Fault::precondition(message).hint(hint));
-            }
+        if ask(&self.outside, &sql).await?.is_empty() {
+            return Err(Fault::precondition(
+                "the old server is not a primary whose own log is followed",
+            )
+            .hint("name the primary after --old, and back it up with a recovery point"));
         }
         Ok(())
+    }
+
+    /// Checks that the role can close the database.
+    pub(super) async fn check_owner(&self) -> Result<(), Fault> {
+        let sql = format!(
+            "SELECT datdba::regrole FROM pg_database WHERE oid = {} AND NOT pg_has_role(datdba, 'USAGE')",
+            self.oid
+        );
+        let Some(row) = ask(&self.outside, &sql).await?.pop() else {
+            return Ok(());
+        };
+        let role = quote(&self.outside.info().user);
+        let message = format!(
+            "role {role} does not own the old database {}",
+            self.name.escape_debug()
+        );
+        let hint = format!("log in as its owner, or GRANT {} TO {role}", row.text(0));
+        Err(Fault::precondition(message).hint(hint))
     }
 
     /// Lists the sessions that the closing must end. WAL senders stay, so that subscribers get the last commits.

@@ -4,12 +4,12 @@ use holdfast_postgres_restore::RestoreServer;
 use holdfast_postgres_schema::system_catalog::databases;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::{Purpose, Session};
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeMap;
 
+use super::MovedNames;
 use super::database_move::{DatabaseMove, describe_place, refuse_non_standby};
 use super::old_database::{OldDatabase, ask, read_closing};
-use super::{Difference, MovedNames};
 use crate::is_standby;
 use crate::position::StandbyPosition;
 
@@ -19,7 +19,7 @@ pub(super) struct ServerPair {
     pub(super) new: RestoreServer,
 }
 
-async fn read_system_id(session: &Session) -> Result<u64, Fault> {
+pub(super) async fn read_system_id(session: &Session) -> Result<u64, Fault> {
     let sql = "SELECT system_identifier FROM pg_catalog.pg_control_system()";
     let id: i64 = session.query_one(sql, &[]).await?.get(0);
     Ok(id.cast_unsigned())
@@ -68,7 +68,7 @@ impl ServerPair {
     }
 
     /// Pairs all databases of the old server. One with tables and without a standby is a difference.
-    pub(super) async fn find_all(&self) -> Result<(Vec<DatabaseMove>, Vec<Difference>), Fault> {
+    pub(super) async fn find_all(&self) -> Result<(Vec<DatabaseMove>, Vec<Shortfall>), Fault> {
         let outside = self.old.maintenance().await?;
         let mut standbys = self.list_standbys(read_system_id(&outside).await?).await?;
         let ending = describe_place("", &self.new);
@@ -91,7 +91,7 @@ impl ServerPair {
                 && self.may_have_tables(&database.name).await
             {
                 let name = database.name.escape_debug();
-                differences.push(Difference::new(
+                differences.push(Shortfall::new(
                     format!("database:{}", database.name),
                     format!(
                         "database {name} has no standby on the new server, and would stay behind"

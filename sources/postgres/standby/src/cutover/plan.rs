@@ -6,19 +6,18 @@ use holdfast_postgres_restore::{Marks, TableReads};
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::hurry::ask_to_hurry;
 use holdfast_postgres_server::session::{Purpose, Session};
-use holdfast_types::{Fault, JobId, Timestamp};
+use holdfast_types::{Fault, JobId, Shortfall, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::comparison::Comparison;
 use super::database_move::DatabaseMove;
 use super::fence::FencePosts;
+use super::findings::describe_role_problem;
 use super::logins::LoginFacts;
 use super::old_database::OldDatabase;
 use super::pause::{check_estimate, explain_silence, find_patience};
-use super::{
-    CutoverOptions, Difference, Findings, POLL_INTERVAL, dependents, logins, numbers, settings,
-};
+use super::{CutoverOptions, Findings, POLL_INTERVAL, dependents, logins, numbers, settings};
 use crate::position::StandbyPosition;
 use crate::readers::check_unlocked;
 
@@ -59,7 +58,8 @@ impl DatabaseMove {
             );
         }
         announce(&format!("checking database {name} on the old server"));
-        self.old.check().await?;
+        self.old.check_followed().await?;
+        self.old.check_owner().await?;
         let posts = FencePosts::open(&self.old, options.pause).await?;
         let inside = self.old.enter(Purpose::Data).await?;
         let comparison = Comparison::plan(&inside, &self.old, options.compared).await?;
@@ -86,14 +86,16 @@ impl DatabaseMove {
         findings
             .differences
             .extend(dependents::find_staying_sessions(&sessions, own_role));
-        findings.merge(dependents::find(&self.old).await?);
+        findings
+            .differences
+            .extend(dependents::find(&self.old).await?);
         findings
             .merge(numbers::compare_types(&inside, &self.session, options.keeps_clients).await?);
         findings
             .differences
             .extend(self.compare_transactions().await?);
         for problem in list_problems(&Marks::of_standby(), &self.session).await? {
-            findings.differences.push(Difference::of_object(problem));
+            findings.differences.push(Shortfall::of_object(problem));
         }
         findings
             .remarks
@@ -109,7 +111,7 @@ impl DatabaseMove {
         })
     }
 
-    pub(super) async fn compare_transactions(&self) -> Result<Option<Difference>, Fault> {
+    pub(super) async fn compare_transactions(&self) -> Result<Option<Shortfall>, Fault> {
         numbers::compare_transactions(&self.old.outside, &self.session).await
     }
 
@@ -140,12 +142,12 @@ impl DatabaseMove {
         let mut findings = settings::compare(&old, &self.session, &forecast, mends_roles).await?;
         findings.remarks.extend(forecast.remarks);
         for problem in forecast.problems {
-            let mut difference = Difference::from(problem);
+            let mut shortfall = describe_role_problem(problem);
             if !mends_roles {
                 // Nobody can change a standby's objects by hand.
-                "leave out --no-owner and --no-grants".clone_into(&mut difference.remedy);
+                "leave out --no-owner and --no-grants".clone_into(&mut shortfall.remedy);
             }
-            findings.differences.push(difference);
+            findings.differences.push(shortfall);
         }
         Ok(findings)
     }

@@ -17,13 +17,14 @@ use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run_alone;
 use holdfast_source::{LayerReader, LoggedRestore, Note, Notes};
-use holdfast_types::{ACCESS, Fault, NoteKind, Timestamp};
+use holdfast_types::{ACCESS, Fault, NoteKind, Shortfall, Timestamp};
 use std::time::Duration;
 
+use super::Findings;
 use super::borrowed_rights::BorrowedRights;
+use super::findings::describe_role_problem;
 use super::logins::describe_missing_password;
 use super::signal::Signal;
-use super::{Difference, Findings};
 use crate::definitions::hash_early;
 use crate::position::{StandbyPosition, hash};
 use crate::promotion::last_step::{LastStep, end_standby};
@@ -152,7 +153,10 @@ impl PreparedPromotion {
         late.add_rights(restore).await?;
         let role_problems = late.add_access(restore, database).await?;
         let mut findings = Findings {
-            differences: role_problems.into_iter().map(Difference::from).collect(),
+            differences: role_problems
+                .into_iter()
+                .map(describe_role_problem)
+                .collect(),
             remarks: Vec::new(),
         };
         let catalog = &database.newest()?.catalog;
@@ -220,7 +224,7 @@ impl PreparedPromotion {
             if note.is_problem && note.kind != Some(NoteKind::Access) {
                 self.findings
                     .differences
-                    .push(Difference::of_object(&note.text));
+                    .push(Shortfall::of_object(&note.text));
             }
             self.noted.push(note);
         }

@@ -9,10 +9,10 @@ use holdfast_postgres_schema::globals::{Globals, StoredSetting};
 use holdfast_postgres_server::identifier::{literal, quote};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::query_rows;
-use holdfast_types::Fault;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Difference, Findings};
+use super::Findings;
 use crate::promotion::late_definitions::stops_writes;
 
 /// The settings whose value changes which data a statement reads or writes.
@@ -226,7 +226,7 @@ pub(super) async fn compare(
         if VITAL.contains(&name.as_str()) || name.contains('.') && change.old.is_some() {
             findings
                 .differences
-                .push(Difference::new(format!("setting:{name}"), what, remedy));
+                .push(Shortfall::new(format!("setting:{name}"), what, remedy));
         } else if NOTABLE.contains(&name.as_str()) {
             findings.remarks.push(what);
         }

@@ -5,8 +5,8 @@
 
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::session::{PoolerConnection, is_password_missing};
-use holdfast_postgres::standby::cutover::{Difference, PoolUsers};
-use holdfast_types::Fault;
+use holdfast_postgres::standby::cutover::PoolUsers;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -217,7 +217,7 @@ impl PgBouncer {
         consoles: &[PoolerConnection],
         entry: &Entry,
         route: &Route,
-    ) -> Result<Option<Difference>, Fault> {
+    ) -> Result<Option<Shortfall>, Fault> {
         let name = entry.name_trial();
         let pooler = self.name();
         for console in consoles {
@@ -243,7 +243,7 @@ impl PgBouncer {
                 route.new.port,
                 entry.new_database
             );
-            return Ok(Some(Difference::new(UNTRIED_POOLER, what, remedy)));
+            return Ok(Some(Shortfall::new(UNTRIED_POOLER, what, remedy)));
         }
         if !entry.users.is_empty() {
             return Ok(None);
@@ -253,7 +253,7 @@ impl PgBouncer {
             entry.name.escape_debug()
         );
         let remedy = "give the application's role with --login";
-        Ok(Some(Difference::new(UNTRIED_POOLER, what, remedy)))
+        Ok(Some(Shortfall::new(UNTRIED_POOLER, what, remedy)))
     }
 
     /// Closes the server connections of an entry. One that stayed open would prove no login.
@@ -411,16 +411,16 @@ impl PgBouncer {
         Ok(())
     }
 
-    fn describe_obstacle(&self, role: &str, obstacle: Obstacle) -> Difference {
+    fn describe_obstacle(&self, role: &str, obstacle: Obstacle) -> Shortfall {
         let pooler = self.name();
         let shown = role.escape_debug();
         match obstacle {
-            Obstacle::NoPassword => Difference::new(
+            Obstacle::NoPassword => Shortfall::new(
                 format!("login:{role}"),
                 format!("role {shown} is not tried through {pooler}, which asks for its password"),
                 "give the role and its password with --login",
             ),
-            Obstacle::NotAdmitted(fault) => Difference::new(
+            Obstacle::NotAdmitted(fault) => Shortfall::new(
                 format!("login:{role}"),
                 format!(
                     "role {shown} is not tried through {pooler}: {}",
@@ -428,7 +428,7 @@ impl PgBouncer {
                 ),
                 "give --login the password that the role has in PgBouncer, and let PgBouncer admit this machine",
             ),
-            Obstacle::Fails(fault) => Difference::new(
+            Obstacle::Fails(fault) => Shortfall::new(
                 format!("pooler:{role}"),
                 format!(
                     "role {shown} does not reach the new server through {pooler}: {}",
