@@ -1,4 +1,4 @@
-# Runs the gate, builds the packages for x86-64 and ARM, and installs each in a fresh system. A tag such as v0.6.0
+# Runs the gate, builds the packages for x86-64 and ARM, and installs each in a fresh system. A tag such as v0.7.0
 # then publishes the packages, the image and the chart, with checksums and provenance.
 name: Packages
 

@@ -143,6 +143,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ]),
     ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
     ("SecurityStatusResponse", &[]),
+    ("Shortfall", &[]),
     ("Source", &[
         (NULL, "registered"),
         (SKIP, "collections moved protection notes stored_bytes"),
@@ -159,7 +160,7 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("Transaction", &[(NULL, "id commit since")]),
     ("TypedNote", &[]),
     ("UndoConflict", &[]),
-    ("UndoPlan", &[(SKIP, "script continuation next_conflicts"), (IF_SET, "extent paths")]),
+    ("UndoPlan", &[(SKIP, "script continuation next_conflicts"), (IF_SET, "extent paths refusal until")]),
     ("Standby", &[(NULL_IF_NEGATIVE, "lag_seconds")]),
     ("StandbyStatus", &[(NULL, "as_of compared_at hindrance blocker")]),
     ("Target", &[]),

@@ -5,6 +5,7 @@ mod generated;
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 
 use crate::exactness::followed_database::FollowedDatabase;
+use crate::undo::accept;
 
 /// Ten organisations. The last digit of an id is its organisation, except in the shared tables.
 const TEAMS: &str = "
@@ -192,11 +193,9 @@ fn a_row_that_changes_its_owner_is_a_conflict(teams: &Teams) {
         "2 rows not undone, whose owner has changed",
     );
     assert_eq!(count_spoilt(), "1004 1014 1024");
-    assert_ends(
-        &teams.undo(&format!("{options} --on-conflict overwrite")),
-        8,
-        "public.tasks: 2 rows",
-    );
+    accept("public.tasks: 2 rows", |more| {
+        teams.undo(&format!("{options} --on-conflict overwrite {more}"))
+    });
     assert_eq!(count_spoilt(), "1004 1014");
 }
 
@@ -238,7 +237,7 @@ fn the_log_shows_a_table_without_a_path(teams: &Teams) {
     let options = format!("--for organizations=9 {own}");
     assert_ends(
         &teams.undo(&options),
-        8,
+        4,
         "public.jobs is not undone, because it has no path",
     );
     teams.undo(&format!("{options} --link jobs=")).assert_ok();
@@ -469,13 +468,14 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
          UPDATE projects SET lft = 1, rgt = 2
         DELETE FROM devices WHERE id = 1; DELETE FROM users WHERE id = 1",
     );
-    let undone = teams.undo(&format!("--for projects=1 {deletion}"));
-    for words in [
-        "nested set",
+    let undone = accept("nested set", |more| {
+        teams.undo(&format!("--for projects=1 {deletion} {more}"))
+    });
+    assert_ends(
+        &undone,
+        0,
         "`--link projects.parent_id=projects` includes such rows",
-    ] {
-        assert_ends(&undone, 8, words);
-    }
+    );
     assert_eq!(
         [list("shop", "devices"), list("shop", "notes")],
         ["1 2 3", "1 3"]
@@ -483,8 +483,9 @@ async fn trees_moves_and_the_rows_of_users_are_whole_or_named() {
 
     let moving = teams
         .commit("UPDATE issues SET project_id = 1 WHERE id = 3; DELETE FROM notes WHERE id = 3");
-    let skipped = teams.undo(&format!("--for projects=3 --on-conflict skip {moving}"));
-    assert_ends(&skipped, 8, "public.notes: 1 row not undone");
+    accept("public.notes: 1 row not undone", |more| {
+        teams.undo(&format!("--for projects=3 {moving} {more}"))
+    });
     assert_eq!(list("shop", "notes"), "1");
 }
 
@@ -497,12 +498,12 @@ async fn a_join_table_without_a_key_and_a_changed_owner_are_named() {
     .await;
     let period = teams.commit("DELETE FROM labels\nUPDATE users SET name = 'erased'");
     let undone = teams.undo(&format!("--for projects=3 {period}"));
-    for words in [
-        "the log lacks the rows of public.labels",
-        "`--link users.active_project_id=projects`",
-    ] {
-        assert_ends(&undone, 8, words);
-    }
+    assert_ends(&undone, 4, "`--link users.active_project_id=projects`");
+    // Nothing changed the table just outside the period, so its complete points are exact.
+    teams
+        .undo(&format!("--for projects=3 --table labels {period}"))
+        .assert_ok();
+    assert_eq!(teams.shop.sql("TABLE labels"), "3|a");
 
     // Fulls beside the followed chain do not hide its log.
     let shop = &teams.shop;

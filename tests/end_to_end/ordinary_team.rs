@@ -79,7 +79,7 @@ fn a_protected_application_gets_its_rows_back_and_outlives_its_server() {
     machine.expect("holdfast changes shop --kind delete", 0, &accident);
     let undo = format!("holdfast undo shop --transaction {accident} --yes");
     machine.expect(&undo, 4, "--on-conflict");
-    machine.expect(&format!("{undo} --on-conflict skip"), 8, "199 rows written");
+    machine.expect(&format!("{undo} --on-conflict skip"), 0, "199 rows written");
     assert_eq!(application.migrate(PRODUCTS), "200|20106.00");
 
     application.deploy();

@@ -13,7 +13,7 @@ mod random;
 mod random_sets;
 mod rows;
 
-use holdfast_tests::Output;
+use holdfast_tests::{Output, assert_ends};
 use serde_json::Value;
 
 use crate::exactness::followed_database::FollowedDatabase;
@@ -51,6 +51,25 @@ fn assert_refused(output: &Output, reason: &str) {
     );
 }
 
+/// Returns the options with which a refused undo would go on.
+pub(crate) fn read_acceptances(refused: &Output) -> &str {
+    let mut hints = refused
+        .stderr
+        .lines()
+        .filter_map(|line| line.split_once("in spite of it with "));
+    hints.next().map_or("", |(_, options)| options)
+}
+
+/// Asserts that a shortfall stops an undo, and that the undo succeeds with the options that its hint names.
+#[track_caller]
+pub(crate) fn accept(reason: &str, undo: impl Fn(&str) -> Output) -> Output {
+    let refused = undo("");
+    assert_ends(&refused, 4, reason);
+    let accepted = undo(read_acceptances(&refused));
+    accepted.assert_ok();
+    accepted
+}
+
 impl FollowedDatabase {
     pub(crate) fn psql(&self, sql: &str) -> String {
         self.server.psql(&self.database, sql)
@@ -75,6 +94,15 @@ impl FollowedDatabase {
 
     fn undo(&self, transaction: &str, more: &[&str]) -> Output {
         self.holdfast("undo", &[&["--transaction", transaction], more].concat())
+    }
+
+    /// Like [`accept`], for the undo of a transaction.
+    #[track_caller]
+    fn undo_despite(&self, transaction: &str, reason: &str) -> Output {
+        accept(reason, |more| {
+            let options: Vec<&str> = more.split_whitespace().chain(["--yes"]).collect();
+            self.undo(transaction, &options)
+        })
     }
 
     /// Returns the transactions that `changes` lists.

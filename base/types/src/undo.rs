@@ -14,6 +14,7 @@ use crate::customer::{Customer, TablePath};
 use crate::digest::Digest;
 use crate::error::Fault;
 use crate::layer_path::LayerPath;
+use crate::shortfall::Shortfall;
 use crate::source::DatabaseName;
 use crate::units::Millis;
 
@@ -21,13 +22,14 @@ use crate::units::Millis;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnConflict {
     /// It changes nothing at all.
-    #[default]
     Stop,
     /// It leaves that row as it is.
     Skip,
     /// It sets the row back, unless that would break a constraint.
     Overwrite,
     /// It sets back each column that still has the accident's value, and keeps every later write.
+    /// A row that it cannot make right is a shortfall.
+    #[default]
     Merge,
 }
 
@@ -210,9 +212,9 @@ pub struct UndoPlan {
     pub conflicts: Vec<Conflict>,
     /// What would make the undo fail, apart from conflicts, each with the way out.
     pub blockers: Vec<String>,
-    /// What the changes touched or may have touched, and does not come back.
+    /// What would be missing or wrong afterwards. Each stops the undo unless the user accepts it.
     #[serde(default)]
-    pub problems: Vec<String>,
+    pub shortfalls: Vec<Shortfall>,
     /// What else the user should know.
     pub notes: Vec<String>,
     /// The undo as a script, if that was asked for.
@@ -238,10 +240,12 @@ pub struct UndoPlan {
 }
 
 /// What a plan has only on request.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PlanExtras {
     /// Whether it has the script.
     pub with_script: bool,
+    /// The names of the shortfalls in spite of which the script is written.
+    pub accept: Vec<String>,
     /// Lists a long page of conflicts: the first for 0, and otherwise that of a plan's `next_conflicts`.
     pub conflicts_after: Option<u64>,
 }

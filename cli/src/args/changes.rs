@@ -106,9 +106,12 @@ pub struct UndoArgs {
     pub filter: FilterArgs,
     #[command(flatten)]
     pub customer: CustomerArgs,
-    /// What to do if rows were changed again since: stop, merge, skip or overwrite
-    #[arg(long, value_name = "WHAT", default_value = "stop")]
+    /// What to do if rows were changed again since: merge, stop, skip or overwrite
+    #[arg(long, value_name = "WHAT", default_value = "merge")]
     pub on_conflict: OnConflict,
+    /// Write in spite of a shortfall that the plan names; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// List every conflict in the plan, and not only the first 1000
     #[arg(long, conflicts_with = "sql")]
     pub all_conflicts: bool,

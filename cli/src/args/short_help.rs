@@ -33,7 +33,7 @@ const COMMON_COMMANDS: [&str; 17] = [
 ];
 
 /// The commands that a newcomer may see ending with problems.
-const MAY_HAVE_PROBLEMS: [&str; 6] = ["backup", "export", "health", "protect", "restore", "undo"];
+const MAY_HAVE_PROBLEMS: [&str; 5] = ["backup", "export", "health", "protect", "restore"];
 
 /// Returns the short help of the command that a command line names.
 pub(crate) fn write_short_help(arguments: &[OsString]) -> String {

@@ -1,11 +1,10 @@
 //! `holdfast undo`.
 
 use holdfast_client::changes::{
-    count_conflicts, describe_writes, is_empty_plan, pin_to_plan, plan_undo,
+    check_refusal, describe_writes, is_empty_plan, pin_to_plan, plan_undo,
 };
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_local::server_address::MAINTENANCE;
-use holdfast_types::undo::OnConflict;
 use holdfast_types::{Fault, UndoExtent};
 use std::io::{Write, stdout};
 
@@ -63,17 +62,13 @@ async fn plan_and_submit(
     stores: Vec<String>,
 ) -> Result<Progress, Fault> {
     let output = context.output;
-    let mut scope = arguments.scope.wire(context, api, stores).await?;
-    let now = context.env.clock.now();
-    // A plan and its job must mean the same period.
-    if !arguments.customer.rows.is_empty() && !scope.since.is_empty() && scope.until.is_empty() {
-        scope.until = now.to_string();
-    }
+    let scope = arguments.scope.wire(context, api, stores).await?;
     let mut request = v1::UndoRequest {
         request_key: arguments.request_key.clone().unwrap_or_default(),
-        scope: Some(scope.clone()),
+        scope: Some(scope),
         exclude_tables: arguments.exclude_table.clone(),
         on_conflict: arguments.on_conflict.as_str().to_owned(),
+        accept: arguments.accept.clone(),
         fire_triggers: arguments.fire_triggers,
         into_source: arguments.into_source.clone().unwrap_or_default(),
         into_db: arguments.into_db.clone().unwrap_or_default(),
@@ -89,39 +84,27 @@ async fn plan_and_submit(
     };
     let mut plan = plan_undo(api, request.clone()).await?;
     check_release(&request, &plan)?;
-    let obstacle = find_obstacle(&plan, arguments.on_conflict);
-    let will_run = arguments.yes && obstacle.is_none() && !is_empty_plan(&plan);
+    let will_run = arguments.yes && plan.refusal.is_none() && !is_empty_plan(&plan);
     // Standard output has one document: the script, the job, or else the plan.
     if arguments.sql.as_deref() == Some("-") || will_run && output.is_json() {
         output.note(undo_plan_text(&plan));
     } else {
         output.result(&plan, || undo_plan_text(&plan));
     }
-    // Half a customer is no success. Other plans with problems keep the exit code of earlier releases.
-    let planned = if request.customer.is_some() && !plan.problems.is_empty() {
-        Exit::Problems
-    } else {
-        Exit::Ok
-    };
+    check_refusal(&plan)?;
     if let Some(path) = &arguments.sql {
         write_script(context, path, std::mem::take(&mut plan.script)).await?;
-        return Ok(Progress::Ended(planned));
+        return Ok(Progress::Ended(Exit::Ok));
     }
-    obstacle.map_or(Ok(()), Err)?;
     if is_empty_plan(&plan) {
-        let is_whole = plan.problems.is_empty();
-        return Ok(Progress::Ended(if is_whole {
-            Exit::Ok
-        } else {
-            Exit::Problems
-        }));
+        return Ok(Progress::Ended(Exit::Ok));
     }
     let question = format!("{}?", describe_writes(&plan, |rows| rows.to_string()));
     if !will_run {
         let is_confirmed = context.confirm(question).await;
         if !is_confirmed {
             output.note("nothing was changed: add --yes to undo this, or --sql FILE for a script");
-            return Ok(Progress::Ended(planned));
+            return Ok(Progress::Ended(Exit::Ok));
         }
     }
     pin_to_plan(&mut request, &plan);
@@ -144,21 +127,6 @@ fn check_release(request: &v1::UndoRequest, plan: &v1::UndoPlan) -> Result<(), F
     Ok(())
 }
 
-fn find_obstacle(plan: &v1::UndoPlan, on_conflict: OnConflict) -> Option<Fault> {
-    if count_conflicts(plan) > 0 && on_conflict == OnConflict::Stop {
-        let hint = "--on-conflict merge sets back only the values that nobody has written since; \
-             --on-conflict skip leaves the conflicting rows as they are; --on-conflict \
-             overwrite sets those rows back, and loses the later writes";
-        return Some(
-            Fault::precondition("conflicts stop the undo; nothing was changed").hint(hint),
-        );
-    }
-    let blocker = plan.blockers.first()?;
-    Some(Fault::precondition(format!(
-        "nothing was changed: {blocker}"
-    )))
-}
-
 async fn write_script(context: &Context, path: &str, script: String) -> Result<(), Fault> {
     let disk = context.env.disk.clone();
     let file = path.to_owned();
@@ -170,8 +138,8 @@ async fn write_script(context: &Context, path: &str, script: String) -> Result<(
     written.map_err(|error| {
         Fault::precondition(format!("cannot write the script to {path}: {error}"))
     })?;
-    context.output.note(
-        "nothing was changed: review the script, and run it with `psql -v ON_ERROR_STOP=1 -f`",
-    );
+    context
+        .output
+        .note("nothing was changed: review the script, and run it with `psql -f`");
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use holdfast_client::changes::{
     count_conflicts, describe_action, describe_chosen, describe_column, describe_lock_time,
-    describe_object_change, describe_outcome, is_empty_plan, is_of_columns,
+    describe_object_change, describe_outcome, describe_shortfall, is_empty_plan, is_of_columns,
 };
 use holdfast_client::{Zone, v1};
 use holdfast_types::printable;
@@ -288,14 +288,19 @@ pub(crate) fn undo_plan_text(plan: &v1::UndoPlan) -> String {
              also after the undo"
         ));
     }
-    if is_empty_plan(plan) && plan.problems.is_empty() && plan.blockers.is_empty() {
+    if is_empty_plan(plan) && plan.shortfalls.is_empty() && plan.blockers.is_empty() {
         lines.push("nothing to undo: every row is as it was before".to_owned());
     }
     for note in plan.notes.iter().chain(&lock_time) {
         lines.push(format!("note: {}", printable(note)));
     }
-    for problem in &plan.problems {
-        lines.push(format!("PROBLEM: {}", printable(problem)));
+    for shortfall in &plan.shortfalls {
+        let line = format!(
+            "{}: {}",
+            shortfall.names.join(", "),
+            describe_shortfall(shortfall)
+        );
+        lines.push(format!("SHORTFALL {}", printable(&line)));
     }
     for blocker in &plan.blockers {
         lines.push(format!("BLOCKS: {}", printable(blocker)));

@@ -200,6 +200,7 @@ impl Rule {
             .restoring_into(&request.into_source)
             .with("into_db", &request.into_db)
             .with("on_conflict", &request.on_conflict)
+            .with("accept", request.accept.join(","))
             .with("other_database", request.other_database == Some(true))
             .with("fire_triggers", request.fire_triggers)
             .with("exclude_tables", request.exclude_tables.join(","))

@@ -115,7 +115,7 @@ pub(crate) fn plan(member: &MemberName, plan: UndoPlan) -> v1::UndoPlan {
         tables: tables.collect(),
         conflicts: conflicts.collect(),
         blockers: plan.blockers,
-        problems: plan.problems,
+        shortfalls: plan.shortfalls.into_iter().map(Into::into).collect(),
         notes: plan.notes,
         script: plan.script,
         chosen_count: plan.chosen_count,

@@ -1,12 +1,12 @@
 //! Plans and submits undos, and finds the state on either side of a transaction.
 
 use holdfast_ledger::{Job, Ledger};
-use holdfast_proto::{ChangeQuery, v1};
+use holdfast_proto::{ChangeQuery, fault_to_wire, v1};
 use holdfast_types::changes::{ListedTransaction, RowFilter, TransactionSide};
-use holdfast_types::undo::{LaterChain, TransactionChoice, Undo, UndoPart, UndoPlan};
+use holdfast_types::undo::{LaterChain, OnConflict, TransactionChoice, Undo, UndoPart, UndoPlan};
 use holdfast_types::{
     ErrorCode, Fault, Hlc, JobSpec, LostCommits, Lsn, Millis, SourceName, Target, Timestamp,
-    UndoExtent,
+    UndoExtent, check_shortfalls,
 };
 
 use crate::access::call;
@@ -86,6 +86,7 @@ impl ResolvedUndo {
         let mut member = join_chains(chains)?;
         member.spec.job_options.needs_new_worker = undo.part != UndoPart::Whole;
         member.spec.job_options.customer = undo.customer.clone();
+        member.spec.job_options.accept = request.accept.clone();
         if !undo.allows_other_database {
             core.replica
                 .read(|ledger| check_not_lost(ledger, &member, &undo))?;
@@ -273,10 +274,17 @@ pub(crate) async fn plan_undo(
     let query = ChangeQuery::Plan {
         undo: resolved.undo.clone(),
         with_script: request.script,
+        accept: request.accept.clone(),
         conflicts_after: request.conflicts_after,
     };
     let plan: UndoPlan = search.ask(&resolved.member, &query).await?;
+    let refusal = check_plan(&plan, &resolved.undo, &request).err();
+    let has_end = parsed.has_until || !resolved.undo.customer.is_empty();
+    let is_period = has_end && parsed.transactions.is_empty();
+    let until = is_period.then(|| resolved.undo.scope.until.to_string());
     Ok(v1::UndoPlan {
+        refusal: refusal.as_ref().map(fault_to_wire),
+        until: until.unwrap_or_default(),
         description: resolved.job().describe(),
         extent: UndoExtent::of(&resolved.undo).as_str().to_owned(),
         transaction: resolved
@@ -286,6 +294,22 @@ pub(crate) async fn plan_undo(
         source: resolved.member.spec.source.to_string(),
         ..views::plan(resolved.member.name(), plan)
     })
+}
+
+/// Fails as the job of a plan would. A script checks conflicts and rights when it runs.
+fn check_plan(plan: &UndoPlan, undo: &Undo, request: &v1::UndoRequest) -> Result<(), Fault> {
+    let has_conflicts = plan.tables.iter().any(|table| table.conflicts > 0);
+    if !request.script && has_conflicts && undo.on_conflict == OnConflict::Stop {
+        let hint = "--on-conflict merge sets back only the values that nobody has written since; \
+             --on-conflict skip leaves the conflicting rows as they are; --on-conflict \
+             overwrite sets those rows back, and loses the later writes";
+        return Err(Fault::precondition("conflicts stop the undo; nothing was changed").hint(hint));
+    }
+    let checked = match plan.blockers.first().filter(|_| !request.script) {
+        Some(blocker) => Err(Fault::precondition(blocker.clone())),
+        None => check_shortfalls(&plan.shortfalls, &request.accept),
+    };
+    checked.map_err(|fault| fault.context("nothing was changed"))
 }
 
 /// Starts the job of an undo.

@@ -1,6 +1,6 @@
 //! Asks about the changes in a collection, for as long as the answer takes.
 
-use holdfast_proto::v1;
+use holdfast_proto::{v1, wire_to_fault};
 use holdfast_types::{Fault, JobPurpose, UndoExtent, count_of};
 
 use crate::ControlApi;
@@ -85,12 +85,33 @@ async fn plan_page(
     }
 }
 
-/// Narrows an undo to the very transaction that its plan has shown.
+/// Narrows an undo to the very transaction or period that its plan has shown.
 pub fn pin_to_plan(request: &mut v1::UndoRequest, plan: &v1::UndoPlan) {
-    if let Some((scope, transaction)) = request.scope.as_mut().zip(plan.transaction.as_ref()) {
+    let scope = request.scope.get_or_insert_default();
+    if let Some(transaction) = &plan.transaction {
         scope.transaction.clone_from(&transaction.commit);
         scope.member.clone_from(&transaction.member);
         scope.database.clone_from(&transaction.database);
+    } else if !plan.until.is_empty() {
+        scope.until.clone_from(&plan.until);
+    }
+}
+
+/// Fails if the cluster has said that the undo would write nothing.
+///
+/// # Errors
+/// The plan's refusal.
+pub fn check_refusal(plan: &v1::UndoPlan) -> Result<(), Fault> {
+    let refusal = plan.refusal.clone();
+    refusal.map_or(Ok(()), |refusal| Err(wire_to_fault(refusal)))
+}
+
+/// Returns the cause of a shortfall, followed by its remedy.
+#[must_use]
+pub fn describe_shortfall(shortfall: &v1::Shortfall) -> String {
+    match shortfall.remedy.as_str() {
+        "" => shortfall.what.clone(),
+        remedy => format!("{}: {remedy}", shortfall.what),
     }
 }
 

@@ -13,7 +13,11 @@ async function postStep(address, fields = []) {
   try {
     const body = new URLSearchParams([...new FormData(keys), ...fields]);
     const response = await fetch(address, { method: "POST", body });
-    if (response.redirected) return location.assign(response.url);
+    if (response.redirected) {
+      // A new plan needs the keys, and a job's page does not.
+      const isPlan = new URL(response.url).pathname.endsWith("/undo");
+      return isPlan ? await postStep(response.url) : location.assign(response.url);
+    }
     const page = await parse(response);
     const fresh = page.getElementById("changes")?.childNodes ?? page.querySelectorAll("[role=alert]");
     region.replaceChildren(...fresh);
@@ -37,7 +41,7 @@ if (keys) {
     const form = event.target;
     if (!hasKeys() || !(form === keys || form.hasAttribute("data-step"))) return;
     event.preventDefault();
-    const [address, fields] = [form.getAttribute("action"), form === keys ? [] : [...new FormData(form)]];
+    const [address, fields] = [form.getAttribute("action"), form === keys ? [] : [...new FormData(form, event.submitter)]];
     if (form.method === "get") postStep(`${address}?${new URLSearchParams(fields)}`);
     else postStep(address, fields);
   });

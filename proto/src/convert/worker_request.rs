@@ -124,6 +124,9 @@ pub enum ChangeQuery {
         undo: Undo,
         /// Whether the plan includes a script.
         with_script: bool,
+        /// The names of the shortfalls in spite of which the script is written.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        accept: Vec<String>,
         /// The page of conflicts to list. An earlier release ignores it, and lists the first few.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         conflicts_after: Option<u64>,

@@ -39,10 +39,11 @@ pub trait ChangeHistory: Debug + Send + Sync {
     ) -> Result<UndoPlan, Fault>;
 
     /// Undoes changes in one transaction, and returns the number of rows that it wrote. Calling it
-    /// again changes nothing.
+    /// again changes nothing. It writes nothing if it has a shortfall whose name is not in `accept`.
     async fn undo(
         &self,
         undo: &Undo,
+        accept: &[String],
         chains: &[Arc<dyn LayerReader>],
         notes: &Notes,
         steps: &Steps,

@@ -187,3 +187,46 @@ async fn one_customer_is_undone_and_copied_in_the_console() {
     assert_eq!(server.psql("shop", owners), "0|10\n1|10");
     assert_eq!(server.psql("second", owners), "2|10");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_console_writes_exactly_the_undo_that_it_has_shown() {
+    let (node, server) = shop("--recovery-point 2s").await;
+    let mut visitor = node.visitor("http");
+    let accident = "BEGIN; UPDATE orders SET status = 'lost' WHERE id <= 3; SELECT pg_current_xact_id(); COMMIT";
+    let accident = server.psql("shop", accident);
+    commit(
+        &node,
+        &server,
+        "UPDATE orders SET status = 'later' WHERE id = 1",
+    )
+    .await;
+    let list = shows(
+        &visitor,
+        "/sources/shop/changes?for=orders%3D2",
+        "Bring one customer back",
+    )
+    .await;
+    assert!(
+        between(&list, "/undo?", ">Undo<").contains("for=orders%3D2"),
+        "{list}"
+    );
+    assert!(!between(&list, "Bring one customer back", "</form>").contains("until"));
+
+    let path = format!("/sources/shop/undo?transaction={accident}");
+    let plan = shows(&visitor, &path, "<code>conflicts:public.orders</code>").await;
+    let planned = between(&plan, "name=\"planned\" value=\"", "\"");
+    let mut write = async |choice: (&str, &str)| {
+        let fields = [
+            ("transaction", accident.as_str()),
+            ("planned", &planned),
+            choice,
+        ];
+        visitor.act("/sources/shop/undo/apply", &fields).await
+    };
+    let replanned = write(("on_conflict", "overwrite")).await;
+    assert!(replanned.ends_with("on_conflict=overwrite"), "{replanned}");
+    let job = write(("accept", "conflicts:public.orders")).await;
+    shows(&visitor, &job, "accepted conflicts:public.orders").await;
+    let wrong = "SELECT string_agg(status, ' ') FROM orders WHERE status IN ('lost', 'later')";
+    assert_eq!(server.psql("shop", wrong), "later");
+}

@@ -1,8 +1,11 @@
 //! One table of scenarios, played through the command line, SQL, gRPC and the browser. All four must leave the
 //! same rows, or refuse for the same reason.
 
+mod undos;
+
 use holdfast_client::{ControlApi, v1};
 use holdfast_postgres_testing::Server;
+use holdfast_proto::wire_to_fault;
 use holdfast_tests::{Output, clock, eventually};
 use holdfast_types::JobState;
 use serde_json::json;
@@ -113,16 +116,18 @@ async fn every_front_end_restores_the_same_rows_or_refuses_for_the_same_reason()
             let verb = if is_paused { "pause --wait" } else { "resume" };
             node.holdfast(&format!("job {verb} {follower}"));
         }
-        let playing =
-            FRONT_ENDS.map(|front_end| play_scenario(&node, &server, scenario, front_end));
-        // The front ends block, so each gets a thread.
-        let runtime = &Handle::current();
-        std::thread::scope(|threads| {
-            for future in playing {
-                threads.spawn(move || runtime.block_on(future));
-            }
-        });
+        join(FRONT_ENDS.map(|front_end| play_scenario(&node, &server, scenario, front_end)));
     }
+}
+
+/// Runs all front ends at once. They block, so each gets a thread.
+fn join(playing: [impl Future<Output = ()> + Send; 4]) {
+    let runtime = &Handle::current();
+    std::thread::scope(|threads| {
+        for future in playing {
+            threads.spawn(move || runtime.block_on(future));
+        }
+    });
 }
 
 async fn play_scenario(node: &Node, server: &Server, scenario: &Scenario, front_end: FrontEnd) {
@@ -251,12 +256,17 @@ async fn restore_by_grpc(node: &Node, restore: &TableRestore<'_>) -> Option<Stri
         ..v1::SubmitRestoreRequest::default()
     };
     let api = client(node);
-    let job = match api.submit_restore(request).await {
-        Ok(submitted) => submitted.job,
-        Err(fault) => return Some(format!("{:?}", fault.find_kind())),
-    };
-    let ended = eventually("the restore ends", || async {
+    match api.submit_restore(request).await {
+        Ok(submitted) => wait_for_error(&api, submitted.job).await,
+        Err(fault) => Some(format!("{:?}", fault.find_kind())),
+    }
+}
+
+/// Waits for the end of a job. Returns the kind of its error, if it has failed.
+async fn wait_for_error(api: &impl ControlApi, job: u64) -> Option<String> {
+    let ended = eventually("the job ends", || async {
         api.get_job(job).await.ok().filter(v1::Job::has_ended)
     });
-    ended.await.error.map(|error| error.message)
+    let fault = wire_to_fault(ended.await.error?);
+    Some(format!("{:?}", fault.find_kind()))
 }

@@ -1,7 +1,8 @@
 //! Generated schemas, whose rows record their true owner in the column `truth`.
 //!
 //! After an undo, the customer has its old rows and everybody else the new ones. A copy has exactly the customer's
-//! rows. Only a problem that names a table excuses a difference in the customer's rows, and nothing excuses another.
+//! rows. Only a refusal or a problem that names a table excuses a difference in the customer's rows, and nothing
+//! excuses another.
 
 use holdfast_tests::Output;
 use rand::rngs::StdRng;

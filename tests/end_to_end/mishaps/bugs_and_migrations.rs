@@ -3,6 +3,7 @@
 use holdfast_tests::{ShopServer, assert_ends, eventually};
 
 use super::undos::Accident;
+use crate::undo::accept;
 
 #[test]
 fn filters_neither_take_nor_lose_what_good_transactions_did() {
@@ -26,13 +27,13 @@ fn filters_neither_take_nor_lose_what_good_transactions_did() {
     shop.types(&format!("{backup} --append --revision-history"))
         .assert_ok();
     let filters = format!("--since {since} --until {until} --table t --where 'v = old.v * 100'");
-    let undone = shop.types(&format!(
-        "holdfast undo ./c --to $SERVER/shop {filters} --on-conflict merge --yes"
-    ));
-    assert_ends(
-        &undone,
-        8,
+    accept(
         "public.heir is not undone, but it inherits from public.t",
+        |more| {
+            shop.types(&format!(
+                "holdfast undo ./c --to $SERVER/shop {filters} --yes {more}"
+            ))
+        },
     );
     assert_eq!(
         shop.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
@@ -89,15 +90,13 @@ fn transactions_on_both_sides_of_a_new_full_are_undone_together() {
         numbers.join(",")
     );
     assert_ends(
-        &holdfast(&undo),
+        &holdfast(&format!("{undo} --on-conflict stop")),
         4,
         "other transactions changed it in between",
     );
-    assert_ends(
-        &holdfast(&format!("{undo} --on-conflict merge")),
-        8,
-        "undo of 2 transactions",
-    );
+    accept("undo of 2 transactions", |more| {
+        holdfast(&format!("{undo} {more}"))
+    });
     assert_eq!(
         shop.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"),
         "(1,1,second) (2,7,second)"
@@ -116,7 +115,7 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
     );
     shop.types("holdfast point add first ./c").assert_ok();
     let accident = Accident { shop, number };
-    assert_eq!(accident.undo("--on-conflict skip --yes").code, 8);
+    accident.undo_despite("--on-conflict skip", "--accept schema:public.t");
     assert_eq!(
         accident.rows("t"),
         "(1,0,1,5) (2,2,2,5) (3,0,3,5) (4,2,4,6)"
@@ -128,17 +127,18 @@ async fn a_bad_migration_of_a_busy_table_is_repaired() {
         DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (6); COMMIT",
     );
     shop.types("holdfast point add second ./c").assert_ok();
-    let undo = || {
-        shop.types("holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --on-conflict merge --yes")
+    let undo = |more: &str| {
+        shop.types(&format!(
+            "holdfast undo ./c --to $SERVER/shop --table t --dropped-column note --yes {more}"
+        ))
     };
     let addition = r#"ALTER TABLE public.t ADD COLUMN "note" text;"#;
-    assert_ends(&undo(), 4, addition);
+    assert_ends(&undo(""), 4, addition);
     shop.sql(&format!("{addition} UPDATE t SET note = 'mine' WHERE id = 3; DELETE FROM t WHERE id = 4; INSERT INTO t VALUES (4)"));
     shop.wait_for_log().await;
-    assert_ends(
-        &undo(),
-        8,
+    accept(
         "1 row of public.t (it was deleted since, and a row with its key",
+        undo,
     );
     let notes = shop.sql("SELECT string_agg(format('%s %s', id, note), ', ' ORDER BY id) FROM t");
     assert_eq!(notes, "1 last, 3 mine, 4 , 5 new, 6 ");
@@ -167,17 +167,13 @@ fn a_dropped_value_from_before_the_last_write_of_its_row_is_a_conflict() {
         4,
         "it was written after the backup that has its value",
     );
-    assert_ends(
-        &undo("skip"),
-        8,
-        "2 of the rows in public.t were written after",
-    );
+    accept("2 of the rows in public.t were written after", |more| {
+        undo(&format!("skip {more}"))
+    });
     assert_eq!(read_rows(), "(1,kept) (2,) (3,)");
-    assert_ends(
-        &undo("merge"),
-        8,
-        "2 of the rows in public.t were written after",
-    );
+    accept("2 of the rows in public.t were written after", |more| {
+        undo(&format!("merge {more}"))
+    });
     assert_eq!(read_rows(), "(1,kept) (2,replaced) (3,)");
 }
 

@@ -3,6 +3,7 @@
 use holdfast_tests::{ShopServer, assert_ends};
 
 use super::undos::Accident;
+use crate::undo::accept;
 
 const USERS: &str = r#"CREATE DOMAIN document AS jsonb;
     CREATE TABLE users (id int PRIMARY KEY, settings document, visits int, updated_at timestamp(6), seen_at timestamptz);
@@ -38,7 +39,7 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
         UPDATE users SET seen_at = seen_at + interval '1 day' WHERE id = 3"#,
     );
     accident
-        .undo("--on-conflict merge --sql undo.sql")
+        .undo("--accept conflicts:public.users --sql undo.sql")
         .assert_ok();
     // A script leaves no record, so the rows that it has set back would be conflicts below.
     let trial = "sed 's/^COMMIT;$/SELECT settings FROM users; ROLLBACK;/' undo.sql";
@@ -47,7 +48,7 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
     ));
     assert_ends(&script, 0, "settings.plan, visits");
     assert_ends(&script, 0, MERGED.trim_end_matches(" 10"));
-    assert_eq!(accident.undo("--on-conflict merge --yes").code, 8);
+    accident.undo_despite("", "--accept conflicts:public.users");
     assert_eq!(read_user(shop, 1), MERGED);
     assert_eq!(
         read_user(shop, 2),
@@ -58,7 +59,7 @@ fn jsonb_is_merged_by_key_and_other_later_values_are_named() {
     let again = accident.undo("--on-conflict merge --yes");
     assert_ends(
         &again,
-        8,
+        4,
         "later values of seen_at, settings, visits are kept in 2 rows",
     );
     let named: Vec<&str> = again
@@ -94,14 +95,16 @@ fn writes_between_pasted_transactions_are_merged_or_named() {
     shop.types(&format!("{backup} --append --revision-history"))
         .assert_ok();
 
-    let undo = |list: &str| {
+    let undo = |list: &str, more: &str| {
         shop.types(&format!(
-            "holdfast undo ./c --to $SERVER/shop --on-conflict merge --yes --transaction \"{list}\""
+            "holdfast undo ./c --to $SERVER/shop --yes --transaction \"{list}\" {more}"
         ))
     };
-    assert_ends(&undo(" , "), 2, "the list names no transaction");
-    let undone = undo("$(psql -X $SERVER/shop -c 'TABLE bugs')");
-    assert_ends(&undone, 8, "later values of visits are kept in 2 rows");
+    assert_ends(&undo(" , ", ""), 2, "the list names no transaction");
+    let pasted = "$(psql -X $SERVER/shop -c 'TABLE bugs')";
+    let undone = accept("later values of visits are kept in 2 rows", |more| {
+        undo(pasted, more)
+    });
     let named = undone
         .stdout
         .lines()
@@ -126,7 +129,7 @@ fn all_rows_that_a_merge_has_left_can_be_listed() {
         .sql("UPDATE a SET n = n + 1; UPDATE b SET n = n + 1 WHERE id > 1");
     assert_ends(
         &accident.undo("--on-conflict merge --yes"),
-        8,
+        4,
         "30999 more conflicts are not listed",
     );
     let plan = accident

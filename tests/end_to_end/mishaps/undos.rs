@@ -2,6 +2,8 @@
 
 use holdfast_tests::{Output, ShopServer, assert_ends};
 
+use crate::undo::accept;
+
 /// A transaction that the chain has.
 pub(super) struct Accident {
     pub(super) shop: ShopServer,
@@ -39,6 +41,12 @@ impl Accident {
         ))
     }
 
+    /// Like [`accept`], for an undo with `options`.
+    #[track_caller]
+    pub(super) fn undo_despite(&self, options: &str, reason: &str) -> Output {
+        accept(reason, |more| self.undo(&format!("--yes {options} {more}")))
+    }
+
     pub(super) fn rows(&self, table: &str) -> String {
         self.shop.sql(&format!(
             "SELECT string_agg(t::text, ' ' ORDER BY t::text) FROM {table} t"
@@ -65,9 +73,9 @@ fn an_undo_names_a_table_that_was_too_new_for_the_publication() {
         format!("--table old --table new --since {since} --until {until}"),
     ] {
         let undone = shop.types(&format!("{undo} {choice}"));
-        assert_ends(&undone, 8, "public.new is not undone");
-        assert_ends(&undone, 8, "so mend the rows by hand");
-        assert_eq!(shop.sql("TABLE old"), "1");
+        assert_ends(&undone, 4, "public.new is not undone");
+        assert_ends(&undone, 4, "so mend the rows by hand");
+        assert_eq!(shop.sql("TABLE old"), "");
     }
     let alone = shop.types(&format!("{undo} --transaction {number} --table new"));
     assert_ends(&alone, 3, "the log lacks the changes of public.new");
@@ -83,27 +91,37 @@ fn a_merge_keeps_every_later_write() {
     accident.shop.sql(
         "UPDATE t SET c = 'later' WHERE id = 2; UPDATE t SET a = 'mended' WHERE id = 3; DELETE FROM t WHERE id = 4",
     );
-    let stopped = accident.undo("--yes");
+    let stopped = accident.undo("--on-conflict stop --yes");
     assert!(
         stopped.code != 0 && stopped.stderr.contains("--on-conflict merge"),
         "{}",
         stopped.stderr
     );
 
-    // With these settings, psql goes on after an error.
     let wrong = accident.rows("t");
-    accident.undo("--sql stops.sql").assert_ok();
+    assert_ends(
+        &accident.undo("--sql stops.sql"),
+        4,
+        "--accept conflicts:public.t",
+    );
+    assert!(accident.shop.types("test -e stops.sql").code != 0);
+    accident
+        .undo("--on-conflict stop --sql stops.sql")
+        .assert_ok();
+    let psql = "psql -X -v ON_ERROR_ROLLBACK=on $SERVER/shop";
+    assert_ends(
+        &accident.shop.types(&format!("{psql} -f stops.sql")),
+        3,
+        "conflicts have stopped the undo",
+    );
+    // Without that line, psql goes on after an error.
     accident
         .shop
-        .types("psql -X -v ON_ERROR_ROLLBACK=on $SERVER/shop -f stops.sql")
+        .types(&format!("grep -v ON_ERROR_STOP stops.sql | {psql}"))
         .assert_ok();
     assert_eq!(accident.rows("t"), wrong);
 
-    assert_ends(
-        &accident.undo("--on-conflict merge --yes"),
-        8,
-        "later values of a are kept in 1 row",
-    );
+    accident.undo_despite("", "later values of a are kept in 1 row");
     assert_eq!(accident.rows("t"), "(1,a,b,c) (2,a,b,later) (3,mended,b,c)");
 }
 
@@ -182,10 +200,8 @@ fn a_row_that_has_moved_is_neither_lost_nor_doubled_nor_mixed_up(accident: &Acci
     );
     shop.types("holdfast backup $SERVER/shop INTO ./c --append --revision-history")
         .assert_ok();
-    let undone = accident.undo("--on-conflict merge --yes");
-    assert_ends(
-        &undone,
-        8,
+    accident.undo_despite(
+        "",
         "1 row of public.open (it got another key or partition since)",
     );
     assert_eq!(accident.rows("people"), "(0,a) (1,b)");
@@ -262,7 +278,7 @@ fn a_row_that_any_constraint_keeps_out_is_a_conflict(accident: &Accident) {
     let conflicts = plan["conflicts"].as_array().expect("a list").iter();
     let keys: Vec<_> = conflicts.map(|conflict| conflict["key"].clone()).collect();
     assert_eq!(keys, ["id=1"; CONSTRAINTS.len()], "{plan}");
-    assert_ends(&accident.undo("--on-conflict skip --yes"), 8, "not undone");
+    assert_ends(&accident.undo("--on-conflict skip --yes"), 0, "not undone");
     for table in &tables {
         let ids = accident
             .shop
@@ -291,15 +307,13 @@ fn keys_that_have_moved_are_set_back_with_all_that_depends_on_them(accident: &Ac
         "ALTER TABLE items ADD price int; UPDATE items SET price = 5;
         ALTER TABLE added ADD price int DEFAULT 1; UPDATE added SET price = NULL WHERE id = 7",
     );
-    let undone = accident.undo("--on-conflict overwrite --yes");
-    assert_ends(
-        &undone,
-        8,
+    let undone = accident.undo_despite(
+        "--on-conflict overwrite",
         "2 rows of public.places (it has swapped a unique value with another row)",
     );
     assert_ends(
         &undone,
-        8,
+        0,
         "1 row of public.added (it has values in newer columns)",
     );
     assert_eq!(accident.rows("places"), "(1,1) (2,2) (3,4) (4,3)");
@@ -323,7 +337,7 @@ const CASCADE: Case<'static> = Case {
 
 fn no_cascade_removes_the_rows_that_come_back(accident: &Accident) {
     let undone = accident.undo("--fire-triggers --on-conflict skip --yes");
-    assert_ends(&undone, 8, "rows of public.orders refer to it");
+    assert_ends(&undone, 0, "rows of public.orders refer to it");
 }
 
 const COUNTING_TRIGGER: Case<'static> = Case {
@@ -383,13 +397,11 @@ fn a_row_that_was_replaced_after_the_next_full_is_not_taken_for_the_old_one(acci
     shop.sql("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES (1, 0, 'gift'); UPDATE t SET id = 20 WHERE id = 2");
     shop.types(&format!("{backup} --append --revision-history"))
         .assert_ok();
-    let undone = accident.undo("--on-conflict merge --yes");
-    assert_ends(
-        &undone,
-        8,
+    let undone = accident.undo_despite(
+        "",
         "1 row of public.t (it got another key or partition since)",
     );
-    assert_ends(&undone, 8, "were not kept");
+    assert_ends(&undone, 0, "were not kept");
     assert_eq!(accident.rows("t"), "(1,0,gift) (20,0,) (3,3,)");
 }
 
@@ -415,10 +427,12 @@ fn tables_whose_names_print_alike_are_told_apart(accident: &Accident) {
     accident.undo(r#"--table '"a.b".c' --yes"#).assert_ok();
     assert_eq!(read_twins(), ["", "(2)"]);
 
-    // Another case has written `cache`, which would be a problem too.
-    let rest = accident.undo(r#"-T '"a.b".c' -T '"a.b".d' -T cache --yes"#);
-    assert_ends(&rest, 8, "a.b.d is not undone");
-    assert_ends(&rest, 8, "a.b.e is not undone");
+    // Another case has written `cache`, which would be a shortfall too.
+    let rest = accident.undo_despite(
+        r#"-T '"a.b".c' -T '"a.b".d' -T cache"#,
+        "a.b.d is not undone",
+    );
+    assert_ends(&rest, 0, "a.b.e is not undone");
     assert_eq!(read_twins(), ["(1)", "(2)"]);
 }
 
@@ -474,22 +488,20 @@ fn what_an_accident_has_reached_comes_back_or_is_named(accident: &Accident) {
     let narrow = accident.undo("--table orders --yes");
     assert_ends(
         &narrow,
-        8,
+        4,
         "public.lines is not undone, but a cascade from public.orders",
     );
     assert_ends(
         &narrow,
-        8,
+        4,
         "public.heir is not undone, but it inherits from public.orders",
     );
 
     shop.sql(
         "ALTER TYPE state RENAME VALUE 'done' TO 'archived'; ALTER TYPE state ADD VALUE 'done'",
     );
-    let rest = accident.undo("--yes");
-    assert_ends(
-        &rest,
-        8,
+    let rest = accident.undo_despite(
+        "",
         "public.nested is not undone: a label of its enum type was renamed",
     );
     assert_eq!(
@@ -498,7 +510,7 @@ fn what_an_accident_has_reached_comes_back_or_is_named(accident: &Accident) {
     );
     assert_ends(
         &rest,
-        8,
+        0,
         "public.cache is not undone, but it is not in the change log",
     );
     assert!(!rest.stderr.contains("quiet"), "{}", rest.stderr);

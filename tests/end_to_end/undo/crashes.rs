@@ -113,6 +113,6 @@ async fn a_row_that_the_application_changes_meanwhile_is_a_conflict() {
         .expect("no deadlock");
     let failed = shop.followed.system.cluster.until_over(job, "failed").await;
     let error = failed.error.expect("an error").message;
-    assert!(error.contains("conflict"), "{error}");
+    assert!(error.contains("later values of total"), "{error}");
     assert_eq!(shop.psql("SELECT sum(total) FROM sales"), "5");
 }

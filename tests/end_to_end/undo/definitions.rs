@@ -100,7 +100,15 @@ async fn a_changed_definition_is_carried_or_refused_by_name(shop: &FollowedDatab
         &shop.undo(&accident, &["--yes", "--table", "sales"]),
         &format!("public.sales ({why})"),
     );
-    let partial = shop.undo(&accident, &["--yes"]);
-    assert_ends(&partial, 8, &format!("public.sales is not undone: {why}"));
+    // The job checks for itself, because SQL makes no plan first.
+    let cluster = &shop.followed.system.cluster;
+    let statement = format!("UNDO TRANSACTION {accident} IN '{}'", cluster.collection());
+    for ending in ["", " DRY RUN", " WITH script"] {
+        let refused = cluster.command(&["sql", &format!("{statement}{ending}")]);
+        assert_refused(&refused, &format!("public.sales is not undone: {why}"));
+    }
+    assert_eq!(shop.psql("SELECT count(*) FROM people"), "19");
+    let accepting = format!("{statement} WITH accept = ('rows:public.sales')");
+    cluster.command(&["sql", &accepting]).assert_ok();
     assert_eq!(shop.psql("SELECT count(*) FROM people"), "20");
 }

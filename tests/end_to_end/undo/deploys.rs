@@ -4,9 +4,12 @@
 //! complete point before its migration, so that no DDL of an earlier case counts as of the same seconds.
 
 mod ways_out;
+mod whole_transactions;
 
 use holdfast_postgres_testing::connect;
 use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually, wait_until};
+
+use super::accept;
 
 const TABLES: &str = "CREATE ROLE owner LOGIN; GRANT ALL ON DATABASE shop TO owner; GRANT ALL ON SCHEMA public TO owner;
     SET ROLE owner;
@@ -75,12 +78,19 @@ impl Deploy {
         ))
     }
 
-    /// Runs the statements that the problems of an undo advise.
+    #[track_caller]
+    fn undo_despite(&self, transaction: &str, reason: &str) -> Output {
+        accept(reason, |more| {
+            self.undo(transaction, &format!("--yes {more}"))
+        })
+    }
+
+    /// Runs the statements that the shortfalls of an undo advise.
     fn follow_advice(&self, output: &Output) {
         for line in output
             .stdout
             .lines()
-            .filter(|line| line.starts_with("PROBLEM"))
+            .filter(|line| line.starts_with("SHORTFALL"))
         {
             if let Some((_, advice)) = line.split_once("run `") {
                 self.commit(advice.split('`').next().expect("statements"));
@@ -130,7 +140,7 @@ async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
     );
 
     // A plan and a script change nothing.
-    let planned = deploy.undo(&migration, "--sql undo.sql");
+    let planned = deploy.undo(&migration, "--sql undo.sql --accept schema:public.posts");
     assert!(
         planned
             .stdout
@@ -138,8 +148,7 @@ async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
         "{planned:?}"
     );
     assert_eq!(shop.sql("SELECT sum(price) FROM posts"), "21");
-    shop.types("psql -X -v ON_ERROR_STOP=1 $SERVER/shop -f undo.sql")
-        .assert_ok();
+    shop.types("psql -X $SERVER/shop -f undo.sql").assert_ok();
     assert_eq!(
         shop.sql("SELECT sum(price), to_regclass('posts_note') FROM posts"),
         "22.50|posts_note"
@@ -148,7 +157,7 @@ async fn a_migration_is_undone_with_its_record_or_the_record_stays() {
     let partial = deploy.undo(&migration, "--yes");
     assert_ends(
         &partial,
-        8,
+        4,
         "run `ALTER TABLE \"public\".\"posts\" DROP COLUMN \"slug\";`",
     );
     assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
@@ -175,15 +184,11 @@ async fn the_rows_of_a_join_table_are_known_by_their_parents() {
     let counts = "SELECT string_agg(format('%s:%s', post_id, n), ' ') FROM (SELECT post_id, count(*) n FROM posts_tags GROUP BY 1 ORDER BY 1) t";
     assert_eq!(shop.sql(counts), "1:4 2:3 3:3 4:2 6:2");
 
-    // Nothing tells these rows from those that others deleted. The other table does not wait for them.
-    let partial = deploy.undo(&unrelated, "--yes");
-    assert_ends(
-        &partial,
-        8,
-        "public.posts_tags is not undone: it has no key",
-    );
+    // Nothing tells these rows from those that others deleted.
+    let refused = deploy.undo(&unrelated, "--yes");
+    assert_ends(&refused, 4, "--accept rows:public.posts_tags");
     assert_eq!(shop.sql(counts), "1:4 2:3 3:3 4:2 6:2");
-    assert_eq!(shop.sql("SELECT title FROM posts WHERE id = 5"), "post 5");
+    assert_eq!(shop.sql("SELECT title FROM posts WHERE id = 5"), "wrong");
 }
 
 #[tokio::test]
@@ -206,8 +211,8 @@ async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record()
     let update = deploy.commit("UPDATE _prisma_migrations SET is_finished = true");
     deploy.add_point();
 
-    let partial = deploy.undo(&format!("{migration},{update}"), "--yes");
-    assert_ends(&partial, 8, &format!("by adding {insertion} to its list"));
+    let advice = format!("by adding {insertion} to its list");
+    let partial = deploy.undo_despite(&format!("{migration},{update}"), &advice);
     deploy.follow_advice(&partial);
     deploy
         .undo(&format!("{insertion},{migration},{update}"), "--yes")
@@ -218,7 +223,7 @@ async fn the_advice_brings_back_all_that_a_migration_took_and_its_whole_record()
 }
 
 #[tokio::test]
-async fn tables_that_cannot_be_undone_are_named_and_stop_no_other() {
+async fn tables_that_cannot_be_undone_stop_all_others_until_they_are_accepted() {
     let deploy = Deploy::begin(
         "CREATE TABLE cache (id int PRIMARY KEY); INSERT INTO cache VALUES (1);
         CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN feeling AS mood; CREATE TABLE moods (id feeling PRIMARY KEY)",
@@ -236,14 +241,17 @@ async fn tables_that_cannot_be_undone_are_named_and_stop_no_other() {
     let partial = deploy.undo(&mistake, "--yes");
     assert_ends(
         &partial,
-        8,
+        4,
         "public.cache is not undone, but it is not in the change log",
     );
     assert_ends(
         &partial,
-        8,
+        4,
         "public.moods is not undone: the server cannot compare",
     );
+    assert_eq!(deploy.shop.sql("SELECT sum(price) FROM posts"), "0.00");
+    let accepted = deploy.undo_despite(&mistake, "--accept rows:public.moods");
+    assert_ends(&accepted, 0, "accepted rows:public.moods");
     assert_eq!(deploy.shop.sql("SELECT sum(price) FROM posts"), "22.50");
 }
 
@@ -340,7 +348,7 @@ fn values_that_a_rewrite_has_computed_are_never_guessed(deploy: &Deploy) {
     assert_eq!(deploy.read_rows("stock"), "(1,100)");
     assert_ends(
         &deploy.undo(&deletion, "--yes"),
-        8,
+        4,
         "column token of public.users was added",
     );
 }
@@ -384,10 +392,8 @@ fn columns_and_tables_that_have_taken_a_name_keep_their_values(deploy: &Deploy) 
         ["(1,1.25,1)", "(1,125)"]
     );
     deploy.follow_advice(&first);
-    let second = deploy.undo(&migration, "--yes");
-    assert_ends(
-        &second,
-        8,
+    let second = deploy.undo_despite(
+        &migration,
         "public.d stays: it was dropped, and another table has its name",
     );
     assert!(!second.stdout.contains("run `"), "{second:?}");
@@ -409,10 +415,8 @@ fn no_statement_drops_what_another_migration_of_the_deploy_may_have_made(deploy:
         .commit("CREATE INDEX later ON pages (title); INSERT INTO schema_migrations VALUES ('4')");
     deploy.add_point();
 
-    let partial = deploy.undo(&migration, "--yes");
-    assert_ends(
-        &partial,
-        8,
+    let partial = deploy.undo_despite(
+        &migration,
         "column token is new, and may be of an earlier migration",
     );
     assert!(!partial.stdout.contains("DROP"), "{partial:?}");
@@ -435,12 +439,24 @@ fn a_large_table_is_altered_by_its_owner_and_a_broken_constraint_is_named(deploy
 
     let statement = "ALTER TABLE public.large ADD COLUMN \"score\" integer;";
     let partial = deploy.undo(&migration, "--yes");
-    assert_ends(&partial, 8, &format!("run `{statement}`, and undo again"));
-    assert_ends(
-        &partial,
-        8,
+    assert_ends(&partial, 4, &format!("run `{statement}`, and undo again"));
+    // Only the job finds out that the index cannot be built.
+    let options = "--yes --accept rows:public.large";
+    let failed = deploy.undo(&migration, options);
+    super::assert_refused(
+        &failed,
         "mend those rows, run `CREATE UNIQUE INDEX \"posts_note\"",
     );
+    assert_eq!(
+        shop.sql("SELECT posts::text FROM posts WHERE id = 6"),
+        "(6,\"post 6\",6.25)"
+    );
+    deploy
+        .undo(
+            &migration,
+            &format!("{options} --accept schema:public.posts"),
+        )
+        .assert_ok();
     assert_eq!(shop.sql("SELECT note FROM posts WHERE id = 6"), "note 6");
     deploy.commit(&format!(
         "{statement} UPDATE posts SET note = title WHERE id > 6"

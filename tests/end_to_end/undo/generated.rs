@@ -1,7 +1,9 @@
-//! Generated accidents, each followed by migrations and writes. An undo that exits with 0 must give the rows of a
-//! twin that had no accident, and the application must be able to write every table afterwards.
+//! Generated accidents, each followed by migrations and writes. An undo without any option must give the rows of a
+//! twin that had no accident and exit with 0, or else write nothing. The application must be able to write every table
+//! after an undo.
 //!
 //! Each accident has a schema of its own, so that all share one follower and its complete points.
+//! `HOLDFAST_ACCIDENT_COUNT` shortens the long test.
 
 use holdfast_postgres_testing::connect;
 use rand::rngs::StdRng;
@@ -163,8 +165,6 @@ impl Story {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Exact,
-    ExactWithProblem,
-    DiffersWithProblem,
     Refused,
     Wrong,
 }
@@ -194,15 +194,14 @@ async fn judge_accidents(seeds: &[u64], counts: &mut BTreeMap<Outcome, u32>) {
 
     for story in &stories {
         let schema = &story.schema;
-        let undone = shop.undo(&story.accident, &["--yes", "--on-conflict", "merge"]);
+        let damaged = run_in(&live, schema, ROWS).await;
+        let undone = shop.undo(&story.accident, &["--yes"]);
         let rows = run_in(&live, schema, ROWS).await;
         let expected = run_in(&twin, schema, ROWS).await;
-        let outcome = match (undone.code, rows == expected) {
-            (0, true) => Outcome::Exact,
-            (0, false) => Outcome::Wrong,
-            (8, true) => Outcome::ExactWithProblem,
-            (8, false) => Outcome::DiffersWithProblem,
-            _ => Outcome::Refused,
+        let outcome = match undone.code {
+            0 if rows == expected => Outcome::Exact,
+            4 if rows == damaged => Outcome::Refused,
+            _ => Outcome::Wrong,
         };
         if outcome != Outcome::Exact {
             println!(
@@ -233,7 +232,7 @@ async fn assert_none_is_wrong(seeds: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_undo_that_exits_with_0_equals_a_twin_without_the_accident() {
+async fn an_undo_equals_a_twin_without_the_accident_or_writes_nothing() {
     // The last five were once undone wrongly.
     assert_none_is_wrong(&[0, 1, 2, 3, 4, 5, 81, 137, 166, 184, 265]).await;
 }
@@ -241,5 +240,7 @@ async fn an_undo_that_exits_with_0_equals_a_twin_without_the_accident() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: 10 min"]
 async fn of_500_generated_accidents_none_is_undone_wrongly() {
-    assert_none_is_wrong(&(0..500).collect::<Vec<_>>()).await;
+    let count = std::env::var("HOLDFAST_ACCIDENT_COUNT")
+        .map_or(500, |text| text.parse().expect("a number"));
+    assert_none_is_wrong(&(0..count).collect::<Vec<_>>()).await;
 }

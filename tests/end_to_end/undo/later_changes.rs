@@ -1,4 +1,4 @@
-//! The stored rows no longer fit the database, or what is around their table. The undo repairs that, or names it.
+//! The stored rows no longer fit the database, or what is around their table. The undo repairs that, or stops.
 
 use holdfast_tests::{Output, assert_ends};
 
@@ -74,7 +74,11 @@ CREATE FUNCTION log_ddl() RETURNS event_trigger LANGUAGE plpgsql
 
 impl FollowedDatabase {
     fn merge(&self, transaction: &str) -> Output {
-        self.undo(transaction, &["--yes", "--on-conflict", "merge"])
+        self.undo(transaction, &["--yes"])
+    }
+
+    fn undo_or_stop(&self, transaction: &str) -> Output {
+        self.undo(transaction, &["--yes", "--on-conflict", "stop"])
     }
 }
 
@@ -85,8 +89,8 @@ async fn an_undo_repairs_or_names_what_has_changed_around_its_rows() {
     an_old_value_that_the_application_wrote_is_a_conflict(&shop).await;
     a_repeated_undo_and_an_old_script_keep_the_newest_writes(&shop).await;
     sequences_move_past_the_rows_or_are_named(&shop).await;
-    a_later_migration_is_a_problem_unless_it_kept_the_values(&shop).await;
-    a_conversion_is_a_problem_however_it_was_run(&shop).await;
+    a_later_migration_is_a_shortfall_unless_it_kept_the_values(&shop).await;
+    a_conversion_is_a_shortfall_however_it_was_run(&shop).await;
     what_a_deploy_has_written_is_in_doubt(&shop).await;
 }
 
@@ -107,18 +111,14 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
     shop.psql("UPDATE likes SET amount = amount + 1");
     let why = "it was written since, and has its old value again";
     for accident in [&dislike, &deletion, &sellout] {
-        assert_ends(&shop.undo(accident, &["--yes"]), 4, why);
+        assert_ends(&shop.undo_or_stop(accident), 4, why);
     }
     assert_ends(
         &shop.undo(&closing, &["--yes"]),
         4,
         "got the same value again",
     );
-    assert_ends(
-        &shop.merge(&deletion),
-        8,
-        "later values of comments are kept in 1 row",
-    );
+    shop.undo_despite(&deletion, "later values of comments are kept in 1 row");
     assert_eq!(shop.psql("SELECT count(*) FROM comments"), "2");
 
     let reset = shop
@@ -126,7 +126,7 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
         .await;
     shop.commit(r#"UPDATE profiles SET counts = '{"posts": 1, "likes": 1}'"#)
         .await;
-    assert_ends(&shop.merge(&reset), 8, "later values of counts are kept");
+    assert_ends(&shop.merge(&reset), 4, "later values of counts are kept");
 
     // The rows that an undo has set back are no conflict for the next one.
     shop.undo(&sellout, &["--yes", "--on-conflict", "overwrite"])
@@ -138,13 +138,16 @@ async fn an_old_value_that_the_application_wrote_is_a_conflict(shop: &FollowedDa
     shop.run("UPDATE likes SET title = 'written since'").await;
     assert_ends(&shop.undo(&spoiling, &["--yes"]), 0, "nothing to undo");
     // That undo has written the old value of another accident too, which explains nothing.
-    assert_ends(&shop.undo(&dislike, &["--yes"]), 4, why);
+    assert_ends(&shop.undo_or_stop(&dislike), 4, why);
 }
 
 async fn a_repeated_undo_and_an_old_script_keep_the_newest_writes(shop: &FollowedDatabase) {
     let accident = "DELETE FROM twice WHERE id <= 2; UPDATE twice SET amount = 0 WHERE id <= 4";
     let accident = shop.commit(accident).await;
-    let script = shop.undo(&accident, &["--on-conflict", "merge", "--sql", "-"]);
+    let script = shop.undo(
+        &accident,
+        &["--accept", "conflicts:public.twice", "--sql", "-"],
+    );
     let assert_refused = |before: &str, reason: &str| {
         let sql = format!(
             "BEGIN; {before}; {}",
@@ -175,7 +178,7 @@ async fn a_repeated_undo_and_an_old_script_keep_the_newest_writes(shop: &Followe
     // The collection may have neither that undo nor these writes yet.
     shop.psql("DELETE FROM twice WHERE id = 1; UPDATE twice SET amount = 0 WHERE id = 3");
     let expected = shop.rows(&["twice"]);
-    assert_ends(&shop.merge(&accident), 8, "it was deleted since");
+    assert_ends(&shop.merge(&accident), 4, "it was deleted since");
     assert_refused("", "were set back since this script was written");
     assert_eq!(shop.rows(&["twice"]), expected);
 }
@@ -196,11 +199,7 @@ async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
     shop.run_to_point("DROP EVENT TRIGGER logged").await;
 
     let guest = shop.commit("DELETE FROM guests").await;
-    assert_ends(
-        &shop.undo(&guest, &["--yes"]),
-        8,
-        "guests_id_seq stays behind",
-    );
+    shop.undo_despite(&guest, "guests_id_seq stays behind");
     assert_eq!(
         shop.psql("INSERT INTO guests DEFAULT VALUES RETURNING id"),
         "1"
@@ -208,18 +207,17 @@ async fn sequences_move_past_the_rows_or_are_named(shop: &FollowedDatabase) {
 
     let purge = "PERFORM lo_unlink(body) FROM entities WHERE id = 1; DELETE FROM entities; PERFORM setval('entity_ids', 1)";
     let purge = shop.commit(&format!("DO $$ BEGIN {purge}; END $$")).await;
-    let undone = shop.undo(&purge, &["--yes"]);
-    for expected in [
+    assert_ends(
+        &shop.merge(&purge),
+        4,
         "SELECT setval('public.entity_ids', 3)",
-        "names a large object that does not exist in 1 row",
-        "public.entity_count",
-    ] {
-        assert_ends(&undone, 8, expected);
-    }
+    );
     shop.psql("SELECT setval('entity_ids', 3)");
+    assert_ends(&shop.merge(&purge), 0, "public.entity_count");
+    assert_eq!(shop.psql("SELECT count(lo_get(body)) FROM entities"), "3");
 }
 
-async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &FollowedDatabase) {
+async fn a_later_migration_is_a_shortfall_unless_it_kept_the_values(shop: &FollowedDatabase) {
     let tables = [
         "payments",
         "same_type",
@@ -269,57 +267,53 @@ async fn a_later_migration_is_a_problem_unless_it_kept_the_values(shop: &Followe
     for deletion in [payments, same_type] {
         assert_ends(
             &shop.undo(deletion, &["--yes"]),
-            8,
+            4,
             "the values of amount changed",
         );
     }
     assert_eq!(shop.psql("SELECT min(amount) FROM payments"), "1100");
-    assert_ends(
-        &shop.merge(payments),
-        8,
-        "convert them in the rows that come back",
-    );
+    shop.undo_despite(payments, "--accept unconverted:public.payments");
     assert_eq!(shop.psql("SELECT count(*) FROM payments"), "30");
     shop.merge(widened).assert_ok();
     shop.run("BEGIN; UPDATE converted SET amount = amount * 100; INSERT INTO schema_migrations VALUES (1); COMMIT").await;
     assert_ends(
         &shop.merge(converted),
-        8,
+        4,
         "updated 20 rows of public.converted",
     );
     assert_ends(
         &shop.merge(&zeroing),
-        8,
+        4,
         "repriced, the values of amount changed by the same factor",
     );
     assert_ends(
         &shop.merge(&purge),
-        8,
+        4,
         "290 rows of the new table public.details",
     );
     assert_ends(
         &shop.merge(by_hand),
-        8,
+        4,
         "by_hand, the values of amount changed by the same factor",
     );
     assert_ends(
         &shop.merge(&spoiling),
-        8,
+        4,
         "twice of public.derived keeps its value in 30 rows",
     );
     assert_ends(
         &shop.merge(filled),
-        8,
+        4,
         "have values in the new column twice",
     );
     assert_ends(
         &shop.merge(split),
-        8,
+        4,
         "dropped column amount of public.split, and wrote public.amounts",
     );
 }
 
-async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
+async fn a_conversion_is_a_shortfall_however_it_was_run(shop: &FollowedDatabase) {
     let zeroing = shop.psql(&super::numbered("UPDATE zeroed SET amount = 0"));
     let deletion = shop.commit("DELETE FROM invoices WHERE id <= 6").await;
     let run_in_batches = |update: &str, batches: u32, size: u32| {
@@ -330,7 +324,7 @@ async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
     run_in_batches("UPDATE invoices SET views = views + 1 WHERE true", 190, 1);
     shop.psql("UPDATE invoices SET state = 'paid' WHERE id BETWEEN 200 AND 260");
     let plan = shop.undo(&deletion, &[]);
-    assert!(!plan.stdout.contains("PROBLEM"), "{}", plan.stdout);
+    assert!(!plan.stdout.contains("SHORTFALL"), "{}", plan.stdout);
     assert_ends(&plan, 0, "have new values of state, views");
 
     run_in_batches("UPDATE invoices SET total = total * 100 WHERE true", 60, 1);
@@ -350,14 +344,14 @@ async fn a_conversion_is_a_problem_however_it_was_run(shop: &FollowedDatabase) {
         "email were computed anew",
         "state were replaced",
     ] {
-        assert_ends(&undone, 8, expected);
+        assert_ends(&undone, 4, expected);
     }
 
     run_in_batches("UPDATE zeroed SET amount = amount * 100 WHERE true", 3, 10);
     shop.run("").await;
     assert_ends(
         &shop.merge(&zeroing),
-        8,
+        4,
         "2 later transactions updated 20 rows",
     );
 }
@@ -382,13 +376,13 @@ async fn what_a_deploy_has_written_is_in_doubt(shop: &FollowedDatabase) {
     shop.psql("INSERT INTO schema_migrations VALUES (2)");
     assert_ends(
         &shop.undo(&tasks, &[]),
-        0,
-        "PROBLEM: a deploy has run migrations since",
+        4,
+        "a deploy has run migrations since",
     );
-    assert_ends(&shop.merge(&plan), 8, "plans have new values of amount");
+    assert_ends(&shop.merge(&plan), 4, "plans have new values of amount");
     assert_ends(
         &shop.merge(&spoiling),
-        8,
+        4,
         "30 later transactions updated 30 rows",
     );
 
@@ -399,8 +393,8 @@ async fn what_a_deploy_has_written_is_in_doubt(shop: &FollowedDatabase) {
     shop.psql("UPDATE teams SET tasks = (SELECT count(*) FROM tasks)");
     shop.run("INSERT INTO schema_migrations VALUES (3)").await;
     let undone = shop.merge(&tasks);
-    assert_ends(&undone, 8, "10 rows of the new table public.labels");
-    assert_ends(&undone, 8, "1 row of public.teams");
+    assert_ends(&undone, 4, "10 rows of the new table public.labels");
+    assert_ends(&undone, 4, "1 row of public.teams");
 
     // The accident has left nothing for the migration to convert.
     let emptying = shop.commit("DELETE FROM plans").await;
@@ -409,12 +403,12 @@ async fn what_a_deploy_has_written_is_in_doubt(shop: &FollowedDatabase) {
     )
     .await;
     let plan = shop.undo(&emptying, &[]);
-    assert!(!plan.stdout.contains("PROBLEM"), "{}", plan.stdout);
-    assert_ends(&plan, 0, "a deploy has changed definitions since");
+    assert!(!plan.stdout.contains("SHORTFALL"), "{}", plan.stdout);
+    assert_ends(&plan, 0, "a deploy has changed definitions or");
     shop.psql("BEGIN; UPDATE plans SET amount = amount / 100; INSERT INTO schema_migrations VALUES (5); COMMIT");
     assert_ends(
         &shop.merge(&emptying),
-        8,
-        "a deploy has run data migrations",
+        4,
+        "a deploy has run a data migration",
     );
 }

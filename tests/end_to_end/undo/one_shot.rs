@@ -74,14 +74,14 @@ fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
     let plan = format!("holdfast undo ./c --transaction {accident} --to {to}");
     assert_ends(
         &shop.types(&plan),
-        0,
-        "PROBLEM: sequence public.seeded_id_seq may be behind",
+        4,
+        "sequence public.seeded_id_seq may be behind",
     );
     shop.sql("GRANT SELECT ON seeded_id_seq TO mender");
     assert_ends(
         &shop.types(&plan),
-        0,
-        "PROBLEM: sequence public.seeded_id_seq stays behind",
+        4,
+        "sequence public.seeded_id_seq stays behind",
     );
     shop.sql("GRANT USAGE ON seeded_id_seq TO mender");
 
@@ -91,7 +91,7 @@ fn an_undo_without_a_superuser_says_what_it_cannot_check_or_record() {
     let undo = format!("{plan} --yes");
     assert_ends(&shop.types(&undo), 0, "has no record of this undo");
     assert_eq!(shop.sql("SELECT nextval('seeded_id_seq')"), "6");
-    assert_ends(&shop.types(&undo), 4, "has its old value again");
+    assert_ends(&shop.types(&undo), 4, "--accept conflicts:public.seeded");
     std::fs::remove_file(records).expect("the file is removed");
     shop.types(&format!("{undo} --on-conflict overwrite"))
         .assert_ok();

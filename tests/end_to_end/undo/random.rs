@@ -278,7 +278,7 @@ async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     println!("undoing {accident}\nafter {later}");
 
     let (conflicts, expected) = predict([&before, &after, &live], &accident, &later);
-    let plan = shop.undo(&number, &["--json"]);
+    let plan = shop.undo(&number, &["--on-conflict", "stop", "--json"]);
     assert_eq!(
         plan.code == 0,
         conflicts.is_empty(),
@@ -302,12 +302,7 @@ async fn play_round(shop: &FollowedDatabase, workload: &mut Workload) -> bool {
     );
 
     let undone = shop.undo(&number, &["--yes", "--on-conflict", "skip"]);
-    assert_eq!(
-        undone.code,
-        if conflicts.is_empty() { 0 } else { 8 },
-        "{}",
-        undone.stderr
-    );
+    undone.assert_ok();
     let state = read_state(&workload.client).await;
     assert_eq!(state, expected);
     if conflicts.is_empty() {
@@ -336,7 +331,7 @@ async fn repeat_undo(shop: &FollowedDatabase, client: &Client, accident: &str, n
     shop.run(&repeated.join("; ")).await;
     let meant = read_state(client).await;
     let again = shop.undo(number, &["--yes", "--on-conflict", "merge"]);
-    assert!([0, 8].contains(&again.code), "{}", again.stderr);
+    assert!([0, 4].contains(&again.code), "{}", again.stderr);
     assert_eq!(read_state(client).await, meant);
 }
 

@@ -153,10 +153,14 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
             } else {
                 &["--transaction", &numbers]
             };
-            let undone = shop.holdfast(
-                "undo",
-                &[choice, &["--on-conflict", "merge", "--yes"]].concat(),
-            );
+            let undo = |more: &str| {
+                let more: Vec<&str> = more.split_whitespace().chain(["--yes"]).collect();
+                shop.holdfast("undo", &[choice, &more].concat())
+            };
+            let mut undone = undo("");
+            if undone.code != 0 {
+                undone = undo(super::read_acceptances(&undone));
+            }
             let is_only_replaced = {
                 let mut conflicts = undone
                     .stdout
@@ -165,7 +169,7 @@ async fn without_the_transactions_of_a_bug_the_tables_equal_their_twins() {
                 conflicts.all(|line| line.contains("a row with its key was inserted"))
             };
             assert!(
-                [0, 8].contains(&undone.code) && is_only_replaced,
+                undone.code == 0 && is_only_replaced,
                 "{}{}",
                 undone.stdout,
                 undone.stderr

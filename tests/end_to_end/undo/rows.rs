@@ -57,7 +57,11 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     };
     let accident = shop.commit("UPDATE sales SET total = 0").await;
     shop.run("UPDATE sales SET total = 9 WHERE id = 1; UPDATE sales SET state = 'paid' WHERE id = 2; DELETE FROM sales WHERE id = 3").await;
-    let stopped = shop.undo(&accident, &["--yes"]);
+    assert_refused(
+        &shop.undo(&accident, &["--yes"]),
+        "--accept conflicts:public.sales",
+    );
+    let stopped = shop.undo(&accident, &["--yes", "--on-conflict", "stop"]);
     assert_refused(&stopped, "conflicts stop the undo");
     for reason in [
         "id=1  it was changed again",
@@ -67,10 +71,8 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
         assert!(stopped.stdout.contains(reason), "{}", stopped.stdout);
     }
     assert_eq!(sales(), "new 9 18, paid 0 0, new 0 0");
-    assert_refused(
-        &shop.undo(&accident, &["--yes", "--on-conflict", "skip"]),
-        "succeeded with 3 problems",
-    );
+    shop.undo(&accident, &["--yes", "--on-conflict", "skip"])
+        .assert_ok();
     assert_eq!(sales(), "new 9 18, paid 0 0, new 4 8");
     shop.undo(&accident, &["--yes", "--on-conflict", "overwrite"])
         .assert_ok();
@@ -83,7 +85,7 @@ async fn a_conflict_stops_everything_unless_it_is_skipped_or_overwritten() {
     shop.run("INSERT INTO customers VALUES (1, 'other', NULL), (99, 'other', '2@example.org')")
         .await;
     let skipped = shop.undo(&accident, &["--yes", "--on-conflict", "skip"]);
-    assert_eq!(skipped.code, 8, "{}", skipped.stderr);
+    skipped.assert_ok();
     for reason in [
         "another row has its key",
         "its value in index customers_email_key",
@@ -176,8 +178,7 @@ async fn a_repeated_undo_keeps_later_writes_that_look_like_the_accident(shop: &F
         let plan = shop.undo(chosen, &["--on-conflict", "merge"]).stdout;
         assert!(plan.contains("got the same value again"), "{plan}");
         assert!(plan.contains("it was deleted since"), "{plan}");
-        let merged = shop.undo(chosen, &["--on-conflict", "merge", "--yes"]);
-        assert_eq!(merged.code, 8, "{}", merged.stderr);
+        shop.undo_despite(chosen, "--accept conflicts:public.sales");
         assert_eq!(shop.rows(&BOTH), expected);
     }
     shop.undo(&accident, &["--on-conflict", "overwrite", "--yes"])

@@ -5,7 +5,6 @@
 
 mod accepted;
 mod loads;
-mod named_tables;
 mod peer;
 pub(crate) mod queries;
 mod standby;
@@ -23,11 +22,9 @@ use crate::group::Group;
 use crate::play::mark::{Mark, Truth};
 use crate::program::{self, Invocation, Output, Program};
 use crate::script::{Reader, Script};
-use crate::servers::{self, DATABASE};
-use crate::session::Session;
+use crate::servers;
 use crate::state::{Difference, ObjectName, Part, State};
 use accepted::Circumstances;
-use named_tables::find_named_tables;
 use peer::Peer;
 
 /// How often a reader is run, each time without the groups that it has refused so far.
@@ -183,21 +180,13 @@ impl<'a> Checker<'a> {
                     .count(Tally::SkippedChecks, &reader.to_string(), 1);
             }
             let count = excluded.len();
-            let mut left_tables = BTreeSet::new();
             if reading.state.is_none() {
                 let complaints = reading.complaints.iter();
                 excluded.extend(complaints.flat_map(|complaint| Group::all_named_in(complaint)));
-            } else if reader == Reader::Undo {
-                // An undo goes on without the tables that it names.
-                let session = Session::open(self.source, DATABASE)?;
-                left_tables = find_named_tables(&session, &reading.complaints)?;
             }
             let complaints = self.judge(&reading, &circumstances);
             if let Some(state) = &reading.state {
-                let counts = |object: &ObjectName| {
-                    is_compared(reader, expected, &excluded, object)
-                        && !left_tables.contains(&object.name)
-                };
+                let counts = |object: &ObjectName| is_compared(reader, expected, &excluded, object);
                 (truth, differences) = compare(expected, reader, state, counts);
                 self.count_comparison(
                     reader,

@@ -46,10 +46,12 @@ pub(crate) async fn answer_change_order(
         ChangeQuery::Plan {
             undo,
             with_script,
+            accept,
             conflicts_after,
         } => {
             let extras = PlanExtras {
                 with_script: *with_script,
+                accept: accept.clone(),
                 conflicts_after: *conflicts_after,
             };
             let chains = layer_reader
@@ -79,8 +81,9 @@ pub(crate) async fn run(
                 let chains = layer_reader
                     .with_later_chains(&context.shared, spec, &spec.job_options.later_chains)
                     .await?;
+                let accept = &spec.job_options.accept;
                 history
-                    .undo(undo, &chains, &restore.notes, &restore.steps)
+                    .undo(undo, accept, &chains, &restore.notes, &restore.steps)
                     .await
             };
             // The server rolls an abandoned transaction back, so a stop need not wait for it.

@@ -233,8 +233,9 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
             ),
             (
                 "--on-conflict WHAT",
-                "for rows changed since: stop, merge, skip or overwrite",
+                "for rows changed since: merge, stop, skip or overwrite",
             ),
+            ("--accept NAME", "write in spite of a shortfall in the plan"),
             ("--sql FILE", "only write a script, for review"),
             DATABASE,
             ("--to ADDRESS", "the live database, if there is no cluster"),

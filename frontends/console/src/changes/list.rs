@@ -250,7 +250,6 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
             summary { "Bring one customer back" }
             form.stack.pad method="get" action=(undo) data-step {
                 input type="hidden" name="from" value=(cx.param("from"));
-                input type="hidden" name="until" value=(ends[0]);
                 div.fields {
                     (render_row_field(cx, true))
                     (ui::field("Back to the time", "Such as 14:30, or 2 hours ago", html! { input name="back_to" spellcheck="false" required; }))
@@ -303,6 +302,7 @@ fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Mark
         ("member", &transaction.member),
         ("database", &transaction.database),
         ("transaction", &transaction.commit),
+        ("for", cx.param("for")),
     ];
     let patterns: Vec<_> = transaction
         .tables

@@ -3,10 +3,11 @@
 use axum::extract::Path;
 use holdfast_client::changes::{
     count_conflicts, count_rows, describe_action, describe_chosen, describe_lock_time,
-    describe_outcome, describe_writes, is_empty_plan, is_of_columns,
+    describe_outcome, describe_shortfall, describe_writes, is_empty_plan, is_of_columns,
 };
 use holdfast_client::v1;
-use holdfast_types::{Fault, Role};
+use holdfast_types::undo::OnConflict;
+use holdfast_types::{Digest, Fault, Role};
 use maud::{Markup, html};
 
 use super::notices::{render_notes, render_waiting};
@@ -14,8 +15,9 @@ use super::scope::SourceChanges;
 use super::transaction::render_changes;
 use crate::components::change_links::path_of;
 use crate::components::customer_fields::{read_customer, render_links_field};
+use crate::components::shortfalls::{read_accepted, render_required_boxes};
 use crate::context::Context;
-use crate::reply::Reply;
+use crate::reply::{self, Reply};
 use crate::ui::{self, Tone};
 
 /// The fields that name the changes.
@@ -44,11 +46,11 @@ const CHOICES: [&str; 5] = [
 ];
 
 const ON_CONFLICT: [(&str, &str); 4] = [
-    ("stop", "Change nothing"),
     (
         "merge",
         "Set back only values that nobody has written since",
     ),
+    ("stop", "Change nothing"),
     ("skip", "Leave those rows as they are"),
     ("overwrite", "Overwrite those rows"),
 ];
@@ -84,7 +86,12 @@ fn read_request(cx: &Context, source: &str, changes: &SourceChanges) -> v1::Undo
             transaction: text("transaction"),
             ..changes.scope.clone()
         }),
-        on_conflict: text("on_conflict"),
+        on_conflict: if cx.flag("on_conflict") {
+            text("on_conflict")
+        } else {
+            OnConflict::default().as_str().to_owned()
+        },
+        accept: read_accepted(cx),
         fire_triggers: cx.flag("fire_triggers"),
         other_database: Some(cx.flag("other_database")),
         into_source: if cx.flag("into_source") {
@@ -105,12 +112,34 @@ fn read_since(cx: &Context) -> Result<String, Fault> {
     Ok(typed.instant(cx.now)?.wall.to_string())
 }
 
+/// Returns a digest of the [`CHOICES`].
+fn describe_choices(request: &v1::UndoRequest) -> String {
+    let links = request.customer.as_ref().map(|customer| &customer.links);
+    let flags = (request.fire_triggers, request.other_database);
+    let choices = format!(
+        "{:?}",
+        (&request.on_conflict, &request.into_source, flags, links)
+    );
+    Digest::of(choices.as_bytes()).to_string()
+}
+
+/// Starts the undo that the page has shown. If a choice was changed since, it shows the new plan instead.
 pub(super) async fn apply(cx: Context, Path(name): Path<String>) -> Reply {
     let changes = SourceChanges::find(&cx, &name).await?;
-    let submitted = cx
-        .api
-        .submit_undo(read_request(&cx, &name, &changes))
-        .await?;
+    let request = read_request(&cx, &name, &changes);
+    if cx.flag("plan") || cx.raw_param("planned") != describe_choices(&request) {
+        let own: Vec<_> = fields(&cx, &SCOPE).chain(fields(&cx, &CHOICES)).collect();
+        let address = ui::href(&path_of(&name, "undo"), &own);
+        return Ok(if cx.flag("plan") {
+            reply::see_other(&address)
+        } else {
+            cx.redirect(
+                &address,
+                "Nothing was written, because you changed an option. This is the new plan",
+            )
+        });
+    }
+    let submitted = cx.api.submit_undo(request).await?;
     Ok(cx.redirect(&format!("/jobs/{}", submitted.job), "The undo has started"))
 }
 
@@ -139,6 +168,10 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             .concat(),
         )));
     }
+    // A customer's period ends when its plan is made.
+    if !cx.flag("until") && !plan.until.is_empty() {
+        scope.push(("until", &plan.until));
+    }
     let is_idle = count_rows(&plan) == 0 && plan.statements.is_empty();
     let conflicts = count_conflicts(&plan);
     let has_more_conflicts = plan.next_conflicts > 0
@@ -148,8 +181,14 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         &path_of(source, "undo"),
         &[&own[..], &[("conflicts_after", &next_page)]].concat(),
     );
-    let is_stopped = conflicts > 0 && ["", "stop"].contains(&request.on_conflict.as_str());
+    let is_stopped = conflicts > 0 && request.on_conflict == OnConflict::Stop.as_str();
     let title = match &plan.transaction {
+        Some(transaction) if cx.flag("for") => format!(
+            "Undo transaction {} for {} in database {}",
+            transaction.id,
+            cx.param("for"),
+            plan.database
+        ),
         Some(transaction) => format!(
             "Undo transaction {} in database {}",
             transaction.id, plan.database
@@ -180,8 +219,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         .iter()
         .map(|target| (target.as_str(), target.as_str()));
     let choices = html! {
-        form.stack.pad method="get" action=(path_of(source, "undo")) data-step {
-            @for (name, value) in &scope { input type="hidden" name=(name) value=(value); }
+        div.stack.pad {
             div.fields {
                 (ui::field("If rows were changed again since", "", ui::select("on_conflict", &request.on_conflict, ON_CONFLICT)))
                 (ui::field("Write with the credentials of source", "", ui::select("into_source", &request.into_source, targets)))
@@ -189,7 +227,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             @if request.customer.is_some() { (render_links_field(cx)) }
             (ui::checkbox("fire_triggers", "Let triggers and rules fire", request.fire_triggers))
             (ui::checkbox("other_database", "The target may be another database, such as a restored copy", cx.flag("other_database")))
-            div { button.button { "Plan again" } }
+            div { button.button name="plan" value="1" formnovalidate { "Plan again" } }
         }
     };
     Ok(html! {
@@ -197,11 +235,11 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
             @if let Some(transaction) = &plan.transaction { (ui::facts([("Committed", cx.time(&transaction.time)), ("It changed", render_changes(transaction))])) }
             @else if plan.chosen_count > 0 { (render_chosen(cx, &plan.chosen)) }
             @else if is_of_columns(&plan) { (ui::facts([("Table", ui::text(cx.param("table"))), ("Column", ui::text(cx.param("dropped_column")))])) }
-            @else { (ui::facts([("Since", cx.time(&since)), ("Until", cx.time(cx.param("until")))])) }
+            @else { (ui::facts([("Since", cx.time(&since)), ("Until", cx.time(&plan.until))])) }
         }))
         @for blocker in &plan.blockers { (ui::callout(Tone::Bad, "The undo would fail", html! { (ui::sentence(blocker)) })) }
-        @for problem in &plan.problems { (ui::callout(Tone::Warn, "Not everything comes back", html! { (ui::sentence(problem)) })) }
-        @if is_empty_plan(&plan) && plan.problems.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
+        @for shortfall in &plan.shortfalls { (ui::callout(Tone::Warn, "This stops the undo, unless you accept it below", html! { span.mono { (shortfall.names.join(", ")) } " " (ui::sentence(&describe_shortfall(shortfall))) })) }
+        @if is_empty_plan(&plan) && plan.shortfalls.is_empty() && plan.blockers.is_empty() { (ui::callout(Tone::Ok, "Nothing is left to undo", html! { "Every row is as it was before." })) }
         @if is_stopped { (ui::callout(Tone::Warn, "Conflicts stop the undo", html! { "Choose below whether to merge, leave or overwrite those rows." })) }
         @if !plan.statements.is_empty() { (ui::card("The undo runs these statements", html! { ul.lines { @for statement in &plan.statements { li.wrap.mono { (statement) } } } })) }
         @for table in &plan.tables { (render_table(table)) }
@@ -209,17 +247,21 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
         @if has_more_conflicts { div.actions { a.button href=(more_conflicts) data-step { "List more conflicts" } } }
         @if !plan.paths.is_empty() { (render_paths(&plan.paths)) }
         (render_notes(&notes))
-        div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty() || request.customer.is_some() && !plan.problems.is_empty()] { summary { "Options" } (choices) } }
-        form.actions method="post" action=(path_of(source, "undo/apply")) data-step {
+        form.stack method="post" action=(path_of(source, "undo/apply")) data-step {
             (cx.csrf())
             input type="hidden" name="request_key" value=(cx.request_key());
-            @for (name, value) in &own { input type="hidden" name=(name) value=(value); }
-            @if cx.may(Role::Undoer, &plan.source) {
-                button.button.primary.danger disabled[is_idle || is_stopped || !plan.blockers.is_empty()] { (describe_writes(&plan, ui::count)) }
-            } @else {
-                span.muted { "Only the role undoer on " (plan.source) " may apply this." }
+            input type="hidden" name="planned" value=(describe_choices(&request));
+            @for (name, value) in &scope { input type="hidden" name=(name) value=(value); }
+            div.card { details.more open[conflicts > 0 || !plan.blockers.is_empty() || request.customer.is_some() && !plan.shortfalls.is_empty()] { summary { "Options" } (choices) } }
+            @if !is_idle { (render_required_boxes(&plan.shortfalls)) }
+            div.actions {
+                @if cx.may(Role::Undoer, &plan.source) {
+                    button.button.primary.danger disabled[is_idle || is_stopped || !plan.blockers.is_empty()] { (describe_writes(&plan, ui::count)) }
+                } @else {
+                    span.muted { "Only the role undoer on " (plan.source) " may apply this." }
+                }
+                a.button href=(ui::href(&path_of(source, "changes"), &[("from", cx.param("from"))])) data-step { "Back to the changes" }
             }
-            a.button href=(ui::href(&path_of(source, "changes"), &[("from", cx.param("from"))])) data-step { "Back to the changes" }
         }
     })
 }

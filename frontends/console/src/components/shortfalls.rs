@@ -1,5 +1,6 @@
 //! The boxes with which a reader accepts the shortfalls that have stopped a request.
 
+use holdfast_client::v1;
 use holdfast_types::Fault;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
@@ -19,12 +20,20 @@ pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Markup {
     let named = refusal.and_then(Fault::split_shortfalls);
     let named = named.map_or(&[][..], |(_, names)| names);
     let names: BTreeSet<&String> = accepted.iter().chain(named).collect();
+    html! { @for name in names { (render_box(name, accepted.contains(name), false)) } }
+}
+
+/// Renders a box for each name of a plan's shortfalls. The form cannot be sent until all are ticked.
+pub(crate) fn render_required_boxes(shortfalls: &[v1::Shortfall]) -> Markup {
+    let names: BTreeSet<&String> = shortfalls.iter().flat_map(|own| &own.names).collect();
+    html! { @for name in names { (render_box(name, false, true)) } }
+}
+
+fn render_box(name: &str, is_checked: bool, is_required: bool) -> Markup {
     html! {
-        @for name in names {
-            label.check {
-                input type="checkbox" name="accept" value=(name) checked[accepted.contains(name)];
-                span { "Go on in spite of " code { (name) } }
-            }
+        label.check {
+            input type="checkbox" name="accept" value=(name) checked[is_checked] required[is_required];
+            span { "Go on in spite of " code { (name) } }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! SHOW CHANGES, SHOW ROW and UNDO.
 
 use holdfast_client::changes::{
-    describe_action, describe_column, describe_lock_time, describe_object_change, list_changes,
-    plan_undo, show_row,
+    check_refusal, describe_action, describe_column, describe_lock_time, describe_object_change,
+    describe_shortfall, list_changes, plan_undo, show_row,
 };
 use holdfast_client::v1;
 use std::str::FromStr;
@@ -16,6 +16,9 @@ use crate::rows::{ColumnType, ResultColumn, Rows, Value, columns};
 use crate::syntax::ast::{ChangeScope, Undo};
 use crate::syntax::expression::{Expr, Str};
 use crate::syntax::options::{OptionValue, Options};
+
+/// The number of conflicts that a refused plan names.
+const MAX_NOTICED_CONFLICTS: usize = 20;
 
 /// The columns that say which transaction a row is of.
 const TRANSACTION: [(&str, ColumnType); 6] = [
@@ -262,6 +265,7 @@ impl Execution<'_> {
             on_conflict: self
                 .option_text(options, "on_conflict")?
                 .unwrap_or_default(),
+            accept: self.option_texts(options, "accept")?,
             fire_triggers: options.has("fire_triggers"),
             into_source: undo.source.clone().unwrap_or_default(),
             into_db: self.option_text(options, "into_db")?.unwrap_or_default(),
@@ -287,6 +291,15 @@ impl Execution<'_> {
         };
         self.notices(plan.notes.iter().cloned().chain(describe_lock_time(&plan)))
             .await;
+        if let Err(refusal) = check_refusal(&plan) {
+            // A statement that fails returns no rows.
+            let conflicts = plan.conflicts.iter().take(MAX_NOTICED_CONFLICTS);
+            let conflicts: Vec<String> = conflicts
+                .map(|row| format!("conflict in {}, {}: {}", row.table, row.key, row.reason))
+                .collect();
+            self.notices(conflicts).await;
+            return Err(refusal.into());
+        }
         let mut rows = Rows::new(columns_of_undo(undo));
         if request.script {
             rows.push(vec![Value::Text(plan.script)]);
@@ -365,10 +378,8 @@ fn add_plan(rows: &mut Rows, plan: &v1::UndoPlan) {
             &conflict.reason,
         );
     }
-    for problem in &plan.problems {
-        push("", "problem", None, "", problem);
+    for shortfall in &plan.shortfalls {
+        let names = shortfall.names.join(", ");
+        push("", "accepted", None, &names, &describe_shortfall(shortfall));
     }
-    plan.blockers
-        .iter()
-        .for_each(|blocker| push("", "blocker", None, "", blocker));
 }

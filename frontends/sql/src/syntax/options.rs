@@ -339,6 +339,7 @@ pub(crate) static UNDO: OptionTable = OptionTable {
         option("links", Texts),
         option("dropped_columns", Texts),
         option("on_conflict", Text),
+        option("accept", Texts),
         option("all_conflicts", Flag),
         option("fire_triggers", Flag),
         option("other_database", Flag),

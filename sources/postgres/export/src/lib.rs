@@ -149,7 +149,7 @@ impl PostgresExporter {
         read_chunks(
             &self.env,
             &self.scratch_dirs,
-            database,
+            &database.state,
             self.layer_reader.as_ref(),
         )
         .await

@@ -11,6 +11,7 @@ use holdfast_postgres_log::changes::CollectedMessages;
 use holdfast_postgres_log::summary::{
     Migration, OtherTransactions, Rollup, Summary, TransactionCounter,
 };
+use holdfast_postgres_schema::HIDDEN;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_source::Change;
 use holdfast_types::changes::{RowCounts, TransactionSummary};
@@ -59,6 +60,9 @@ impl HistoryPart {
     /// Passes a transaction on if it is in this part. A replicated transaction has no time, and gets the
     /// times of the part.
     fn pass(&self, mut transaction: TransactionSummary, visitor: &mut dyn Visitor) {
+        if !remove_own_work(&mut transaction) {
+            return;
+        }
         if transaction.time == Timestamp::default() {
             transaction.since = Some(self.since);
             transaction.time = self.until;
@@ -101,6 +105,17 @@ impl HistoryPart {
             self.pass(transaction.clone(), visitor);
         }
     }
+}
+
+/// Takes the work tables of Holdfast's restores out of a transaction. Returns `false` if it had nothing else.
+fn remove_own_work(transaction: &mut TransactionSummary) -> bool {
+    let count = |own: &TransactionSummary| own.tables.len() + own.schema.len();
+    let before = count(transaction);
+    transaction
+        .tables
+        .retain(|name, _| !name.starts_with(HIDDEN));
+    transaction.schema.retain(|name, _| !name.contains(HIDDEN));
+    before == 0 || count(transaction) > 0
 }
 
 /// A segment, and the part that it adds to those before it.
@@ -269,7 +284,9 @@ impl DatabaseHistory<'_> {
         visitor: &mut dyn Visitor,
     ) -> Result<Option<String>, Fault> {
         let layer = &self.layers[place];
-        if let Some(stand_in) = self.find_layer_changes(place) {
+        if let Some(mut stand_in) = self.find_layer_changes(place)
+            && remove_own_work(&mut stand_in)
+        {
             visitor.take(stand_in);
         }
         for stored in layer.catalog.transactions.iter().rev() {

@@ -70,7 +70,7 @@ pub use load::copy::{
 pub use load::generated_columns::{ComputedTable, compute_unindexed_columns};
 pub(crate) use load::group_copy::{TableRows, load_together};
 pub use load::large_object_contents::write_lengthening;
-pub use load::large_object_writer::load_large_objects;
+pub use load::large_object_writer::{load_large_objects, write_descriptions};
 pub use load::large_objects::read_chunks;
 pub use load::loadable_values::{Detour, LoadableValues};
 pub(crate) use load::rejected_rows::RowDifferences;

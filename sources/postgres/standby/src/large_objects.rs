@@ -143,7 +143,13 @@ impl<'a> LargeObjectStep<'a> {
 
     async fn read_all(&self) -> Result<Difference<'a>, Fault> {
         let env = self.scratch_dirs.env();
-        let chunks = read_chunks(env, self.scratch_dirs, self.database, self.layer_reader).await?;
+        let chunks = read_chunks(
+            env,
+            self.scratch_dirs,
+            &self.database.state,
+            self.layer_reader,
+        )
+        .await?;
         Ok(Difference::of_all(chunks))
     }
 

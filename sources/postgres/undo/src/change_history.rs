@@ -160,6 +160,7 @@ impl ChangeHistory for PostgresHistory {
     async fn undo(
         &self,
         undo: &Undo,
+        accept: &[String],
         chains: &[Arc<dyn LayerReader>],
         notes: &Notes,
         steps: &Steps,
@@ -178,6 +179,6 @@ impl ChangeHistory for PostgresHistory {
         let newest = chains
             .last()
             .ok_or_else(|| Fault::internal("the undo has no chain"))?;
-        Box::pin(prepared.apply(newest.as_ref(), notes, steps)).await
+        Box::pin(prepared.apply(accept, newest.as_ref(), notes, steps)).await
     }
 }

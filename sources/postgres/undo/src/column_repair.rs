@@ -14,7 +14,7 @@ use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::session::{Session, sql_state};
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
 use holdfast_types::changes::Alteration;
-use holdfast_types::{ByteCount, Fault};
+use holdfast_types::{ByteCount, Fault, Shortfall};
 use tokio_postgres::error::SqlState;
 
 use super::comparison::Obstacle;
@@ -22,6 +22,7 @@ use super::live_tables::{LiveColumn, LiveTable};
 use super::lost_columns::LostColumns;
 use super::report::ask;
 use super::reversal::{ReverseStep, StepKind};
+use super::shortfalls::ShortfallKind;
 use super::staging::text_of;
 use super::{CONTEXT, UndoTable};
 use crate::difference::{Side, TableDifference};
@@ -504,9 +505,12 @@ impl UndoTable {
         self.match_key(|name| format!("a.{name}"))
     }
 
-    /// Gives the staged rows after the migration what it has left in the lost columns. Returns the problems.
-    pub(crate) async fn fill_left_values(&self, session: &Session) -> Result<Vec<String>, Fault> {
-        let mut problems = Vec::new();
+    /// Gives the staged rows after the migration what it has left in the lost columns. Returns the shortfalls.
+    pub(crate) async fn fill_left_values(
+        &self,
+        session: &Session,
+    ) -> Result<Vec<Shortfall>, Fault> {
+        let mut shortfalls = Vec::new();
         for column in &self.repair.columns {
             let former = &column.former;
             match &column.left {
@@ -523,7 +527,7 @@ impl UndoTable {
                     try_cast(session, &sql).await?;
                 }
                 LeftValue::Rewritten(next) => {
-                    problems.extend(self.fill_rewritten(session, column, next).await?);
+                    shortfalls.extend(self.fill_rewritten(session, column, next).await?);
                 }
             }
         }
@@ -531,7 +535,7 @@ impl UndoTable {
             let sql = format!("DROP TABLE pg_temp.{}", self.next_values_name());
             run(session, CONTEXT, &sql).await?;
         }
-        Ok(problems)
+        Ok(shortfalls)
     }
 
     async fn fill_rewritten(
@@ -539,7 +543,7 @@ impl UndoTable {
         session: &Session,
         column: &RepairedColumn,
         next: &Column,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<Shortfall>, Fault> {
         let former = &column.former;
         let name = quote(&former.name);
         let before = self.staged(Side::Before);
@@ -599,12 +603,13 @@ impl UndoTable {
         );
         let count = count_with_cast(session, &counting).await?;
         Ok((count != Some(0)).then(|| {
-            format!(
-                "the migration computed column {} of {} anew, and up to {} rows that were written since may keep such values: check the conflicts, and the new rows",
+            let what = format!(
+                "the migration computed column {} of {} anew, and up to {} rows that were written since may keep such values",
                 former.name,
                 self.live.name,
                 count.map_or("some".to_owned(), |count| count.to_string())
-            )
+            );
+            ShortfallKind::Values.of(&self.live.name, what, "check the conflicts, and the new rows")
         }))
     }
 

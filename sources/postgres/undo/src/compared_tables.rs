@@ -1,16 +1,16 @@
-//! Compares the tables of an undo, one after another. A table that cannot be undone is reported as a problem,
-//! and does not stop the other tables.
+//! Compares the tables of an undo, one after another. A table that cannot be undone is a shortfall.
 
 use holdfast_postgres_history::values::describe_unreadable;
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_source::Steps;
-use holdfast_types::Fault;
 use holdfast_types::undo::UndoPlan;
+use holdfast_types::{Fault, Shortfall};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::comparison::{Obstacle, UndoComparison};
 use super::reversal::ReverseStep;
 use super::schema_work::{SchemaWork, keep_orm_record};
+use super::shortfalls::ShortfallKind;
 use super::staging::RowSender;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use super::{UndoTable, dropped_columns};
@@ -28,7 +28,8 @@ pub(crate) struct ComparedTables {
     waiting: BTreeMap<QualifiedName, String>,
     /// The statements that add the columns which the user has named.
     additions: BTreeSet<String>,
-    problems: Vec<String>,
+    shortfalls: Vec<Shortfall>,
+    notes: Vec<String>,
     /// Whether the next complete point would let the undo do more.
     pub(crate) awaits_point: bool,
     /// See [`UndoTable::has_retaken_keys`].
@@ -63,8 +64,9 @@ impl ComparedTables {
             match Box::pin(comparison.compare(own, &all.tables, reversal)).await {
                 Ok(table) => {
                     let stale = dropped_columns::describe_stale(comparison.session, &table).await?;
-                    all.problems.extend(describe_losses(own, &table));
-                    all.problems.extend(stale);
+                    all.notes.extend(describe_dropped(own, &table));
+                    all.shortfalls.extend(table.doubt.clone());
+                    all.shortfalls.extend(stale);
                     all.add_table(table);
                 }
                 Err(obstacle) => {
@@ -83,6 +85,7 @@ impl ComparedTables {
             self.tables.push(table);
         } else {
             self.has_unchanged = true;
+            self.shortfalls.extend(table.conversions);
         }
     }
 
@@ -98,9 +101,11 @@ impl ComparedTables {
             // A partition may have been dropped or detached first.
             Obstacle::Missing if is_one_of_several => return Ok(()),
             Obstacle::NotDropped(column) if is_one_of_several => {
-                self.problems.push(format!(
+                let what = format!(
                     "{name} gets no values, because the backup has no earlier column {column} of it than its present one"
-                ));
+                );
+                self.shortfalls
+                    .push(ShortfallKind::Rows.of(name, what, "exclude it"));
                 return Ok(());
             }
             Obstacle::MissingColumns(statements) => {
@@ -132,7 +137,7 @@ impl ComparedTables {
                 self.refused.insert(table.live.name, why);
                 continue;
             }
-            self.problems
+            self.shortfalls
                 .extend(table.fill_left_values(sender.session).await?);
             self.has_retaken_keys |= table.has_retaken_keys(sender.session).await?;
             self.tables.push(table);
@@ -140,7 +145,7 @@ impl ComparedTables {
         Ok(())
     }
 
-    /// Adds the problems to a plan, and returns the tables to write. Fails if every table is refused.
+    /// Adds the shortfalls to a plan, and returns the tables to write. Fails if every table is refused.
     pub(crate) fn conclude(
         mut self,
         changes: &UndoneChanges<'_>,
@@ -160,27 +165,34 @@ impl ComparedTables {
         }
         let mut left = Vec::new();
         for (table, advice) in &self.waiting {
-            left.push(format!("{table} is not undone: {advice}"));
+            left.push(ShortfallKind::Rows.of(
+                table,
+                format!("{table} is not undone: {advice}"),
+                "",
+            ));
         }
         for (table, why) in &self.refused {
             left.push(changes.describe_refusal(table, why));
         }
         let untouched = self.waiting.into_keys().chain(self.refused.into_keys());
-        left.extend(schema.list_problems(&untouched.collect()));
+        left.extend(schema.list_shortfalls(&untouched.collect()));
         if !left.is_empty() {
-            left.extend(keep_orm_record(&mut self.tables));
+            plan.notes.extend(keep_orm_record(&mut self.tables));
         }
-        plan.problems.append(&mut left);
-        plan.problems.append(&mut self.problems);
+        let widened = self
+            .tables
+            .iter()
+            .filter_map(|table| changes.widened.get(&table.stored.qualified_name()));
+        plan.shortfalls.extend(widened.cloned());
+        plan.shortfalls.append(&mut left);
+        plan.shortfalls.append(&mut self.shortfalls);
+        plan.notes.append(&mut self.notes);
         Ok(self.tables)
     }
 }
 
-/// Describes the rows or values that do not come back exactly.
-fn describe_losses(changes: &TableChanges<'_>, table: &UndoTable) -> Option<String> {
-    if table.doubt.is_some() {
-        return table.doubt.clone();
-    }
+/// Says so if the changes only concern columns that were dropped since.
+fn describe_dropped(changes: &TableChanges<'_>, table: &UndoTable) -> Option<String> {
     let is_unchanged = table.difference.counts.weight() == 0 && !changes.has_shared_rows();
     (is_unchanged && !table.columns.dropped.is_empty() && changes.may_have_updates()).then(|| {
         format!(

@@ -6,6 +6,7 @@ mod steps;
 
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::labels::{LabelChanges, StampedLabels, UNFOLLOWED};
+use holdfast_postgres_history::same_values::SameValues;
 use holdfast_postgres_history::stretches::TableStretch;
 use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::lineage::LayerCatalog;
@@ -18,7 +19,7 @@ use holdfast_postgres_state::StateTable;
 use holdfast_source::POINT_LAYER;
 use holdfast_types::changes::{RowCounts, TransactionSummary};
 use holdfast_types::undo::OnConflict;
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Shortfall, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -35,9 +36,12 @@ use super::repairs::Repairs;
 use super::report::Remarks;
 use super::returned_columns::ReturnedColumn;
 use super::reversal::ReverseStep;
+use super::shortfalls::ShortfallKind;
 use super::state_pairs::TablePair;
 use super::undone_changes::TableChanges;
-use crate::difference::{DifferenceBuilder, RowMarker, Side, TableDifference, TableState};
+use crate::difference::{
+    DifferenceBuilder, Projection, RowMarker, Side, TableDifference, TableState,
+};
 use crate::planner::merge_rules::AccidentPeriod;
 use crate::planner::row_marks::RowMarks;
 
@@ -63,7 +67,7 @@ struct ComparedRows {
     columns: ColumnMatch,
     difference: TableDifference,
     /// See [`UndoTable::doubt`].
-    doubt: Option<String>,
+    doubt: Option<Shortfall>,
     repair: ColumnRepair,
 }
 
@@ -256,7 +260,7 @@ fn describe_computed_values(
     live: &LiveTable,
     columns: &ColumnMatch,
     difference: &TableDifference,
-) -> Option<String> {
+) -> Option<Shortfall> {
     let computed = live.columns.iter().find(|own| {
         own.has_default
             && own.added_value.is_none()
@@ -264,10 +268,11 @@ fn describe_computed_values(
             && columns.unknown.contains(&own.column.name)
     })?;
     (live.is_original && difference.counts.deleted > 0).then(|| {
-        format!(
+        let what = format!(
             "column {} of {} was added at about that time, and the log lacks its values: the rows that come back get its default, which may differ from what they had",
             computed.column.name, live.name
-        )
+        );
+        ShortfallKind::Values.of(&live.name, what, "")
     })
 }
 
@@ -318,6 +323,30 @@ async fn open_states<'a>(
         });
     }
     Ok(states)
+}
+
+/// Whether the changes may have added, removed or changed values of the columns that were dropped since.
+async fn may_concern_dropped(
+    changes: &TableChanges<'_>,
+    table: &UndoTable,
+) -> Result<bool, Obstacle> {
+    let counts = table.difference.counts;
+    let TableChanges::States(pair) = changes else {
+        return Ok(true);
+    };
+    let [before, after] = pair.relations()?.map(|relation| &relation.layout);
+    if counts.inserted + counts.deleted > 0 || !before.is_tracked() || !before.same_form(after) {
+        return Ok(true);
+    }
+    let history = pair.states[1].history;
+    let projection = Projection::of_all(before);
+    let values = SameValues::of(&before.columns, history.newest());
+    let builder = DifferenceBuilder::new(history.chain, &projection, values).await?;
+    let states = Box::pin(open_states(pair, true)).await?;
+    let finding = TableDifference::find(&states[0], states.get(1), &projection, None, builder);
+    let difference = Box::pin(finding).await?.require()?;
+    let mut updated = difference.updated_columns.iter();
+    Ok(updated.any(|place| table.columns.dropped.contains(&before.columns[*place].name)))
 }
 
 impl UndoComparison<'_> {
@@ -388,6 +417,7 @@ impl UndoComparison<'_> {
             stored: layout.clone(),
             conversions: Vec::new(),
             missed_migrations: Remarks::default(),
+            has_bulk_update: false,
             awaits_point: false,
             has_logged_undo: self.repairs.has_undo(layout.oid),
             returned_columns: ReturnedColumn::list(self.history, layout, &live, &columns),
@@ -406,16 +436,22 @@ impl UndoComparison<'_> {
             },
         };
         if let Some(last) = changes.find_last_layout()? {
-            Box::pin(self.check_later_rewrites(last, &mut table)).await?;
+            let truncated = changes
+                .expected()
+                .is_some_and(|counts| counts.truncations > 0);
+            Box::pin(self.check_later_rewrites(last, truncated, &mut table)).await?;
         }
         let moved = self.describe_moved_columns(&table);
-        table.conversions.extend(moved);
-        table.missed_migrations.problems =
+        if !moved.is_empty() && Box::pin(may_concern_dropped(changes, &table)).await? {
+            table.conversions.extend(moved);
+        }
+        table.has_bulk_update = Box::pin(self.has_bulk_update(&table)).await?;
+        table.missed_migrations.shortfalls =
             Box::pin(self.describe_missed_migrations(&table)).await?;
         if changes.find_last_layout()?.is_some() {
             table = Box::pin(self.check_later_conversions(stored.history, layout, table)).await?;
         }
-        self.name_deploys(&mut table);
+        self.name_deploys(&mut table).await?;
         Ok(table)
     }
 

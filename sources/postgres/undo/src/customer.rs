@@ -7,7 +7,8 @@
 mod unlinked_tables;
 
 use holdfast_postgres_customer::{
-    LinkDoubts, LinkMap, MissingParents, Owner, OwnerGraph, RowValues, TableBinding, TableId,
+    LinkDoubts, LinkMap, LinkProblem, MissingParents, Owner, OwnerGraph, RowValues, TableBinding,
+    TableId,
 };
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::transaction_test::TransactionTest;
@@ -19,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::UndoTable;
-use super::preparation::add_lacks;
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use crate::difference::{NumberedPair, Side};
 
@@ -120,13 +121,12 @@ pub(crate) async fn narrow_to_customer(
         .find_parents(&[later.list(), earlier.list()].concat())
         .await?;
     before.check_named_rows("before or after these changes")?;
-    let unread: BTreeSet<_> = [&before, &after]
-        .into_iter()
-        .flat_map(OwnerGraph::describe_unread)
-        .map(|own| own.to_string())
-        .collect();
-    plan.problems.extend(unread);
-    plan.problems.extend_from_slice(&changes.customer_problems);
+    add_link_problems(
+        plan,
+        [&before, &after]
+            .into_iter()
+            .flat_map(OwnerGraph::describe_unread),
+    );
     work = env
         .blocking(move || work.judge_pairs([before, after]))
         .await?;
@@ -144,7 +144,7 @@ pub(crate) async fn narrow_to_customer(
         work = env.blocking(move || work.drop_moved(present)).await?;
     }
     work = env.blocking(move || work.add_missing_parents()).await?;
-    work.describe(undo, plan);
+    work.describe(plan);
     Box::pin(unlinked_tables::describe(
         changes,
         undo,
@@ -153,6 +153,21 @@ pub(crate) async fn narrow_to_customer(
     ))
     .await?;
     env.blocking(move || work.finish()).await
+}
+
+/// Adds those of some doubts about links that a plan does not have yet.
+fn add_link_problems(plan: &mut UndoPlan, problems: impl IntoIterator<Item = LinkProblem>) {
+    for LinkProblem {
+        table,
+        what,
+        remedy,
+    } in problems
+    {
+        let shortfall = ShortfallKind::Links.of(&table, format!("{table}: {what}"), remedy);
+        if !plan.shortfalls.contains(&shortfall) {
+            plan.shortfalls.push(shortfall);
+        }
+    }
 }
 
 /// Whether a transaction after the undone ones may have given a row to another customer.
@@ -197,7 +212,7 @@ impl Narrowing {
                 }),
                 None => {
                     let why = "the backup has none of its links at the end of the changes";
-                    plan.problems
+                    plan.shortfalls
                         .push(changes.describe_refusal(&table.live.name, why));
                 }
             }
@@ -388,7 +403,7 @@ impl Narrowing {
         Ok(self)
     }
 
-    fn describe(&self, undo: &Undo, plan: &mut UndoPlan) {
+    fn describe(&self, plan: &mut UndoPlan) {
         let map = &self.map;
         plan.paths = map
             .list_tables()
@@ -398,7 +413,6 @@ impl Narrowing {
         if self.tables.iter().any(|own| !own.kept.is_empty()) {
             plan.notes.push(GOOD_WRITES.to_owned());
         }
-        let mut doubtful = BTreeSet::new();
         for own in self
             .tables
             .iter()
@@ -408,37 +422,26 @@ impl Narrowing {
             let counts = own.table.difference.counts;
             let has_reshaped = !own.kept.is_empty() && counts.deleted + counts.inserted > 0;
             let nested = map.find_nested_set(table).filter(|_| has_reshaped);
-            doubtful.extend(
-                nested
-                    .into_iter()
-                    .chain(map.find_forgotten_link(table))
-                    .map(|problem| problem.to_string()),
+            add_link_problems(
+                plan,
+                nested.into_iter().chain(map.find_forgotten_link(table)),
             );
         }
-        plan.problems.extend(doubtful);
         plan.notes.extend(self.parents.iter().map(|(table, rows)| {
             let table = map.show_table(*table);
             format!("the customer's rows, or their parents, need {} of {table}, which belong to no customer and come back too", count_of(rows, "row"))
         }));
-        plan.problems.extend(
-            self.doubts
-                .describe_unfollowed(map)
-                .iter()
-                .map(ToString::to_string),
-        );
-        let disputes = self.doubts.describe_disputes(map, "not undone");
-        let moved = self.moved.iter().map(|(table, rows)| {
-            format!(
-                "{}: {} not undone, whose owner has changed between this customer and another; naming both in --for undoes the changes of both",
-                map.show_table(*table),
+        add_link_problems(plan, self.doubts.describe_unfollowed(map));
+        add_link_problems(plan, self.doubts.describe_disputes(map, "not undone"));
+        let moved = self.moved.iter().map(|(table, rows)| LinkProblem {
+            table: map.show_table(*table),
+            what: format!(
+                "{} not undone, whose owner has changed between this customer and another",
                 count_of(rows, "row")
-            )
+            ),
+            remedy: "naming both in --for undoes the changes of both".to_owned(),
         });
-        add_lacks(
-            plan,
-            undo,
-            disputes.iter().map(ToString::to_string).chain(moved),
-        );
+        add_link_problems(plan, moved);
     }
 
     /// Returns the tables with rows to undo.

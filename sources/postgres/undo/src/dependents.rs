@@ -1,22 +1,21 @@
 //! Names what the rows of an undo depend on outside their tables, and what depends on them.
 //!
 //! The server checks constraints, and [`super::sequences`] moves the sequences of columns. The rest is left to the
-//! user: large objects that are gone, other sequences that were set back, and materialized views.
+//! user: other sequences that were set back, and materialized views.
 
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::event_triggers;
-use holdfast_postgres_server::identifier::{literal, quote};
+use holdfast_postgres_server::identifier::literal;
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_state::segment::SegmentState;
 use holdfast_types::undo::UndoPlan;
-use holdfast_types::{Fault, Timestamp, count_of};
+use holdfast_types::{Fault, Shortfall, Timestamp};
 use std::collections::BTreeSet;
-use tokio_postgres::types::Type;
 
-use super::report::{Remarks, ask};
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::list;
 use super::{UndoTable, UndoWork};
 
@@ -37,13 +36,14 @@ pub(crate) async fn describe(
     let loses_rows =
         |table: &UndoTable| table.live.is_original && table.difference.counts.deleted > 0;
     if work.tables.iter().any(loses_rows) {
-        let issued = read_stored_sequences(history, work.period.since).await?;
+        let issued = read_stored_sequences(history, work.period.since, SEQUENCE_READINGS).await?;
+        let newest = read_stored_sequences(history, Timestamp::MAX, 1).await?;
         for table in work.tables.iter_mut().filter(|table| loses_rows(table)) {
             for sequence in &mut table.live.sequences {
-                sequence.take_issued(&issued);
+                sequence.take_issued(&issued, &newest);
             }
         }
-        plan.problems
+        plan.shortfalls
             .extend(describe_reset_sequences(session, issued).await?);
     }
     plan.notes.extend(describe_views(session, work).await?);
@@ -68,19 +68,16 @@ async fn describe_views(session: &Session, work: &UndoWork) -> Result<Option<Str
 }
 
 /// Reads the values that sequences have issued, as the last segments before a time have them, or else the last layer.
-async fn read_stored_sequences(
+pub(crate) async fn read_stored_sequences(
     history: &JoinedHistory<'_>,
     time: Timestamp,
+    readings: usize,
 ) -> Result<BTreeSet<(Oid, i64)>, Fault> {
     let history = history.reaching(time);
     let windows = history.windows.iter();
     let segments = windows.flat_map(|window| window.segments.iter().flatten());
     let mut issued = BTreeSet::new();
-    for segment in segments
-        .rev()
-        .filter(|id| id.until < time)
-        .take(SEQUENCE_READINGS)
-    {
+    for segment in segments.rev().filter(|id| id.until < time).take(readings) {
         let state = SegmentState::read(history.chain.log, history.id, *segment).await?;
         for (sequence, (value, was_issued)) in state.description.sequences_with(&state.details) {
             issued.extend(was_issued.then_some((sequence, value)));
@@ -107,53 +104,24 @@ async fn read_stored_sequences(
 async fn describe_reset_sequences(
     session: &Session,
     stored: BTreeSet<(Oid, i64)>,
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<Shortfall>, Fault> {
     let stored = stored
         .into_iter()
         .map(|(sequence, value)| (sequence.0, value));
     let (sequences, values): (Vec<u32>, Vec<i64>) = stored.unzip();
     let sql = include_str!("dependents/reset_sequences.sql");
     let rows = session.query(sql, &[&sequences, &values]).await?;
-    let problems = rows.iter().map(|row| {
+    let shortfalls = rows.iter().map(|row| {
         let name: &str = row.get("name");
         let value: i64 = row.get("stored_value");
-        format!(
-            "sequence {name} was set back, and may issue the keys of rows that come back: if so, run `SELECT setval({}, {value});`, or use their highest key if that is higher",
-            literal(name)
+        ShortfallKind::Sequence.of(
+            name,
+            format!("sequence {name} was set back, and may issue the keys of rows that come back"),
+            format!(
+                "run `SELECT setval({}, {value});`, or use their highest key if that is higher",
+                literal(name)
+            ),
         )
     });
-    Ok(problems.collect())
-}
-
-impl UndoTable {
-    /// Describes the target rows that refer to large objects which no longer exist.
-    pub(crate) async fn check_large_objects(
-        &self,
-        session: &Session,
-        remarks: &mut Remarks,
-    ) -> Result<(), Fault> {
-        for live in &self.live.columns {
-            let name = &live.column.name;
-            let is_oid = live.column.type_oid.0 == Type::OID.oid()
-                || live.base_type.as_deref() == Some(Type::OID.name());
-            if !is_oid || self.columns.place_of(name).is_none() {
-                continue;
-            }
-            let sql = format!(
-                include_str!("dependents/missing_large_objects.sql"),
-                target = self.target(),
-                column = quote(name)
-            );
-            for row in ask(session, &sql).await? {
-                if let missing @ 1.. = row.number("missing")? {
-                    remarks.problems.push(format!(
-                        "column {name} of {} names a large object that does not exist in {}: restore the database beside the live one, and copy those objects",
-                        self.live.name,
-                        count_of(missing, "row")
-                    ));
-                }
-            }
-        }
-        Ok(())
-    }
+    Ok(shortfalls.collect())
 }

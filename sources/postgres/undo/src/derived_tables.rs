@@ -5,13 +5,15 @@
 
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
-use holdfast_types::{Fault, count_of};
+use holdfast_types::{Fault, Shortfall, count_of};
 use std::collections::BTreeMap;
 
 use super::UndoTable;
 use super::comparison::UndoComparison;
+use super::later_conversions::CONVERSION_REMEDY;
 use super::later_writes::WriteFilter;
 use super::mass_updates::count_most;
+use super::shortfalls::ShortfallKind;
 
 /// What a migration has done to another table.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,7 +42,7 @@ impl UndoComparison<'_> {
     pub(crate) async fn describe_derived_tables(
         &self,
         table: &UndoTable,
-    ) -> Result<Vec<String>, Fault> {
+    ) -> Result<Vec<Shortfall>, Fault> {
         let mut touched = BTreeMap::new();
         for migration in self.list_lasting(table) {
             for (name, touch) in list_touches(migration) {
@@ -52,13 +54,8 @@ impl UndoComparison<'_> {
             return Ok(Vec::new());
         }
         let rows = self.estimate_rows(table).await?;
-        let sql = include_str!("derived_tables/links.sql");
-        let links = self.session.query(sql, &[&table.live.ancestors]).await?;
-        let links = links
-            .iter()
-            .map(|row| (row.get("name"), row.get("is_linked")));
-        let links: BTreeMap<String, bool> = links.collect();
-        let mut problems = Vec::new();
+        let links = self.read_links(table).await?;
+        let mut shortfalls = Vec::new();
         for (name, (touch, first)) in touched {
             let expected = match links.get(name) {
                 Some(true) => 1..=u64::MAX,
@@ -72,14 +69,28 @@ impl UndoComparison<'_> {
                 } else {
                     ""
                 };
-                problems.push(format!(
-                    "a later deploy wrote {} of {new}{name}: if a migration took their values from {}, repeat it for the undone rows",
-                    count_of(written, "row"),
-                    table.live.name
-                ));
+                let source = &table.live.name;
+                let what = format!(
+                    "a later deploy wrote {} of {new}{name}, perhaps from the rows of {source}",
+                    count_of(written, "row")
+                );
+                shortfalls.push(ShortfallKind::Unconverted.of(source, what, CONVERSION_REMEDY));
             }
         }
-        Ok(problems)
+        Ok(shortfalls)
+    }
+
+    /// Says for each table with any foreign key whether one joins it with `table`.
+    pub(crate) async fn read_links(
+        &self,
+        table: &UndoTable,
+    ) -> Result<BTreeMap<String, bool>, Fault> {
+        let sql = include_str!("derived_tables/links.sql");
+        let links = self.session.query(sql, &[&table.live.ancestors]).await?;
+        let links = links
+            .iter()
+            .map(|row| (row.get("name"), row.get("is_linked")));
+        Ok(links.collect())
     }
 
     /// Counts the rows of table `name` that migrations may have written, from the `first` that touched it on.

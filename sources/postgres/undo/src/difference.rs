@@ -19,7 +19,7 @@ use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::multiset::content_key;
 use holdfast_postgres_log::row_identity::RowIdentity;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_server::layout::Oid;
+use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::tuple::{Field, Tuple};
 use holdfast_postgres_state::moment::ChainReader;
 use holdfast_postgres_state::table_rows::{FilledSink, RowSink, fill, read_all};
@@ -72,6 +72,24 @@ pub(crate) struct ProjectedColumn {
 }
 
 impl Projection {
+    /// Returns the projection that leaves the rows of a table as they are.
+    pub(crate) fn of_all(layout: &Layout) -> Self {
+        let keep = |place| ProjectedColumn {
+            earlier: EarlierValue::Column(place),
+            later: place,
+            width: 0,
+            labels: None,
+        };
+        Self {
+            columns: (0..layout.columns.len()).map(keep).collect(),
+            key: if layout.is_tracked() {
+                layout.key.clone()
+            } else {
+                Vec::new()
+            },
+        }
+    }
+
     /// Whether a row of the earlier state has a value for each projected column.
     pub(crate) fn has_values(&self, row: &Tuple) -> bool {
         self.columns.iter().all(|column| match column.earlier {

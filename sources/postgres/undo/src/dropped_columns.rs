@@ -16,11 +16,12 @@ use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within};
 use holdfast_postgres_state::segment::SegmentState;
-use holdfast_types::{Fault, SegmentId, Timestamp};
+use holdfast_types::{Fault, SegmentId, Shortfall, Timestamp};
 use std::sync::Arc;
 
 use super::checks::join_all;
 use super::moves::Commits;
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::{TableChanges, UndoneChanges};
 use super::{CONTEXT, UndoTable};
 
@@ -59,7 +60,7 @@ impl StaleState {
 pub(crate) async fn describe_stale(
     session: &Session,
     table: &UndoTable,
-) -> Result<Option<String>, Fault> {
+) -> Result<Option<Shortfall>, Fault> {
     let Some(stale) = &table.stale else {
         return Ok(None);
     };
@@ -76,10 +77,11 @@ pub(crate) async fn describe_stale(
     let rows = ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
     let count = rows.first().map_or(Ok(0), |row| row.number(0))?;
     Ok((count > 0).then(|| {
-        format!(
-            "{count} of the rows in {} were written after {}, and the collection has no later values: check those rows",
+        let what = format!(
+            "{count} of the rows in {} were written after {}, and the collection has no later values",
             table.live.name, stale.time
-        )
+        );
+        ShortfallKind::Values.of(&table.live.name, what, "check those rows, which the plan lists")
     }))
 }
 

@@ -5,6 +5,7 @@
 
 use holdfast_postgres_history::availability::Availability::Available;
 use holdfast_postgres_history::chains::JoinedHistory;
+use holdfast_postgres_history::same_values::SameValues;
 use holdfast_postgres_history::states::{Cut, WholeState};
 use holdfast_postgres_history::stretches::TableStretches;
 use holdfast_postgres_history::trails::{KeyedRow, RowTrails};
@@ -125,6 +126,44 @@ impl<'a> LastCommits<'a> {
         let difference = env.blocking(comparing).await?;
         Ok((columns, difference))
     }
+}
+
+/// Reads what some commits have done to a table with a key. The earlier side has the rows that they have left, and the
+/// later side those that they have replaced. Returns `None` if the log does not tell.
+pub(crate) async fn read_last_changes(
+    history: &DatabaseHistory<'_>,
+    layout: &Layout,
+    commits: Commits,
+) -> Result<Option<TableDifference>, Fault> {
+    let joined = JoinedHistory::of(history);
+    let stretches = TableStretches::find(&joined, layout.oid, &commits.range).await?;
+    let [stretch] = stretches.0.as_slice() else {
+        return Ok(None);
+    };
+    let is_known = stretches.cover(&commits.range)
+        && layout.is_tracked()
+        && stretch.layout().is_tracked()
+        && stretch.layout().same_form(layout);
+    if !is_known {
+        return Ok(None);
+    }
+    let Available(trails) = stretch
+        .read(Arc::new(move |commit| commits.has(commit)))
+        .await?
+    else {
+        return Ok(None);
+    };
+    let projection = Projection::of_all(layout);
+    let values = SameValues::of(&layout.columns, history.newest());
+    let builder = DifferenceBuilder::new(history.chain, &projection, values).await?;
+    let comparing = move || compare_ends(&trails, &projection, builder);
+    history
+        .chain
+        .scratch_dirs
+        .env()
+        .blocking(comparing)
+        .await
+        .map(Some)
 }
 
 /// Lists the commits that changed a table between a whole state and a migration.

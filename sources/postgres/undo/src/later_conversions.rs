@@ -24,6 +24,7 @@ use tokio_postgres::types::Type;
 use super::UndoTable;
 use super::comparison::UndoComparison;
 use super::report::Remarks;
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::list;
 use crate::difference::{LEADING_COLUMNS, Projection, Side};
 use crate::planner::conversions::{
@@ -32,6 +33,9 @@ use crate::planner::conversions::{
 
 /// How much of a table is sampled.
 pub(crate) const SAMPLE_BYTES: u64 = 1 << 20;
+
+/// What the user can do about rows that may have missed a conversion.
+pub(crate) const CONVERSION_REMEDY: &str = "if that concerns the undone rows, restore the table beside the live one, and convert them as you copy them";
 
 /// Wider rows are left out, so that the sample does not read much more than its pages.
 const MAX_ROW_BYTES: usize = 2000;
@@ -217,10 +221,13 @@ impl UndoTable {
                 }
                 _ => continue,
             };
-            remarks.problems.push(format!(
-                "in other rows of {name}, the values of {} {how}: if that was a conversion, repeat it for the undone rows",
+            let what = format!(
+                "in other rows of {name}, the values of {} {how}",
                 column.name
-            ));
+            );
+            remarks
+                .shortfalls
+                .push(ShortfallKind::Unconverted.of(name, what, CONVERSION_REMEDY));
         }
         if doubtful.is_empty() {
             return Ok(remarks);
@@ -230,9 +237,10 @@ impl UndoTable {
             list(doubtful.into_iter())
         );
         if follows_deploy {
-            remarks.problems.push(format!(
-                "a deploy has run migrations since, and {change}: if a migration wrote those values, and not the application, repeat it for the undone rows"
-            ));
+            let what = format!("a deploy has run migrations since, and {change}");
+            remarks
+                .shortfalls
+                .push(ShortfallKind::Unconverted.of(name, what, CONVERSION_REMEDY));
         } else {
             remarks.notes.push(format!(
                 "{change}; the undone rows get the values that they had"
@@ -243,7 +251,7 @@ impl UndoTable {
 }
 
 impl UndoComparison<'_> {
-    /// Adds a problem to `table` for each column whose values seem converted in the other rows. `stored` is the table
+    /// Adds a shortfall to `table` for each column whose values seem converted in the other rows. `stored` is the table
     /// before the changes.
     pub(crate) async fn check_later_conversions(
         &self,
@@ -251,9 +259,9 @@ impl UndoComparison<'_> {
         stored: &Layout,
         table: UndoTable,
     ) -> Result<UndoTable, Fault> {
-        // Another problem has the migration already.
+        // Another shortfall has the migration already.
         let is_named =
-            !table.conversions.is_empty() || !table.missed_migrations.problems.is_empty();
+            !table.conversions.is_empty() || !table.missed_migrations.shortfalls.is_empty();
         if !self.is_same || !table.writes_old_rows() || is_named {
             return Ok(table);
         }
@@ -272,8 +280,8 @@ impl UndoComparison<'_> {
             .as_ref()
             .is_none_or(|sample| sample.rows.len() < MIN_ROWS)
         {
-            let problem = self.describe_mass_update(&table).await?;
-            table.missed_migrations.problems.extend(problem);
+            let shortfall = self.describe_mass_update(&table).await?;
+            table.missed_migrations.shortfalls.extend(shortfall);
         }
         let Some(sample) = compared.filter(RowSample::has_enough_written) else {
             return Ok(table);
@@ -282,8 +290,8 @@ impl UndoComparison<'_> {
         let judging = move || {
             let mut remarks = table.describe_converted(&sample, follows_deploy)?;
             remarks
-                .problems
-                .append(&mut table.missed_migrations.problems);
+                .shortfalls
+                .append(&mut table.missed_migrations.shortfalls);
             table.missed_migrations = remarks;
             Ok(table)
         };

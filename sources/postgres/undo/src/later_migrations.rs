@@ -6,27 +6,36 @@
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::summary::is_orm_record;
 use holdfast_postgres_server::identifier::quote;
+use holdfast_postgres_server::layout::{Column, WalPosition};
 use holdfast_postgres_server::session::Session;
 use holdfast_types::changes::{Alteration, RowCounts, TransactionSummary};
-use holdfast_types::{Fault, Timestamp, count_of};
+use holdfast_types::{Fault, Shortfall, Timestamp, count_of};
+use tokio_postgres::types::Type;
 
 use super::UndoTable;
 use super::comparison::UndoComparison;
+use super::later_conversions::CONVERSION_REMEDY;
 use super::live_tables::LiveColumn;
 use super::migrations::list_steps;
 use super::moves::Commits;
 use super::report::{Remarks, ask};
+use super::shortfalls::ShortfallKind;
+use super::staging::text_of;
 use super::undone_changes::list;
+use crate::planner::conversions::BULK_SHARE;
 use crate::planner::deploys::{DeployStep, MigrationKind, RecordChange, classify_migrations};
 use crate::planner::newer_columns::follows_dropped_column;
 
 /// How much of a table is searched for values in a new column.
 const SAMPLE_BYTES: u64 = 64 << 20;
 
+/// The types whose values are not sums or products of others.
+const OPAQUE_TYPES: [Type; 4] = [Type::TEXT, Type::VARCHAR, Type::UUID, Type::BOOL];
+
 /// This many live rows without a value in a new column speak for any number of deleted rows.
 const ENOUGH_ROWS: u64 = 100;
 
-/// Lists the transactions after `commits` that changed definitions or an ORM's record, oldest first.
+/// Lists the other transactions after the first of `commits` that changed definitions or an ORM's record, oldest first.
 pub(crate) async fn list_later_migrations(
     history: &JoinedHistory<'_>,
     commits: &Commits,
@@ -34,8 +43,8 @@ pub(crate) async fn list_later_migrations(
 ) -> Result<Vec<TransactionSummary>, Fault> {
     let mut steps = list_steps(history, since, history.last().kept_until()).await?;
     steps.retain(|step| {
-        step.commit
-            .is_some_and(|commit| commits.range.end.0 <= commit)
+        let commit = step.commit.map(WalPosition);
+        commit.is_some_and(|commit| commits.range.start < commit && !commits.has(commit))
     });
     Ok(steps)
 }
@@ -51,7 +60,7 @@ fn count_records(transaction: &TransactionSummary) -> RowCounts {
     })
 }
 
-fn describe_step(transaction: &TransactionSummary) -> DeployStep {
+pub(crate) fn describe_step(transaction: &TransactionSummary) -> DeployStep {
     let records = count_records(transaction);
     let mut tables = transaction.tables.keys();
     DeployStep {
@@ -93,34 +102,47 @@ impl UndoComparison<'_> {
     }
 
     /// Names the recorded migrations. The same words serve every table, so that a plan has them once.
-    pub(crate) fn name_deploys(&self, table: &mut UndoTable) {
+    pub(crate) async fn name_deploys(&self, table: &mut UndoTable) -> Result<(), Fault> {
         let recorded = self.list_recorded(table);
-        if recorded.is_empty()
-            || !table.writes_old_rows()
-            || is_orm_record(&table.live.name.to_string())
-        {
-            return;
+        let own = table.live.name.to_string();
+        if recorded.is_empty() || !table.writes_old_rows() || is_orm_record(&own) {
+            return Ok(());
         }
-        let data = recorded
-            .iter()
-            .filter(|(_, kind)| *kind == MigrationKind::Data);
-        let data = list(data.filter_map(|(record, _)| record.id()));
-        let all = list(recorded.iter().filter_map(|(record, _)| record.id()));
+        // A statement for this table would have met some of its other rows, if enough of them were left.
+        let counts = table.difference.counts;
+        let has_other_rows =
+            self.estimate_rows(table).await? >= counts.deleted + 2 * counts.updated;
+        let links = self.read_links(table).await?;
+        let is_of_others = |record: &TransactionSummary| {
+            let is_near = |name: &String| *name == own || links.get(name) == Some(&true);
+            has_other_rows && describe_step(record).has_rows && !record.tables.keys().any(is_near)
+        };
+        let mut harmless = Vec::new();
+        let mut shortfalls = Vec::new();
+        for (record, kind) in recorded {
+            let Some(id) = record.id() else { continue };
+            if kind != MigrationKind::Data || is_of_others(record) {
+                harmless.push(id);
+            } else if table.count_updates(record) == 0 {
+                let what = format!(
+                    "a deploy has run a data migration while the undone rows were missing or wrong, and recorded it in transaction {id}"
+                );
+                shortfalls.push(ShortfallKind::Migration.of(id, what, CONVERSION_REMEDY));
+            }
+        }
         let remarks = &mut table.missed_migrations;
-        if data.is_empty() {
+        remarks.shortfalls.append(&mut shortfalls);
+        if !harmless.is_empty() {
             remarks.notes.push(format!(
-                "a deploy has changed definitions since, in transaction {all}: if it also had a statement for only the undone rows, repeat that"
-            ));
-        } else {
-            remarks.problems.push(format!(
-                "a deploy has run data migrations while the undone rows were missing or wrong, and recorded them in transaction {data}: read them, and repeat those that concern these rows"
+                "a deploy has changed definitions or other tables since, in transaction {}: if it also had a statement for only the undone rows, repeat that",
+                list(harmless.into_iter())
             ));
         }
+        Ok(())
     }
 
-    /// Describes the migrations that may have copied    /// Describes the migrations that may have copied the table's
-    /// wrong values to another table.
-    pub(crate) fn describe_moved_columns(&self, table: &UndoTable) -> Vec<String> {
+    /// Describes the migrations that may have copied the table's wrong values to another table.
+    pub(crate) fn describe_moved_columns(&self, table: &UndoTable) -> Vec<Shortfall> {
         let migrations = self.list_lasting(table);
         migrations
             .filter_map(|migration| table.describe_moved(migration))
@@ -131,22 +153,22 @@ impl UndoComparison<'_> {
     pub(crate) async fn describe_missed_migrations(
         &self,
         table: &UndoTable,
-    ) -> Result<Vec<String>, Fault> {
-        let mut problems = Vec::new();
+    ) -> Result<Vec<Shortfall>, Fault> {
+        let mut shortfalls = Vec::new();
         let counts = table.difference.counts;
         if !table.writes_old_rows() {
-            return Ok(problems);
+            return Ok(shortfalls);
         }
         for column in table.newer_columns() {
             let mut returned = table.returned_columns.iter();
             if counts.deleted > 0 && !returned.any(|other| other.name == column.column.name) {
-                problems.extend(table.check_new_column(self.session, column).await?);
+                shortfalls.extend(table.check_new_column(self.session, column).await?);
             }
         }
         let migrations = self.list_lasting(table);
-        problems.extend(migrations.filter_map(|migration| table.describe_updated(migration)));
-        problems.extend(self.describe_derived_tables(table).await?);
-        Ok(problems)
+        shortfalls.extend(migrations.filter_map(|migration| table.describe_updated(migration)));
+        shortfalls.extend(self.describe_derived_tables(table).await?);
+        Ok(shortfalls)
     }
 }
 
@@ -171,12 +193,13 @@ impl UndoTable {
         self.has_whole_rows && counts.deleted + counts.updated > 0
     }
 
-    /// Describes a new column, unless enough live rows show that no migration has filled it.
-    async fn check_new_column(
+    /// Counts the sampled rows with a later value in a new column, and all sampled rows. Returns `None` if the column
+    /// cannot show that.
+    pub(crate) async fn count_filled(
         &self,
         session: &Session,
         column: &LiveColumn,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<(u64, u64)>, Fault> {
         let Some(is_filled) = write_filled_condition(column) else {
             return Ok(None);
         };
@@ -185,21 +208,40 @@ impl UndoTable {
             sample = self.write_sample(SAMPLE_BYTES),
             is_filled = is_filled
         );
-        for row in ask(session, &sql).await? {
-            if row.number::<u64>("filled")? > 0 {
-                return Ok(Some(self.describe_filled(column)));
-            }
-            if row.number::<u64>("seen")? < self.difference.counts.deleted.min(ENOUGH_ROWS) {
-                return Ok(Some(format!(
-                    "too few rows of {} are left to show whether a migration filled the new column {}: if one did, fill it for the rows that come back",
-                    self.live.name, column.column.name
-                )));
-            }
+        match ask(session, &sql).await?.first() {
+            Some(row) => Ok(Some((row.number("filled")?, row.number("seen")?))),
+            None => Ok(None),
         }
-        Ok(None)
     }
 
-    fn describe_filled(&self, column: &LiveColumn) -> String {
+    /// Describes a new column, unless enough live rows show that no migration has filled it.
+    async fn check_new_column(
+        &self,
+        session: &Session,
+        column: &LiveColumn,
+    ) -> Result<Option<Shortfall>, Fault> {
+        let Some((filled, seen)) = self.count_filled(session, column).await? else {
+            return Ok(None);
+        };
+        if self.may_be_backfilled(filled, seen) {
+            return Ok(Some(self.describe_filled(column)));
+        }
+        Ok((seen < self.difference.counts.deleted.min(ENOUGH_ROWS)).then(|| {
+            let what = format!(
+                "too few rows of {} are left to show whether a migration filled the new column {}",
+                self.live.name, column.column.name
+            );
+            ShortfallKind::Unconverted.of(&self.live.name, what, CONVERSION_REMEDY)
+        }))
+    }
+
+    /// Whether a migration may have given `filled` of some `rows` their values in a new column. Otherwise the
+    /// application has written those few rows one by one.
+    fn may_be_backfilled(&self, filled: u64, rows: u64) -> bool {
+        filled > 0 && (self.has_bulk_update || filled * BULK_SHARE as u64 >= rows)
+    }
+
+    fn describe_filled(&self, column: &LiveColumn) -> Shortfall {
         let columns = self.live.columns.iter();
         let attnums: Vec<i16> = columns.map(|live| live.column.attnum).collect();
         let of_dropped = if follows_dropped_column(column.column.attnum, &attnums) {
@@ -207,9 +249,14 @@ impl UndoTable {
         } else {
             ""
         };
-        format!(
-            "other rows of {} have values in the new column {}, and the rows that come back do not: if a migration filled it, fill it for them too{of_dropped}",
+        let what = format!(
+            "other rows of {} have values in the new column {}, and the rows that come back do not",
             self.live.name, column.column.name
+        );
+        ShortfallKind::Unconverted.of(
+            &self.live.name,
+            what,
+            format!("{CONVERSION_REMEDY}{of_dropped}"),
         )
     }
 
@@ -231,21 +278,64 @@ impl UndoTable {
                 continue;
             };
             let sql = format!(
-                "SELECT count(*) FROM {} l WHERE holdfast_applies AND holdfast_action = 'update' AND {is_filled}",
+                "SELECT count(*) FILTER (WHERE {is_filled}), count(*) FROM {} l WHERE holdfast_applies AND holdfast_action = 'update'",
                 self.target()
             );
             for row in ask(session, &sql).await? {
-                if let filled @ 1.. = row.number(0)? {
-                    remarks.problems.push(format!(
-                        "the new column {} of {} keeps its value in {}: if a migration computed it from the wrong values, compute it again",
+                let filled = row.number(0)?;
+                if self.may_be_backfilled(filled, row.number(1)?)
+                    && !self.is_independent(session, column).await?
+                {
+                    let what = format!(
+                        "the new column {} of {} keeps its value in {}, which a migration may have computed from the wrong values",
                         column.column.name,
                         self.live.name,
                         count_of(filled, "row")
+                    );
+                    let remedy = "if so, compute it again after the undo";
+                    remarks.shortfalls.push(ShortfallKind::Unconverted.of(
+                        &self.live.name,
+                        what,
+                        remedy,
                     ));
                 }
             }
         }
         Ok(())
+    }
+
+    /// Whether the rows show that a new column was not computed from the wrong values: it differs between rows with
+    /// the same wrong values, and does not contain them. A number or a time proves nothing, as in `price * amount`.
+    async fn is_independent(&self, session: &Session, column: &LiveColumn) -> Result<bool, Fault> {
+        let is_opaque = |column: &Column| {
+            OPAQUE_TYPES
+                .iter()
+                .any(|own| own.oid() == column.type_oid.0)
+        };
+        let has_no_arithmetic = is_opaque(&column.column) || self.updated_columns().all(is_opaque);
+        if !has_no_arithmetic
+            || !self.columns.has_key()
+            || self.difference.updated_columns.is_empty()
+        {
+            return Ok(false);
+        }
+        let new = format!("l.{}::text", quote(&column.column.name));
+        let wrong: Vec<&String> = self.updated_columns().map(|own| &own.name).collect();
+        let contains = wrong.iter().map(|name| {
+            format!(
+                "coalesce(bool_and(strpos(lower({new}), lower(a.{}::text)) > 0), false)",
+                quote(name)
+            )
+        });
+        let sql = format!(
+            "SELECT bool_or(is_varied) AND NOT bool_and(has_wrong_value) FROM (
+               SELECT count(DISTINCT {new}) > 1 AS is_varied, {} AS has_wrong_value
+               FROM {} WHERE a.holdfast_copies IS NOT NULL AND l.ctid IS NOT NULL GROUP BY {}) g",
+            contains.collect::<Vec<_>>().join(" OR "),
+            self.join_live(),
+            text_of("a.", wrong.iter().copied())
+        );
+        Ok(ask(session, &sql).await?.iter().any(|row| row.flag(0)))
     }
 
     pub(crate) fn count_updates(&self, transaction: &TransactionSummary) -> u64 {
@@ -259,21 +349,22 @@ impl UndoTable {
     }
 
     /// Describes a migration that has updated the other rows.
-    fn describe_updated(&self, migration: &TransactionSummary) -> Option<String> {
+    fn describe_updated(&self, migration: &TransactionSummary) -> Option<Shortfall> {
         let records = count_records(migration);
         let updated = self.count_updates(migration);
         let id = migration.id()?;
         (records.inserted + records.updated > 0 && updated > 0).then(|| {
-            format!(
-                "the migration in transaction {id} updated {} of {} while the undone rows were missing or wrong: if it concerns them, repeat it for them",
+            let what = format!(
+                "the migration in transaction {id} updated {} of {} while the undone rows were missing or wrong",
                 count_of(updated, "row"),
                 self.live.name
-            )
+            );
+            ShortfallKind::Migration.of(id, what, CONVERSION_REMEDY)
         })
     }
 
     /// Describes a migration that has dropped a column, and has written rows that may have taken its values.
-    fn describe_moved(&self, migration: &TransactionSummary) -> Option<String> {
+    fn describe_moved(&self, migration: &TransactionSummary) -> Option<Shortfall> {
         let own_name = self.live.name.to_string();
         let mut alterations = migration.alterations.get(&own_name)?.iter();
         let column = alterations.find_map(|alteration| match alteration {
@@ -287,8 +378,12 @@ impl UndoTable {
         });
         let written = list(written.map(|(table, _)| table));
         (!written.is_empty()).then(|| {
-            format!(
-                "a later migration dropped column {column} of {own_name}, and wrote {written}: if it moved the values there, correct them from a restore beside the live table"
+            ShortfallKind::Unconverted.of(
+                &own_name,
+                format!(
+                    "a later migration dropped column {column} of {own_name}, and wrote {written}"
+                ),
+                "if it moved the values there, correct them from a restore beside the live table",
             )
         })
     }

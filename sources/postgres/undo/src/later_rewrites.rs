@@ -12,15 +12,16 @@ use holdfast_postgres_layer::catalog::RelationEntry;
 use holdfast_postgres_server::layout::{Layout, Oid};
 use holdfast_postgres_server::tuple::Tuple;
 use holdfast_types::Fault;
-use holdfast_types::undo::OnConflict;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::UndoTable;
 use super::columns::ColumnMatch;
-use super::comparison::{Obstacle, UndoComparison};
+use super::comparison::UndoComparison;
 use super::live_tables::{LiveColumn, LiveTable};
+use super::shortfalls::ShortfallKind;
+use super::state_pairs::MAX_COMMIT_DELAY;
 use super::undone_changes::list;
 use crate::difference::{RowMarker, Side, TableDifference, TableState};
 use crate::planner::row_marks::RowMarks;
@@ -179,13 +180,14 @@ async fn compare_values(
 }
 
 impl UndoComparison<'_> {
-    /// Adds a problem to `table` unless its stored values are proved to fit the live table. `stored` is the table
-    /// after the changes.
+    /// Adds a shortfall to `table` unless its stored values are proved to fit the live table. `stored` is the table
+    /// after the changes, which have `truncated` it or not.
     pub(crate) async fn check_later_rewrites(
         &self,
         stored: &Layout,
+        truncated: bool,
         table: &mut UndoTable,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), Fault> {
         let live = &table.live;
         if !live.is_original || live.file_node == stored.file_node {
             return Ok(());
@@ -217,30 +219,53 @@ impl UndoComparison<'_> {
                 && entry.is_some_and(|entry| entry.layout.file_node == live.file_node)
         };
         let [_, after] = find_states(self.history, live.oid, &has_live_file).await?;
+        // A truncation gives the table a new file too. If the table still has that one, nothing has rewritten it.
+        let has_truncated_file = |after: &StoredState<'_>| {
+            let time = after.table.state.time;
+            let name = live.name.to_string();
+            let mut migrations = self.later_migrations.iter();
+            time <= self.period.until.plus(MAX_COMMIT_DELAY)
+                && altered
+                    .iter()
+                    .all(|column| after.precedes_definition(column))
+                && !migrations.any(|step| step.time <= time && step.schema.contains_key(&name))
+        };
+        if truncated && after.as_ref().is_some_and(has_truncated_file) {
+            return Ok(());
+        }
         let evidence = match &after {
             Some(after) => Box::pin(compare_values([&before, after], live, &altered)).await?,
             None => Evidence::Nothing,
         };
-        let problem = match evidence {
+        // A key gets a wider type when its numbers run out. Other values would cut its rows off from their children.
+        let is_widened_key = |column: &&LiveColumn| {
+            let old = stored.column(column.column.attnum);
+            table.key_names().any(|key| *key == column.column.name)
+                && old.is_some_and(|(_, old)| old.type_oid != column.column.type_oid)
+        };
+        let name = &live.name;
+        let (what, remedy) = match evidence {
             Evidence::Unchanged => return Ok(()),
-            Evidence::Changed(columns) if self.on_conflict == OnConflict::Stop => {
-                return Err(Obstacle::Advice(format!(
-                    "a later migration rewrote it, and the values of {} changed at that time: to write the unconverted values all the same, merge conflicts, and convert them afterwards",
-                    list(columns.iter())
-                )));
+            Evidence::Nothing if after.is_some() && altered.iter().all(is_widened_key) => {
+                return Ok(());
             }
-            Evidence::Changed(columns) => format!(
-                "a later migration rewrote {}, and the values of {} changed at that time: convert them in the rows that come back",
-                live.name,
-                list(columns.iter())
+            Evidence::Changed(columns) => (
+                format!(
+                    "a later migration rewrote {name}, and the values of {} changed at that time",
+                    list(columns.iter())
+                ),
+                "restore the table beside the live one, and convert the rows as you copy them",
             ),
-            Evidence::Nothing => format!(
-                "a later migration may have rewritten {} of {}, and no stored row shows how: if it had a USING expression, apply that to the rows that come back",
-                list(altered.iter().map(|column| &column.column.name)),
-                live.name
+            Evidence::Nothing => (
+                format!(
+                    "a later migration may have rewritten {} of {name}, and no stored row shows how",
+                    list(altered.iter().map(|column| &column.column.name))
+                ),
+                "read the migration: without a USING expression, the rows are right",
             ),
         };
-        table.conversions.push(problem);
+        let shortfall = ShortfallKind::Unconverted.of(name, what, remedy);
+        table.conversions.push(shortfall);
         table.awaits_point = after.is_none();
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Counts what later transactions have written in one table.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::walk::{HistoryPart, Visitor};
 use holdfast_postgres_log::summary::OtherTransactions;
 use holdfast_postgres_server::layout::WalPosition;
@@ -22,6 +23,7 @@ pub(crate) struct WriteFilter {
 pub(crate) struct LaterWrite {
     pub(crate) commit: u64,
     pub(crate) number: Option<u32>,
+    pub(crate) time: Timestamp,
     pub(crate) rows: u64,
 }
 
@@ -55,9 +57,25 @@ impl Visitor for WriteCollector<'_> {
             self.found.push(LaterWrite {
                 commit,
                 number,
+                time: transaction.time,
                 rows,
             });
         }
+    }
+}
+
+impl WriteFilter {
+    /// Lists the transactions that pass, in no order. Some may lie a little outside the period.
+    pub(crate) async fn list_writes(
+        &self,
+        history: &JoinedHistory<'_>,
+    ) -> Result<Vec<LaterWrite>, Fault> {
+        let mut collector = WriteCollector {
+            filter: self,
+            found: Vec::new(),
+        };
+        history.walk(&mut collector).await?;
+        Ok(collector.found)
     }
 }
 
@@ -67,12 +85,7 @@ impl UndoComparison<'_> {
         &self,
         filter: &WriteFilter,
     ) -> Result<Vec<LaterWrite>, Fault> {
-        let mut collector = WriteCollector {
-            filter,
-            found: Vec::new(),
-        };
-        self.history.walk(&mut collector).await?;
-        let mut later = collector.found;
+        let mut later = filter.list_writes(self.history).await?;
         let is_later = |commit| self.commits.range.start < commit && !self.commits.has(commit);
         later.retain(|write| is_later(WalPosition(write.commit)));
         later.sort_by_key(|write| write.commit);

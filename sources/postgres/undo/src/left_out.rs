@@ -8,6 +8,7 @@ use holdfast_types::undo::{UndoPart, UndoPlan};
 use std::collections::BTreeMap;
 
 use super::live_constraints::ForeignKey;
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::{NO_EARLIER_ROWS, UndoneChanges, list};
 use super::{UndoTable, UndoWork};
 
@@ -79,7 +80,7 @@ impl UndoTable {
     }
 }
 
-/// Adds a problem for each table that is not undone, although it is chosen or the changes reach it by
+/// Adds a shortfall for each table that is not undone, although it is chosen or the changes reach it by
 /// inheritance or by a cascade. A note names the other changed tables, if a trigger or a further cascade may
 /// have written them.
 pub(crate) async fn describe(
@@ -138,8 +139,11 @@ pub(crate) async fn describe(
         } else {
             "name it too"
         };
-        plan.problems.push(format!(
-            "{table} is not undone, but {why}: {remedy}, or exclude it"
+        let what = format!("{table} is not undone, but {why}");
+        plan.shortfalls.push(ShortfallKind::Rows.of(
+            table,
+            what,
+            format!("{remedy}, or exclude it"),
         ));
     }
     let others = list(
@@ -157,7 +161,7 @@ pub(crate) async fn describe(
     Ok(())
 }
 
-/// Adds a problem for each heir of a chosen table that filters have not looked at, or that gets no values
+/// Adds a shortfall for each heir of a chosen table that filters have not looked at, or that gets no values
 /// of a dropped column.
 pub(crate) async fn describe_unread_heirs(
     session: &Session,
@@ -188,8 +192,11 @@ pub(crate) async fn describe_unread_heirs(
             parents.insert(descent.table, descent.ancestor);
         }
     }
-    plan.problems.extend(parents.into_iter().map(|(heir, parent)| {
-        format!("{heir} is not undone, but it inherits from {parent}: name it too if it is old enough, or exclude it")
-    }));
+    for (heir, parent) in parents {
+        let what = format!("{heir} is not undone, but it inherits from {parent}");
+        let remedy = "name it too if it is old enough, or exclude it";
+        plan.shortfalls
+            .push(ShortfallKind::Rows.of(heir, what, remedy));
+    }
     Ok(())
 }

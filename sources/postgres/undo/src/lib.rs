@@ -7,12 +7,14 @@
 //! `later_rows`), or only look undone (`old_values`). The `planner` has the rules for those, without any I/O.
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
-//! problem by name (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
-//! `derived_tables`).
+//! shortfall (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
+//! `derived_tables`, `only_copies`, `unnamed_deploys`). An undo is all or nothing: each of its `shortfalls` stops
+//! it before it commits, unless the user has accepted that one by name.
 //!
 //! The undo of one `customer` drops all other rows before it sends any.
 //!
-//! A migration among the changes may need statements of its own (`schema_work`, `column_repair`).
+//! A migration among the changes may need statements of its own (`schema_work`, `column_repair`,
+//! `dropped_tables`). The `large_objects` that the rows name come back with them.
 //!
 //! The plan, the job and the script all run the same statements (`checks`, `writes`).
 //!
@@ -33,8 +35,10 @@ mod dependents;
 mod derived_tables;
 mod difference;
 mod dropped_columns;
+mod dropped_tables;
 mod earlier_undos;
 mod groups;
+mod large_objects;
 mod last_commits;
 mod later_conversions;
 mod later_migrations;
@@ -52,6 +56,7 @@ mod migrations;
 mod moves;
 mod net_steps;
 mod old_values;
+mod only_copies;
 mod orm_records;
 mod own_keys;
 mod planned_undos;
@@ -66,6 +71,7 @@ mod rights;
 mod schema_work;
 mod script;
 mod sequences;
+mod shortfalls;
 mod staging;
 mod state_pairs;
 mod table_names;
@@ -73,6 +79,7 @@ mod transaction_set;
 mod triggers;
 mod undone_changes;
 mod unnamed_deletions;
+mod unnamed_deploys;
 mod unpublished_tables;
 mod writes;
 mod yielding;
@@ -85,7 +92,7 @@ use holdfast_postgres_server::session::{LockBackoff, Session, name_holders, sql_
 use holdfast_postgres_server::text_row::run;
 use holdfast_source::{LayerReader, Notes, Steps};
 use holdfast_types::undo::{OnConflict, PlanExtras, UndoPlan};
-use holdfast_types::{Fault, Millis, RowCount};
+use holdfast_types::{Fault, Millis, RowCount, Shortfall, check_shortfalls};
 
 pub use self::change_history::PostgresHistory;
 pub use self::planned_undos::PlannedUndos;
@@ -93,10 +100,13 @@ pub use self::planned_undos::PlannedUndos;
 use self::column_repair::ColumnRepair;
 use self::columns::ColumnMatch;
 use self::dropped_columns::StaleState;
+use self::dropped_tables::ReturningTable;
 use self::earlier_undos::{EarlierUndos, record_transaction};
+use self::large_objects::ObjectRepair;
 use self::live_constraints::ForeignKey;
 use self::live_tables::LiveTable;
 use self::returned_columns::ReturnedColumn;
+use self::staging::StagedRows;
 use self::triggers::TriggerMode;
 use crate::difference::TableDifference;
 use crate::planner::merge_rules::AccidentPeriod;
@@ -118,10 +128,12 @@ struct UndoTable {
     difference: TableDifference,
     /// Whether the undo has all columns of its rows, and so can put one back.
     has_whole_rows: bool,
-    /// A problem to report, if the comparison is not exact.
-    doubt: Option<String>,
-    /// The problems to report because a later migration may have converted or moved a column.
-    conversions: Vec<String>,
+    /// Why the comparison is not exact.
+    doubt: Option<Shortfall>,
+    /// The columns that a later migration may have converted or moved.
+    conversions: Vec<Shortfall>,
+    /// Whether a later deploy or a large transaction has updated the table, and so may have filled a new column.
+    has_bulk_update: bool,
     /// What to report if rows are written, because a later migration may have changed the other rows.
     missed_migrations: report::Remarks,
     /// Whether the next complete point would show what a later migration has done.
@@ -138,6 +150,11 @@ struct UndoTable {
 /// The tables and options from which the undo's statements are built.
 struct UndoWork {
     tables: Vec<UndoTable>,
+    returning: Vec<ReturningTable>,
+    /// `None` if no large object may need to be written.
+    large_objects: Option<ObjectRepair>,
+    /// The rows of the returning tables, and the contents of the large objects.
+    staged: Vec<StagedRows>,
     foreign_keys: Vec<ForeignKey>,
     on_conflict: OnConflict,
     period: AccidentPeriod,
@@ -157,7 +174,7 @@ pub(crate) struct PreparedUndo {
     dsn: Dsn,
     session: Session,
     work: UndoWork,
-    /// The plan so far, with only the database, the blockers, the problems and the notes.
+    /// The plan so far, with only the database, the blockers, the shortfalls and the notes.
     plan: UndoPlan,
     /// The rights that the role lacks. They block a job, but not a script, which another role may run.
     missing_rights: Vec<String>,
@@ -179,6 +196,10 @@ fn is_contention(fault: &Fault) -> bool {
         sql_state(fault),
         Some("55P03" | "40001" | "40P01" | "57014")
     )
+}
+
+fn refuse_shortfalls(shortfalls: &[Shortfall], accept: &[String]) -> Result<(), Fault> {
+    check_shortfalls(shortfalls, accept).map_err(|fault| fault.context("nothing was changed"))
 }
 
 impl PreparedUndo {
@@ -235,8 +256,8 @@ impl PreparedUndo {
         run(&self.session, CONTEXT, "ROLLBACK").await?;
         self.work.look_at_tables();
         plan.statements = self.work.list_statements().cloned().collect();
-        if extras.with_script {
-            plan.script = script::write(&self.session, &self.work, &plan).await?;
+        if extras.with_script && check_shortfalls(&plan.shortfalls, &extras.accept).is_ok() {
+            plan.script = script::write(&self.session, &self.work, &plan, &extras.accept).await?;
         }
         Ok(plan)
     }
@@ -244,6 +265,7 @@ impl PreparedUndo {
     /// Compares the rows under locks, and writes them in the same transaction. `chain` gets the undo's record.
     pub(crate) async fn apply(
         mut self,
+        accept: &[String],
         chain: &dyn LayerReader,
         notes: &Notes,
         steps: &Steps,
@@ -254,9 +276,10 @@ impl PreparedUndo {
         let mut backoff = LockBackoff::default();
         let mut unrecorded = None;
         let outcome = loop {
+            refuse_shortfalls(&self.plan.shortfalls, accept)?;
             let attempt = async {
                 unrecorded = self.begin_writing(chain).await?;
-                self.yield_to_migrations(Box::pin(self.write())).await
+                self.yield_to_migrations(Box::pin(self.write(accept))).await
             };
             match attempt.await {
                 Err(fault) => self.yield_or_fail(fault, &mut backoff).await?,
@@ -274,10 +297,8 @@ impl PreparedUndo {
         for note in self.plan.notes.iter().chain(&unrecorded) {
             notes.add(note);
         }
-        for problem in &self.plan.problems {
-            notes.warn(problem);
-        }
-        outcome.note(notes)
+        report::note_accepted(&self.plan.shortfalls, notes);
+        Ok(outcome.note(notes))
     }
 
     /// Begins the transaction, and records it while it has no lock for which the application could wait. Returns a
@@ -290,7 +311,7 @@ impl PreparedUndo {
         record_transaction(&self.session, chain).await
     }
 
-    async fn write(&self) -> Result<Attempt, Fault> {
+    async fn write(&self, accept: &[String]) -> Result<Attempt, Fault> {
         let session = &self.session;
         let work = &self.work;
         let settings = work.allow_event_triggers() + &work.stop_triggers().unwrap_or_default();
@@ -307,7 +328,9 @@ impl PreparedUndo {
         if work.on_conflict == OnConflict::Stop {
             outcome.refuse_conflicts()?;
         }
-        let writing = writes::write_rows(work, "") + &work.restart_triggers();
+        refuse_shortfalls(&outcome.remarks.shortfalls, accept)?;
+        let writing =
+            writes::write_rows(work, "") + &work.write_large_objects() + &work.restart_triggers();
         run(session, CONTEXT, &writing)
             .await
             .map_err(without_values)?;

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::moves::Commits;
 
 /// The longest time between a part of a migration and the migration's record.
-const MAX_DISTANCE: Millis = Millis(5 * 60_000);
+pub(crate) const MAX_DISTANCE: Millis = Millis(5 * 60_000);
 
 /// How long after the last part of a migration an ORM records it.
 const MAX_RECORD_DELAY: Millis = Millis(10_000);

@@ -8,10 +8,10 @@
 
 use holdfast_postgres_server::layout::Column;
 
-use super::UndoTable;
 use super::checks::{OLD_VALUE, is_marked_repaired, is_same};
 use super::earlier_undos::EarlierUndos;
 use super::merge_statements::has_third_value;
+use super::{UndoTable, UndoWork};
 use crate::difference::Side;
 use crate::planner::merge_rules::MergeRule;
 use crate::planner::row_marks::ColumnSet;
@@ -57,7 +57,7 @@ impl UndoTable {
     }
 
     /// Returns the condition that the target table has more than rows whose old values are all there.
-    pub(crate) fn has_rows_to_change(&self) -> String {
+    pub(crate) fn has_rows_to_change(&self, work: &UndoWork) -> String {
         let mut conditions = format!("holdfast_conflict IS DISTINCT FROM '{OLD_VALUE}'");
         if self.knows_wrong_values() {
             conditions += &format!(
@@ -66,7 +66,16 @@ impl UndoTable {
                 self.are_set_as("b.")
             );
         }
-        format!("EXISTS (SELECT FROM {} WHERE {conditions})", self.target())
+        let has_targets = format!("EXISTS (SELECT FROM {} WHERE {conditions})", self.target());
+        // A merge has no target for a row of which it keeps every value.
+        match self.find_kept(work) {
+            Some(kept) => format!(
+                "{has_targets} OR EXISTS (SELECT FROM {} WHERE holdfast_row IN (SELECT holdfast_row FROM {kept}) AND NOT ({}))",
+                self.join_live(),
+                self.are_set_as("b.")
+            ),
+            None => has_targets,
+        }
     }
 
     /// Returns the statement that marks the columns with old values, unless an undo can explain them.

@@ -11,7 +11,7 @@ use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::event_triggers;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::Steps;
-use holdfast_types::undo::{OnConflict, Undo, UndoPart, UndoPlan};
+use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
 use holdfast_types::{Fault, Timestamp};
 use std::sync::Arc;
 
@@ -21,17 +21,22 @@ use super::comparison::{UndoComparison, list_having, list_keyless, list_moving};
 use super::customer::narrow_to_customer;
 use super::departures::{Departures, describe_unseen};
 use super::earlier_undos::EarlierUndos;
+use super::large_objects::NamedObjects;
 use super::later_migrations::list_later_migrations;
 use super::later_rows::LaterRows;
 use super::live_constraints::read_foreign_keys;
 use super::moves::{Commits, RowMoves};
+use super::only_copies::DroppedData;
 use super::orm_records::has_unseen_deploy;
 use super::repairs::Repairs;
+use super::shortfalls::ShortfallKind;
 use super::staging::RowSender;
 use super::table_names::TableNames;
 use super::triggers::TriggerMode;
 use super::undone_changes::{UndoneChanges, choose_database};
-use super::{PreparedUndo, UndoWork, dependents, left_out, lost_history, report, rights};
+use super::{
+    PreparedUndo, UndoWork, dependents, left_out, lost_history, report, rights, unnamed_deploys,
+};
 use crate::planner::merge_rules::AccidentPeriod;
 
 /// An undo to prepare.
@@ -90,7 +95,7 @@ impl PreparedUndo {
             return Ok(None);
         }
         let is_same = is_same_database(&session, newest.newest()).await?;
-        let mut plan = begin_plan(name, &mut changes, undo);
+        let mut plan = begin_plan(name, &mut changes);
         if is_same == Some(false) {
             describe_other_database(newest, undo, &mut plan);
         }
@@ -100,6 +105,17 @@ impl PreparedUndo {
             && whole.last().kept_until() < began
             && has_unseen_deploy(&session, whole.last()).await?
         {
+            return Ok(None);
+        }
+        let finding = DroppedData::find(
+            &session,
+            &whole,
+            &changes.commits,
+            undo,
+            is_same == Some(true),
+        );
+        let dropped = Box::pin(finding).await?;
+        if may_await_point && dropped.is_newer_than_log && is_same == Some(true) {
             return Ok(None);
         }
         let beginning = begin_comparison(
@@ -138,6 +154,10 @@ impl PreparedUndo {
             search_path: &search_path,
         };
         Box::pin(compared.send(&sender)).await?;
+        let mut staged = Vec::new();
+        for table in &schema.returning {
+            staged.extend(Box::pin(table.send(&sender)).await?);
+        }
         // The log may have yet to show that another undo has put those rows back.
         if may_await_point && compared.has_retaken_keys && whole.last().kept_until() < began {
             return Ok(None);
@@ -150,13 +170,25 @@ impl PreparedUndo {
             triggers: TriggerMode::choose(&session, &tables, undo.fires_triggers).await?,
             event_triggers_off: event_triggers::off_setting(&session).await?,
             tables,
+            returning: std::mem::take(&mut schema.returning),
+            large_objects: None,
+            staged,
             on_conflict: undo.on_conflict,
             period: AccidentPeriod::of(&undo.scope),
             earlier_undos: comparison.earlier_undos.clone(),
             search_path,
         };
+        let objects = Box::pin(NamedObjects::find(&session, &changes, undo, &work)).await?;
+        if let Some(objects) = objects {
+            if may_await_point && objects.awaits_point() {
+                return Ok(None);
+            }
+            Box::pin(objects.send(&session, &changes, &mut work)).await?;
+        }
         report::describe_tables(&work, &mut plan);
         Box::pin(dependents::describe(&session, &whole, &mut work, &mut plan)).await?;
+        Box::pin(dropped.check_copies(&session, &changes, &work, &mut plan)).await?;
+        Box::pin(unnamed_deploys::check(&changes, undo, &work, &mut plan)).await?;
         left_out::describe(&session, &changes, &work, &mut plan).await?;
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
         Ok(Some(Self {
@@ -246,29 +278,22 @@ fn name_live_database(history: &DatabaseHistory<'_>, undo: &Undo) -> Result<Stri
 }
 
 /// Begins a plan with what is known of the changes.
-fn begin_plan(database: &str, changes: &mut UndoneChanges<'_>, undo: &Undo) -> UndoPlan {
+fn begin_plan(database: &str, changes: &mut UndoneChanges<'_>) -> UndoPlan {
     let mut plan = UndoPlan {
         database: database.to_owned(),
         notes: std::mem::take(&mut changes.notes),
         ..UndoPlan::default()
     };
-    let lacks = changes.lacks.iter().chain(changes.shared_rows.values());
-    add_lacks(&mut plan, undo, lacks.cloned());
+    let lacks = changes.lacks.iter();
+    plan.shortfalls
+        .extend(lacks.map(|lack| ShortfallKind::Changes.of(database, lack, "")));
+    plan.shortfalls
+        .extend(changes.shared_rows.values().cloned());
     if let Some(chosen) = &changes.chosen {
         plan.chosen_count = chosen.count;
         plan.chosen = chosen.listed.values().cloned().collect();
     }
     plan
-}
-
-/// Adds the descriptions of changes that are not undone. They stop an undo that conflicts would stop.
-pub(crate) fn add_lacks(plan: &mut UndoPlan, undo: &Undo, lacks: impl Iterator<Item = String>) {
-    if undo.on_conflict == OnConflict::Stop {
-        plan.blockers
-            .extend(lacks.map(|lack| format!("{lack}; to undo the rest, skip or merge conflicts")));
-    } else {
-        plan.problems.extend(lacks);
-    }
 }
 
 fn describe_other_database(history: &DatabaseHistory<'_>, undo: &Undo, plan: &mut UndoPlan) {

@@ -8,20 +8,22 @@ use holdfast_postgres_server::text_row::{LONG_DEADLINE, TextRow, ask_within};
 use holdfast_source::Notes;
 use holdfast_types::changes::{ChangeKind, ColumnChange, RowCounts, RowDifference};
 use holdfast_types::undo::{OnConflict, TableUndo, UndoPlan};
-use holdfast_types::{ErrorCode, Fault, RowCount, count_of};
-use std::collections::BTreeSet;
+use holdfast_types::{ErrorCode, Fault, RowCount, Shortfall, count_of};
 
 use super::conflict_list::add_conflicts;
+use super::dropped_tables::ReturningTable;
 use super::live_constraints::RuleIndex;
+use super::mass_updates::count_most;
+use super::shortfalls::ShortfallKind;
 use super::staging::text_of;
 use super::triggers::TriggerMode;
+use super::undone_changes::list;
 use super::writes::UndoAction;
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::planner::newer_columns::{ColumnFill, NewerColumn, follows_dropped_column};
 
-/// How the user of a job gets the rows that it has only counted.
-const LISTING_HINT: &str =
-    "a new plan of the undo lists such rows, and --all-conflicts lists every row";
+/// What the user can do about rows that were written again.
+const CONFLICT_REMEDY: &str = "the plan lists these rows; `--on-conflict overwrite` sets them back where the constraints allow it, and loses the later writes";
 
 /// The number of sample rows for each action on a table, and for a whole plan.
 const SAMPLES_PER_ACTION: usize = 3;
@@ -159,7 +161,7 @@ fn describe_new_columns(table: &UndoTable, work: &UndoWork, plan: &mut UndoPlan)
 }
 
 /// Names the newer columns that may have been dropped and added again. If the drop precedes the chain's full
-/// backup, the undo cannot tell such a column from a new one, so this is a note and not a problem.
+/// backup, the undo cannot tell such a column from a new one, so this is only a note.
 fn describe_unseen_drops(table: &UndoTable, plan: &mut UndoPlan) {
     let live = &table.live;
     let attnums: Vec<i16> = live
@@ -223,71 +225,115 @@ pub(crate) fn has_rows(table: &TableUndo) -> bool {
     table.rows.weight() + table.conflicts > 0
 }
 
-/// Describes the later deletions that a merge keeps.
-pub(crate) async fn describe_kept(
-    session: &Session,
-    work: &UndoWork,
-) -> Result<Vec<String>, Fault> {
-    let mut notes = Vec::new();
-    let merged = work.tables.iter().filter(|table| {
-        work.on_conflict == OnConflict::Merge
-            && table.difference.counts.updated > 0
-            && table.has_whole_rows
-    });
-    for table in merged {
-        let name = &table.live.name;
-        for row in ask(session, &table.count_deleted_since()).await? {
-            if let deleted @ 1.. = row.number(0)? {
-                notes.push(format!(
-                    "{name}: deleted since, and not put back: {}",
-                    count_of(deleted, "row")
-                ));
-            }
-        }
-    }
-    Ok(notes)
-}
-
-/// Describes the later values that a merge keeps, and that may have built on wrong ones.
-async fn describe_doubts(session: &Session, work: &UndoWork) -> Result<Vec<String>, Fault> {
-    let mut problems = Vec::new();
-    for table in &work.tables {
-        let Some(kept) = table.find_kept(work) else {
-            continue;
-        };
-        let sql = format!(
-            "SELECT count(*), (SELECT string_agg(DISTINCT n.name, ', ') FROM {kept} k, unnest(k.holdfast_columns) n (name)) FROM {kept}"
-        );
-        for row in ask(session, &sql).await? {
-            let rows: u64 = row.number(0)?;
-            if rows > 0 && table.repair.may_lack_left_values() {
-                problems.push(format!(
-                    "{}: the values of {} stay in {}, because Holdfast cannot tell whether the \
-                     migration or a later write set them; --on-conflict overwrite gives all of \
-                     those rows their old values",
-                    table.live.name,
-                    row.text(1),
-                    count_of(rows, "row")
-                ));
-            } else if rows > 0 {
-                problems.push(format!(
-                    "{}: later values of {} are kept in {}; a value that was computed from a \
-                     wrong value, such as a counter, stays wrong",
-                    table.live.name,
-                    row.text(1),
-                    count_of(rows, "row")
-                ));
-            }
-        }
-    }
-    Ok(problems)
-}
-
 /// What the user is told about the rows that an undo writes.
 #[derive(Default)]
 pub(crate) struct Remarks {
     pub(crate) notes: Vec<String>,
-    pub(crate) problems: Vec<String>,
+    pub(crate) shortfalls: Vec<Shortfall>,
+}
+
+/// Some conflicts of one table that have the same reason.
+struct ConflictCount {
+    text: String,
+    is_overwritten: bool,
+}
+
+impl UndoTable {
+    async fn count_conflicts(&self, session: &Session) -> Result<Vec<ConflictCount>, Fault> {
+        let sql = format!(
+            "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
+            self.target()
+        );
+        let read = |row: TextRow| {
+            let rows = count_of(row.number::<u64>(2)?, "row");
+            Ok(ConflictCount {
+                text: format!("{rows} of {} ({})", self.live.name, row.text(0)),
+                is_overwritten: row.flag(1),
+            })
+        };
+        ask(session, &sql).await?.into_iter().map(read).collect()
+    }
+
+    /// Describes the conflicts that stay, unless the user has asked to stop at them or to skip them.
+    async fn check_conflicts(
+        &self,
+        session: &Session,
+        work: &UndoWork,
+        remarks: &mut Remarks,
+    ) -> Result<(), Fault> {
+        if !work.must_settle_conflicts() {
+            return Ok(());
+        }
+        let name = &self.live.name;
+        let mut add = |what: String| {
+            let shortfall = ShortfallKind::Conflicts.of(name, what, CONFLICT_REMEDY);
+            remarks.shortfalls.push(shortfall);
+        };
+        for conflicts in self.count_conflicts(session).await? {
+            if !conflicts.is_overwritten {
+                add(format!("not undone: {}", conflicts.text));
+            }
+        }
+        let Some(kept) = self.find_kept(work) else {
+            return Ok(());
+        };
+        let sql = format!(
+            "SELECT count(*), (SELECT string_agg(DISTINCT n.name, ', ') FROM {kept} k, unnest(k.holdfast_columns) n (name)) FROM {kept}"
+        );
+        let why = if self.repair.may_lack_left_values() {
+            "which may be the migration's own"
+        } else {
+            "which may have been computed from the wrong ones"
+        };
+        for row in ask(session, &sql).await? {
+            if let rows @ 1.. = row.number::<u64>(0)? {
+                add(format!(
+                    "{name}: later values of {} are kept in {}, {why}",
+                    row.text(1),
+                    count_of(rows, "row")
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes the later deletions that a merge keeps. If most rows are gone, their wrong values were probably why.
+    async fn check_deleted_since(
+        &self,
+        session: &Session,
+        work: &UndoWork,
+        remarks: &mut Remarks,
+    ) -> Result<(), Fault> {
+        let updated = self.difference.counts.updated;
+        if work.on_conflict != OnConflict::Merge || updated == 0 || !self.has_whole_rows {
+            return Ok(());
+        }
+        let name = &self.live.name;
+        for row in ask(session, &self.count_deleted_since()).await? {
+            let deleted: u64 = row.number(0)?;
+            let what = format!(
+                "{name}: deleted since, and not put back: {}",
+                count_of(deleted, "row")
+            );
+            if deleted >= count_most(updated) {
+                let remedy =
+                    "if they were deleted because of their wrong values, undo that deletion first";
+                remarks
+                    .shortfalls
+                    .push(ShortfallKind::Deleted.of(name, what, remedy));
+            } else if deleted > 0 {
+                remarks.notes.push(what);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl UndoWork {
+    /// Whether a conflict that stays is a shortfall.
+    pub(crate) fn must_settle_conflicts(&self) -> bool {
+        matches!(self.on_conflict, OnConflict::Merge | OnConflict::Overwrite)
+    }
 }
 
 /// Checks what the target rows lack or depend on. `counted` has all tables of `work`.
@@ -297,19 +343,31 @@ async fn check_target_rows(
     counted: &[TableUndo],
 ) -> Result<Remarks, Fault> {
     let mut remarks = Remarks::default();
-    for (table, TableUndo { rows, .. }) in work.tables.iter().zip(counted) {
+    for (
+        table,
+        TableUndo {
+            rows, conflicts, ..
+        },
+    ) in work.tables.iter().zip(counted)
+    {
+        if *conflicts > 0 {
+            table.check_conflicts(session, work, &mut remarks).await?;
+        }
+        table
+            .check_deleted_since(session, work, &mut remarks)
+            .await?;
         // A conversion may have given the wrong values their old look, so that no row is written.
-        remarks.problems.extend_from_slice(&table.conversions);
+        remarks.shortfalls.extend_from_slice(&table.conversions);
         if rows.inserted + rows.updated == 0 {
             continue;
         }
         if rows.inserted > 0 {
             let missing = table.describe_missing_values(rows.inserted);
-            remarks.problems.extend(missing);
+            remarks.shortfalls.extend(missing);
         }
         remarks
-            .problems
-            .extend_from_slice(&table.missed_migrations.problems);
+            .shortfalls
+            .extend_from_slice(&table.missed_migrations.shortfalls);
         remarks
             .notes
             .extend_from_slice(&table.missed_migrations.notes);
@@ -317,13 +375,32 @@ async fn check_target_rows(
             .check_sequences(session, work, rows.inserted, &mut remarks)
             .await?;
         table.check_derived_values(session, &mut remarks).await?;
-        table.check_large_objects(session, &mut remarks).await?;
+        table
+            .check_large_objects(session, work, &mut remarks)
+            .await?;
     }
-    for list in [&mut remarks.notes, &mut remarks.problems] {
-        let mut seen = BTreeSet::new();
-        list.retain(|remark| seen.insert(remark.clone()));
-    }
+    remove_repeats(&mut remarks.notes);
+    remove_repeats(&mut remarks.shortfalls);
     Ok(remarks)
+}
+
+fn remove_repeats<T: PartialEq>(items: &mut Vec<T>) {
+    for item in std::mem::take(items) {
+        if !items.contains(&item) {
+            items.push(item);
+        }
+    }
+}
+
+/// Puts the shortfalls of a committed undo on the job's record.
+pub(crate) fn note_accepted(shortfalls: &[Shortfall], notes: &Notes) {
+    for shortfall in shortfalls {
+        notes.add(format!(
+            "accepted {}: {}",
+            list(shortfall.names.iter()),
+            shortfall.what
+        ));
+    }
 }
 
 /// How values are sent to a plan.
@@ -428,9 +505,7 @@ pub(crate) async fn add_rows(
     plan.tables = count_rows(session, work).await?;
     let remarks = check_target_rows(session, work, &plan.tables).await?;
     plan.notes.extend(remarks.notes);
-    plan.problems.extend(remarks.problems);
-    plan.problems.extend(describe_doubts(session, work).await?);
-    plan.notes.extend(describe_kept(session, work).await?);
+    plan.shortfalls.extend(remarks.shortfalls);
     let is_encoded = session.info().server_encoding != "SQL_ASCII";
     let spellings: &[ValueTransfer] = if is_encoded {
         &[ValueTransfer::Plain, ValueTransfer::Escaped]
@@ -460,6 +535,8 @@ pub(crate) async fn add_rows(
         );
     }
     plan.tables.retain(has_rows);
+    plan.tables
+        .extend(work.returning.iter().map(ReturningTable::count_rows));
     Ok(())
 }
 
@@ -492,15 +569,11 @@ async fn add_samples(
 /// What one attempt of a job is about to write.
 pub(crate) struct AttemptPlan {
     tables: Vec<TableUndo>,
-    /// The conflicts by table and reason, each with whether they are overwritten.
-    conflicts: Vec<(String, bool)>,
-    /// See [`describe_kept`].
-    kept: Vec<String>,
-    /// See [`describe_doubts`].
-    doubts: Vec<String>,
-    remarks: Remarks,
+    conflicts: Vec<ConflictCount>,
+    pub(crate) remarks: Remarks,
     /// Whether some rows need nothing.
     is_partly_done: bool,
+    skips_conflicts: bool,
 }
 
 impl AttemptPlan {
@@ -510,22 +583,7 @@ impl AttemptPlan {
         tables.retain(has_rows);
         let mut conflicts = Vec::new();
         for table in &work.tables {
-            let sql = format!(
-                "SELECT holdfast_conflict, holdfast_applies, count(*) FROM {} WHERE holdfast_conflict IS NOT NULL GROUP BY 1, 2 ORDER BY 1",
-                table.target()
-            );
-            let describe = |row: TextRow| {
-                (
-                    format!(
-                        "{} of {} ({})",
-                        count_of(row.number::<u64>(2).unwrap_or_default(), "row"),
-                        table.live.name,
-                        row.text(0)
-                    ),
-                    row.flag(1),
-                )
-            };
-            conflicts.extend(ask(session, &sql).await?.into_iter().map(describe));
+            conflicts.extend(table.count_conflicts(session).await?);
         }
         let changed: u64 = work
             .tables
@@ -537,13 +595,13 @@ impl AttemptPlan {
             .map(|table| table.rows.weight() + table.conflicts)
             .sum::<u64>()
             < changed;
+        tables.extend(work.returning.iter().map(ReturningTable::count_rows));
         Ok(Self {
             tables,
             conflicts,
-            kept: describe_kept(session, work).await?,
-            doubts: describe_doubts(session, work).await?,
             remarks,
             is_partly_done,
+            skips_conflicts: work.on_conflict == OnConflict::Skip,
         })
     }
 
@@ -555,7 +613,7 @@ impl AttemptPlan {
             .conflicts
             .iter()
             .take(20)
-            .map(|(text, _)| text.as_str())
+            .map(|conflicts| conflicts.text.as_str())
             .collect::<Vec<_>>()
             .join(", ");
         let done = if self.is_partly_done {
@@ -570,7 +628,7 @@ impl AttemptPlan {
     }
 
     /// Reports what was committed, and returns the number of rows.
-    pub(crate) fn note(self, notes: &Notes) -> Result<RowCount, Fault> {
+    pub(crate) fn note(self, notes: &Notes) -> RowCount {
         for TableUndo { table, rows, .. } in
             self.tables.iter().filter(|table| table.rows.weight() > 0)
         {
@@ -585,27 +643,24 @@ impl AttemptPlan {
                 .map(|(count, what)| format!("{} {what}", count_of(count, "row")));
             notes.add(format!("{table}: {}", parts.collect::<Vec<_>>().join(", ")));
         }
-        for note in self.kept.iter().chain(&self.remarks.notes) {
+        for note in &self.remarks.notes {
             notes.add(note);
         }
-        if self.tables.is_empty() && self.kept.is_empty() {
+        if self.tables.is_empty() && self.remarks.notes.is_empty() {
             notes.add("every row is already as it was before the changes");
         }
-        for problem in &self.remarks.problems {
-            notes.warn(problem);
-        }
-        for doubt in self.doubts {
-            notes.problem(doubt, Some(LISTING_HINT))?;
-        }
-        for (conflicts, is_overwritten) in self.conflicts {
+        note_accepted(&self.remarks.shortfalls, notes);
+        for ConflictCount {
+            text,
+            is_overwritten,
+        } in self.conflicts
+        {
             if is_overwritten {
-                notes.add(format!("overwritten: {conflicts}"));
-            } else {
-                notes.problem(format!("not undone: {conflicts}"), Some(LISTING_HINT))?;
+                notes.add(format!("overwritten: {text}"));
+            } else if self.skips_conflicts {
+                notes.add(format!("not undone: {text}"));
             }
         }
-        Ok(RowCount(
-            self.tables.iter().map(|table| table.rows.weight()).sum(),
-        ))
+        RowCount(self.tables.iter().map(|table| table.rows.weight()).sum())
     }
 }

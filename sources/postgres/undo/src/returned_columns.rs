@@ -5,13 +5,14 @@
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::layout::Layout;
-use holdfast_types::count_of;
+use holdfast_types::{Shortfall, count_of};
 use std::collections::BTreeSet;
 
 use super::UndoTable;
 use super::checks::{is_same, join_all};
 use super::columns::ColumnMatch;
 use super::live_tables::{LiveColumn, LiveTable};
+use super::shortfalls::ShortfallKind;
 
 /// Whether a new column continues the dropped column of the same name. `presence` says for each layout of the
 /// table, oldest first, whether it has the old and the new column.
@@ -126,19 +127,20 @@ impl UndoTable {
     }
 
     /// Describes the values that `count` rows lack when they come back.
-    pub(crate) fn describe_missing_values(&self, count: u64) -> Vec<String> {
+    pub(crate) fn describe_missing_values(&self, count: u64) -> Vec<Shortfall> {
         let describe = |column: &ReturnedColumn| {
             let remedy = if column.was_dropped_first {
                 "afterwards, undo the migration that dropped it, also if you have done so before"
             } else {
                 "restore the table beside the live one as of before the deletion, and copy the values"
             };
-            format!(
-                "column {} of {} was dropped and added again, so this undo puts {} back without its old values: {remedy}",
+            let what = format!(
+                "column {} of {} was dropped and added again, so this undo puts {} back without its old values",
                 column.name,
                 self.live.name,
                 count_of(count, "row")
-            )
+            );
+            ShortfallKind::Values.of(&self.live.name, what, remedy)
         };
         self.returned_columns.iter().map(describe).collect()
     }

@@ -5,6 +5,7 @@
 
 mod live_checks;
 mod renames;
+mod table_definitions;
 mod table_steps;
 
 use holdfast_postgres_history::chains::JoinedHistory;
@@ -21,6 +22,8 @@ use holdfast_postgres_server::sql_tokens::split_tokens;
 use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) use self::table_definitions::TableDefinition;
 
 use self::live_checks::{ask_existence, ask_if_of_other, find_relation};
 use super::migrations::list_steps;

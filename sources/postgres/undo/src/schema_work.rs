@@ -2,8 +2,8 @@
 //!
 //! The undo brings back destroyed values, and runs the statements that those values need. It never drops or
 //! renames an object, because the running application may use the object. Any part of a migration that stays
-//! is reported as a problem, with the statements that would remove it. The ORM's record of the migration then
-//! stays too.
+//! is a shortfall, with the statements that would remove it. If the user accepts that, the ORM's record of the
+//! migration stays too.
 
 use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_log::summary::is_orm_record;
@@ -12,28 +12,32 @@ use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::changes::{Alteration, SchemaChange, TransactionSummary};
 use holdfast_types::undo::{Undo, UndoPart, UndoPlan};
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Shortfall, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::dropped_tables::ReturningTable;
 use super::last_commits::LastCommits;
 use super::lost_columns::LostColumns;
 use super::migrations::{Migrations, has_ddl_since};
 use super::reversal::{Remedy, ReverseStep, SchemaDifference, StepKind, StepObject};
+use super::shortfalls::ShortfallKind;
 use super::undone_changes::{TableChanges, UndoneChanges, list};
+use super::unnamed_deploys::names_transactions;
 use super::{UndoTable, UndoWork};
 
 /// What is left to do to the schema.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct SchemaWork {
     /// The steps that would take the undone migrations back, the latest migration first.
     pub(crate) steps: Vec<ReverseStep>,
     /// Describes the other parts of the migrations that stay, or may stay.
-    problems: Vec<String>,
+    pub(crate) shortfalls: Vec<Shortfall>,
+    pub(crate) returning: Vec<ReturningTable>,
     /// Whether the transactions changed definitions, or may have.
     has_migrations: bool,
 }
 
-fn name_transaction(transaction: &TransactionSummary) -> String {
+pub(crate) fn name_transaction(transaction: &TransactionSummary) -> String {
     match transaction.id() {
         Some(id) => format!("transaction {id}"),
         None => format!("a transaction shortly before {}", transaction.time),
@@ -68,7 +72,7 @@ impl<'a> UndoneChanges<'a> {
         // The undo of a period only reports dropped columns. It lists the steps that reverse a migration only if it
         // would also undo the ORM's record, because that record must agree with the schema.
         if is_period {
-            work.problems = self.describe_destroyed(&migrations);
+            self.notes.extend(self.describe_destroyed(&migrations));
             if !has_record {
                 return Ok(work);
             }
@@ -90,16 +94,23 @@ impl<'a> UndoneChanges<'a> {
             let mut steps = Box::pin(self.list_steps(other, session, &mut work)).await?;
             steps.retain(|step| has_record || self.is_chosen(&step.object));
             steps.retain(|step| work.steps.iter().all(|own| own.remedy != step.remedy));
-            work.problems.extend(self.describe_related(other, steps));
+            work.shortfalls.extend(self.describe_related(other, steps));
+        }
+        if names_transactions(undo) && self.links.is_none() {
+            Box::pin(self.add_dropped_tables(undo, session, &mut work)).await?;
         }
         if let Some(record) = migrations.records.first()
             && scope.tables.is_empty()
         {
             let ids = migrations.records.iter().filter_map(TransactionSummary::id);
-            work.problems.push(format!(
-                "other transactions have recorded the migration in {}: undo them together with it, by adding {} to its list",
-                list(record.tables.keys()),
-                list(ids)
+            let table = list(record.tables.keys());
+            work.shortfalls.push(ShortfallKind::Rows.of(
+                &table,
+                format!("other transactions have recorded the migration in {table}"),
+                format!(
+                    "undo them together with it, by adding {} to its list",
+                    list(ids)
+                ),
             ));
         }
         Ok(work)
@@ -111,11 +122,11 @@ impl<'a> UndoneChanges<'a> {
         &self,
         other: &TransactionSummary,
         mut steps: Vec<ReverseStep>,
-    ) -> Vec<String> {
+    ) -> Vec<Shortfall> {
         if other.id().is_none() {
             steps.retain(|step| !matches!(&step.object, StepObject::Relation(name) if self.excluded.has(name)));
         }
-        let mut problems = Vec::new();
+        let mut shortfalls = Vec::new();
         for (object, remedies) in describe_steps(&steps) {
             let denial = if self.names.iter().any(|table| table.to_string() == object) {
                 format!("undo again with `--exclude-table {object}`")
@@ -130,12 +141,13 @@ impl<'a> UndoneChanges<'a> {
                 ),
                 None => format!("if it is not, {denial}; otherwise, {remedies}"),
             };
-            problems.push(format!(
-                "{} changed {object}, and may be a part of the migration: {remedy}",
+            let what = format!(
+                "{} changed {object}, and may be a part of the migration",
                 name_transaction(other)
-            ));
+            );
+            shortfalls.push(ShortfallKind::Schema.of(object, what, remedy));
         }
-        problems
+        shortfalls
     }
 
     async fn list_steps(
@@ -149,11 +161,17 @@ impl<'a> UndoneChanges<'a> {
             return difference.list_steps(session).await;
         }
         self.awaits_point = true;
-        work.problems.push(format!(
-            "{} changed {}, and no complete point or backup shows yet in which way: undo again after the next",
-            name_transaction(migration),
-            list(migration.schema.keys())
-        ));
+        for object in migration.schema.keys() {
+            let what = format!(
+                "{} changed {object}, and no complete point or backup shows yet in which way",
+                name_transaction(migration)
+            );
+            work.shortfalls.push(ShortfallKind::Schema.of(
+                object,
+                what,
+                "undo again after the next",
+            ));
+        }
         Ok(Vec::new())
     }
 
@@ -174,8 +192,8 @@ impl<'a> UndoneChanges<'a> {
                     "the restore of {name} may lack its last commits: undo again before the application uses the table"
                 ));
             } else if self.changed.contains(name) {
-                work.problems
-                    .push(format!("{name}: {}", table.describe_lack()));
+                let what = format!("{name}: {}", table.describe_lack());
+                work.shortfalls.push(ShortfallKind::Rows.of(name, what, ""));
             } else {
                 self.tables.push(TableChanges::Restored(Box::new(table)));
             }
@@ -195,7 +213,7 @@ impl<'a> UndoneChanges<'a> {
         self.refused.retain(|name, _| !stays(name));
     }
 
-    fn is_chosen(&self, object: &StepObject) -> bool {
+    pub(crate) fn is_chosen(&self, object: &StepObject) -> bool {
         match object {
             StepObject::Relation(name) => self.included.selects(name) && !self.excluded.has(name),
             StepObject::Other(_) => self.included.selects_all(),
@@ -204,7 +222,7 @@ impl<'a> UndoneChanges<'a> {
 
     /// Names the migrations of a period that have destroyed values in the chosen tables.
     fn describe_destroyed(&self, migrations: &Migrations) -> Vec<String> {
-        let mut problems = Vec::new();
+        let mut notes = Vec::new();
         for migration in &migrations.own {
             for (table, alterations) in &migration.alterations {
                 let mut names = self.names.resolve(table).into_iter();
@@ -215,14 +233,14 @@ impl<'a> UndoneChanges<'a> {
                 if !dropped.is_empty()
                     && names.any(|name| self.is_chosen(&StepObject::Relation(name)))
                 {
-                    problems.push(format!(
+                    notes.push(format!(
                         "{} {dropped} of {table}: undo that transaction by itself to get the values back",
                         name_transaction(migration)
                     ));
                 }
             }
         }
-        problems
+        notes
     }
 
     /// Finds the columns that a migration has added to a table in which it has also renamed or dropped one.
@@ -379,26 +397,25 @@ impl SchemaWork {
     }
 
     pub(crate) fn has_migrations(&self) -> bool {
-        self.has_migrations
+        self.has_migrations || !self.returning.is_empty()
     }
 
     /// Describes what stays of the migrations. The tables in `refused` are left out, because each has its own
-    /// problem with a remedy.
-    pub(crate) fn list_problems(&self, refused: &BTreeSet<QualifiedName>) -> Vec<String> {
+    /// shortfall with a remedy.
+    pub(crate) fn list_shortfalls(&self, refused: &BTreeSet<QualifiedName>) -> Vec<Shortfall> {
         let mut steps = self.steps.clone();
         // An empty column under the old name would only hide the loss.
         steps.retain(|step| !refused.iter().any(|table| step.is_of(table)));
-        let mut problems = self.problems.clone();
+        let mut shortfalls = self.shortfalls.clone();
         for (object, remedy) in describe_steps(&steps) {
-            problems.push(format!(
-                "the migration's change of {object} stays: {remedy}"
-            ));
+            let what = format!("the migration's change of {object} stays");
+            shortfalls.push(ShortfallKind::Schema.of(object, what, remedy));
         }
-        problems
+        shortfalls
     }
 }
 
-/// Takes the ORM's record out of the tables to write, because a part of its migration stays. Returns the problems.
+/// Takes the ORM's record out of the tables to write, because a part of its migration stays. Returns the notes.
 pub(crate) fn keep_orm_record(tables: &mut Vec<UndoTable>) -> Vec<String> {
     let is_record = |table: &mut UndoTable| is_orm_record(&table.live.name.to_string());
     let describe = |table: UndoTable| {
@@ -413,12 +430,14 @@ pub(crate) fn keep_orm_record(tables: &mut Vec<UndoTable>) -> Vec<String> {
 impl UndoWork {
     /// Lists the statements that run before the rows are written.
     pub(crate) fn list_opening(&self) -> impl Iterator<Item = &String> {
-        self.tables.iter().flat_map(|table| &table.repair.opening)
+        let tables = self.returning.iter().flat_map(|table| &table.opening);
+        tables.chain(self.tables.iter().flat_map(|table| &table.repair.opening))
     }
 
     /// Lists the statements that run after the rows are written.
     pub(crate) fn list_finishing(&self) -> impl Iterator<Item = &String> {
-        self.tables.iter().flat_map(|table| &table.repair.finishing)
+        let columns = self.tables.iter().flat_map(|table| &table.repair.finishing);
+        columns.chain(self.returning.iter().flat_map(|table| &table.finishing))
     }
 
     pub(crate) fn list_statements(&self) -> impl Iterator<Item = &String> {
@@ -427,17 +446,28 @@ impl UndoWork {
 
     /// Leaves a finishing statement to the user, because the server has refused it.
     pub(crate) fn give_up(&mut self, statement: &str, fault: &Fault, plan: &mut UndoPlan) {
-        for table in &mut self.tables {
-            let finishing = &mut table.repair.finishing;
+        let repaired = self
+            .tables
+            .iter_mut()
+            .map(|table| (table.live.name.clone(), &mut table.repair.finishing));
+        let returning = self
+            .returning
+            .iter_mut()
+            .map(|table| (table.layout.qualified_name(), &mut table.finishing));
+        for (name, finishing) in repaired.chain(returning) {
             if let Some(place) = finishing.iter().position(|own| own == statement) {
                 finishing.remove(place);
-                plan.problems.push(format!(
-                    "the migration's change of {} stays, because {}: mend those rows, run `{statement}`, and undo again",
-                    table.live.name, fault.message
+                plan.shortfalls.push(ShortfallKind::Schema.of(
+                    &name,
+                    format!(
+                        "the migration's change of {name} stays, because {}",
+                        fault.message
+                    ),
+                    format!("mend those rows, run `{statement}`, and undo again"),
                 ));
             }
         }
-        plan.problems.extend(keep_orm_record(&mut self.tables));
+        plan.notes.extend(keep_orm_record(&mut self.tables));
     }
 
     /// Makes a plan read the tables as the opening statements would leave them, without running those.

@@ -11,6 +11,8 @@ use holdfast_types::undo::{OnConflict, UndoPlan};
 use holdfast_types::{ByteCount, Fault, printable};
 
 use super::checks::{INDEX_COSTS, LOCK_OUT_UNDOS, compare_rows};
+use super::shortfalls::ShortfallKind;
+use super::staging::StagedRows;
 use super::writes::{fail_if, write_rows};
 use super::{CONTEXT, UndoTable, UndoWork};
 use crate::difference::{LEADING_COLUMNS, Side};
@@ -47,18 +49,24 @@ fn quote_value(value: Option<&str>) -> String {
     quoted + "'"
 }
 
-async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Result<String, Fault> {
+/// Returns the statements that create and fill a temporary table.
+async fn write_staged(session: &Session, staged: &StagedRows) -> Result<String, Fault> {
     let text = |name: &String| {
         format!(
             "CASE WHEN num_nulls({0}) = 0 THEN format('%s', {0}) END",
             quote(name)
         )
     };
-    let staged = table.staged(side);
-    let values = table.names().map(text).collect::<Vec<_>>().join(", ");
+    let name = &staged.name;
+    let values = staged
+        .columns
+        .iter()
+        .map(text)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let numbers = staged.numbers.join(", ");
     let sql = format!(
-        "SELECT concat_ws(', ', {}), to_json(ARRAY[{values}]) FROM {staged} ORDER BY holdfast_row",
-        LEADING_COLUMNS.join(", ")
+        "SELECT concat_ws(', ', {numbers}), to_json(ARRAY[{values}]) FROM {name} ORDER BY {numbers}"
     );
     let mut rows = Vec::new();
     for row in query_rows(session, CONTEXT, &sql).await? {
@@ -70,24 +78,33 @@ async fn write_staged(session: &Session, table: &UndoTable, side: Side) -> Resul
             .join(", ");
         rows.push(format!("  ({}, {values})", row.text(0)));
     }
+    let mut script = vec![staged.creation.clone()];
+    script.extend(
+        rows.chunks(ROWS_PER_STATEMENT)
+            .map(|rows| format!("INSERT INTO {name} VALUES\n{};\n", rows.join(",\n"))),
+    );
+    script.push(format!("ANALYZE {name};\n"));
+    Ok(script.concat())
+}
+
+async fn write_side(session: &Session, table: &UndoTable, side: Side) -> Result<String, Fault> {
+    let staged = StagedRows {
+        name: table.staged(side),
+        creation: table.create_staged(side),
+        numbers: &LEADING_COLUMNS,
+        columns: table.names().cloned().collect(),
+        bytes: table.difference.bytes(),
+    };
     let when = if side == Side::Before {
         "before"
     } else {
         "after"
     };
-    let mut script = vec![
-        format!(
-            "\n-- {} {when} the changes\n",
-            printable(&table.live.name.to_string())
-        ),
-        table.create_staged(side),
-    ];
-    script.extend(
-        rows.chunks(ROWS_PER_STATEMENT)
-            .map(|rows| format!("INSERT INTO {staged} VALUES\n{};\n", rows.join(",\n"))),
-    );
-    script.push(format!("ANALYZE {staged};\n"));
-    Ok(script.concat())
+    let name = printable(&table.live.name.to_string());
+    Ok(format!(
+        "\n-- {name} {when} the changes\n{}",
+        write_staged(session, &staged).await?
+    ))
 }
 
 /// Returns the query for the conflicts.
@@ -107,8 +124,8 @@ fn select_conflicts(work: &UndoWork) -> String {
         .join("\nUNION ALL ")
 }
 
-/// Returns the checks that the writing statement makes itself, because psql may go on after an error.
-fn write_guards(work: &UndoWork, database: &str) -> String {
+/// Returns the checks that the writing statement makes itself, because a client other than psql may go on after an error.
+fn write_guards(work: &UndoWork, database: &str, accept: &[String]) -> String {
     let mut guards = vec![fail_if(
         &format!("current_database() <> {}", literal(database)),
         &format!("this undo is for database {database}"),
@@ -127,12 +144,29 @@ fn write_guards(work: &UndoWork, database: &str) -> String {
         &has_failed.join("\n  OR "),
         "an earlier statement of the undo has failed",
     ));
-    if work.on_conflict == OnConflict::Stop {
+    let stops_at = |table: &&UndoTable| match work.on_conflict {
+        OnConflict::Stop => true,
+        OnConflict::Skip => false,
+        OnConflict::Merge | OnConflict::Overwrite => {
+            !accept.contains(&ShortfallKind::Conflicts.name(&table.live.name))
+        }
+    };
+    let stopping = work.tables.iter().filter(stops_at).map(|table| {
+        format!(
+            "EXISTS (SELECT FROM ({}) c WHERE NOT holdfast_applies)",
+            table.select_conflicts(work)
+        )
+    });
+    let stopping: Vec<String> = stopping.collect();
+    if !stopping.is_empty() {
         // A script leaves no record, so its second run finds old values. It only fails if anything is left to do.
-        let is_due = work.tables.iter().map(UndoTable::has_rows_to_change);
+        let is_due = work
+            .tables
+            .iter()
+            .map(|table| table.has_rows_to_change(work));
         let has_conflicts = format!(
-            "EXISTS ({})\n  AND ({})",
-            select_conflicts(work),
+            "({})\n  AND ({})",
+            stopping.join("\n  OR "),
             is_due.collect::<Vec<_>>().join("\n  OR ")
         );
         guards.push(fail_if(&has_conflicts, "conflicts have stopped the undo"));
@@ -154,19 +188,22 @@ pub(crate) async fn write(
     session: &Session,
     work: &UndoWork,
     plan: &UndoPlan,
+    accept: &[String],
 ) -> Result<String, Fault> {
     if work
         .tables
         .iter()
         .map(|table| table.difference.bytes())
+        .chain(work.staged.iter().map(|staged| staged.bytes))
         .sum::<u64>()
         > 3 * MAX_BYTES.0
     {
         return Err(too_long());
     }
     let mut script = vec![format!(
-        "-- Run this with psql in database {}, and give it -v ON_ERROR_STOP=1, or it exits with 0 after an error.\n\
-         -- It is one transaction, and running it again changes nothing.\n",
+        "-- Run this with psql in database {}.\n\
+         -- It is one transaction, and running it again changes nothing.\n\
+         \\set ON_ERROR_STOP on\n",
         printable(&plan.database)
     )];
     script.extend(
@@ -174,8 +211,11 @@ pub(crate) async fn write(
             .iter()
             .map(|note| format!("-- Note: {}\n", printable(note))),
     );
-    let problems = plan.problems.iter().chain(&plan.blockers);
-    script.extend(problems.map(|problem| format!("-- Problem: {}\n", printable(problem))));
+    let accepted = plan.shortfalls.iter();
+    script
+        .extend(accepted.map(|shortfall| format!("-- Accepted: {}\n", printable(&shortfall.what))));
+    let blockers = plan.blockers.iter();
+    script.extend(blockers.map(|blocker| format!("-- Problem: {}\n", printable(blocker))));
     let settings = data_settings(session.info()).replace("SET ", "\nSET LOCAL ");
     script.push(format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED;{settings}\nSET LOCAL client_encoding = 'UTF8';\n{}\n{}",
@@ -189,12 +229,15 @@ pub(crate) async fn write(
     }
     for table in &work.tables {
         for side in Side::BOTH {
-            let staging = write_staged(session, table, side).await?;
+            let staging = write_side(session, table, side).await?;
             script.push(work.hide_from_event_triggers(&staging));
         }
     }
+    for staged in &work.staged {
+        script.push(work.hide_from_event_triggers(&write_staged(session, staged).await?));
+    }
     script.extend(write_statements(
-        "Give the values their columns.",
+        "Give the values their tables and columns.",
         work.list_opening(),
     ));
     if !work.tables.is_empty() {
@@ -206,19 +249,25 @@ pub(crate) async fn write(
             "\n-- List the conflicts.\n{};\n",
             select_conflicts(work)
         ));
-        let mut guards = write_guards(work, &plan.database);
+        let mut guards = write_guards(work, &plan.database, accept);
         for table in &work.tables {
             guards += &table.write_staleness_guards(session).await?;
         }
         let writing = write_rows(work, &guards);
         script.push(format!("\n-- Set the rows back.\n{writing}"));
     }
+    script.push(work.write_large_objects());
     script.push(work.restart_triggers());
     script.extend(write_statements(
-        "Finish the columns.",
+        "Finish the tables and columns.",
         work.list_finishing(),
     ));
     script.extend(work.tables.iter().map(UndoTable::drop_staged));
+    script.extend(
+        work.staged
+            .iter()
+            .map(|staged| format!("DROP TABLE {};\n", staged.name)),
+    );
     script.push("COMMIT;\n".to_owned());
     let script = script.concat();
     if script.len() as u64 > MAX_BYTES.0 {

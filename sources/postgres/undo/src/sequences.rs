@@ -9,6 +9,7 @@ use holdfast_types::Fault;
 use std::collections::BTreeSet;
 
 use super::report::{Remarks, ask};
+use super::shortfalls::ShortfallKind;
 use super::{UndoTable, UndoWork};
 
 /// Up to this distance, a sequence is advanced by taking its values, which can never set it back.
@@ -27,6 +28,8 @@ pub(crate) struct ColumnSequence {
     end_value: i64,
     /// The furthest value that it is known to have issued before the changes.
     issued: Option<i64>,
+    /// Whether the newest value in the collection is behind that one.
+    was_set_back: bool,
     /// Whether the session's role may call `pg_sequence_last_value`, `nextval` and `setval`.
     may_read: bool,
     may_take: bool,
@@ -46,6 +49,7 @@ impl ColumnSequence {
             first_value: row.get("first_value"),
             end_value: row.get("end_value"),
             issued: None,
+            was_set_back: false,
             may_read: row.get("may_read"),
             may_take: row.get("may_take"),
             may_set: row.get("may_set"),
@@ -57,15 +61,20 @@ impl ColumnSequence {
         format!("{}::regclass", literal(&self.name))
     }
 
-    /// Takes its own from the values that sequences had issued before the changes.
-    pub(crate) fn take_issued(&mut self, issued: &BTreeSet<(Oid, i64)>) {
-        let own = issued.iter().filter(|(sequence, _)| *sequence == self.oid);
-        let values = own.map(|(_, value)| *value);
-        self.issued = if self.increment > 0 {
-            values.max()
-        } else {
-            values.min()
-        };
+    /// Takes its own from the values that sequences had issued before the changes, and from their `newest` values.
+    pub(crate) fn take_issued(
+        &mut self,
+        issued: &BTreeSet<(Oid, i64)>,
+        newest: &BTreeSet<(Oid, i64)>,
+    ) {
+        let direction = i128::from(self.increment.signum());
+        let measure = |value: &i64| i128::from(*value) * direction;
+        let [earlier, later] = [issued, newest].map(|values| {
+            let own = values.iter().filter(|(sequence, _)| *sequence == self.oid);
+            own.map(|(_, value)| *value).max_by_key(measure)
+        });
+        self.issued = earlier;
+        self.was_set_back = later.as_ref().map(measure) < earlier.as_ref().map(measure);
     }
 
     /// Returns the aggregate for the furthest value that its column has, or that it had issued. Rows that were deleted
@@ -148,11 +157,12 @@ impl UndoTable {
         for sequence in self.list_sequences(work) {
             let name = &sequence.name;
             if !sequence.may_read {
-                if inserted > 0 {
+                if inserted > 0 && (sequence.was_set_back || !self.live.is_original) {
                     let role = &session.info().user;
-                    remarks.problems.push(format!(
-                        "sequence {name} may be behind the rows that come back in {table}, and role {role} may not read it: before the undo, run `GRANT USAGE, UPDATE ON SEQUENCE {name} TO {};`, or afterwards move it past those rows",
-                        quote(role)
+                    remarks.shortfalls.push(ShortfallKind::Sequence.of(
+                        name,
+                        format!("sequence {name} may be behind the rows that come back in {table}, and role {role} may not read it"),
+                        format!("run `GRANT USAGE, UPDATE ON SEQUENCE {name} TO {};`", quote(role)),
                     ));
                 }
                 continue;
@@ -163,12 +173,18 @@ impl UndoTable {
                         "sequence {name} moves past the rows that come back in {table}"
                     ));
                 } else {
-                    remarks.problems.push(format!(
-                        "sequence {name} stays behind the rows that come back in {table}, so an insertion may find its key taken: if those rows got their keys from it, run `SELECT setval({}, {}) FROM {};`",
+                    let what = format!(
+                        "sequence {name} stays behind the rows that come back in {table}, so an insertion may find its key taken"
+                    );
+                    let remedy = format!(
+                        "if those rows got their keys from it, run `SELECT setval({}, {}) FROM {};` after the undo",
                         literal(name),
                         sequence.write_furthest(),
                         self.live.quote_name()
-                    ));
+                    );
+                    remarks
+                        .shortfalls
+                        .push(ShortfallKind::Sequence.of(name, what, remedy));
                 }
             }
         }

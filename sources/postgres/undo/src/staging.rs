@@ -7,7 +7,7 @@ use holdfast_postgres_history::values::number_column;
 use holdfast_postgres_log::fold::{FoldEntry, FoldedRows, Op};
 use holdfast_postgres_restore::{LoadTarget, LoadableValues, RowBlock, copy};
 use holdfast_postgres_server::identifier::{parse_as, quote};
-use holdfast_postgres_server::layout::Column;
+use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
 use holdfast_types::Fault;
@@ -128,6 +128,27 @@ impl UndoTable {
     }
 }
 
+/// A filled temporary table that belongs to no [`UndoTable`]. A script must create it too.
+pub(crate) struct StagedRows {
+    /// With its schema.
+    pub(crate) name: String,
+    pub(crate) creation: String,
+    /// Its first columns, which hold numbers, and the others.
+    pub(crate) numbers: &'static [&'static str],
+    pub(crate) columns: Vec<String>,
+    pub(crate) bytes: u64,
+}
+
+fn write_creation(target: &LoadTarget) -> String {
+    let define = |column: &Column| format!("{} {}", quote(&column.name), column.type_name);
+    let columns: Vec<String> = target.columns.iter().map(define).collect();
+    format!(
+        "CREATE TABLE pg_temp.{} ({});\n",
+        target.table,
+        columns.join(", ")
+    )
+}
+
 /// Sends rows to temporary tables, which last as long as the session.
 pub(crate) struct RowSender<'a> {
     pub(crate) env: &'a Env,
@@ -150,14 +171,7 @@ impl RowSender<'_> {
         }
         if let Some(next) = &table.repair.next_values {
             let target = self.describe_target(table.next_values_name(), &next.columns);
-            let define = |column: &Column| format!("{} {}", quote(&column.name), column.type_name);
-            let columns: Vec<String> = target.columns.iter().map(define).collect();
-            let sql = format!(
-                "CREATE TABLE pg_temp.{} ({})",
-                target.table,
-                columns.join(", ")
-            );
-            run(session, CONTEXT, &sql).await?;
+            run(session, CONTEXT, &write_creation(&target)).await?;
             self.send_side(target, &next.rows, Side::After, &context)
                 .await?;
         }
@@ -172,6 +186,28 @@ impl RowSender<'_> {
             ask_within(LONG_DEADLINE, session, CONTEXT, &sql).await?;
         }
         Ok(())
+    }
+
+    /// Creates a temporary table with the columns of `layout`, and fills it with one side of `rows`.
+    pub(crate) async fn send_rows(
+        &self,
+        name: String,
+        layout: &Layout,
+        rows: &TableDifference,
+        side: Side,
+    ) -> Result<StagedRows, Fault> {
+        let target = self.describe_target(name, &layout.columns);
+        let staged = StagedRows {
+            name: format!("pg_temp.{}", target.table),
+            creation: write_creation(&target),
+            numbers: &LEADING_COLUMNS,
+            columns: layout.columns.iter().map(|own| own.name.clone()).collect(),
+            bytes: rows.bytes(),
+        };
+        run(self.session, CONTEXT, &staged.creation).await?;
+        let context = format!("cannot send the rows of {}", layout.qualified_name());
+        self.send_side(target, rows, side, &context).await?;
+        Ok(staged)
     }
 
     fn describe_target(&self, table: String, columns: &[Column]) -> LoadTarget {

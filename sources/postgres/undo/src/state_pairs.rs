@@ -26,6 +26,7 @@ use std::sync::Arc;
 use super::migrations::list_retyped;
 use super::moves::Commits;
 use super::own_keys::OwnKeys;
+use super::shortfalls::ShortfallKind;
 use super::table_names::SHARED_COUNTS;
 use super::transaction_set::{TableSteps, join_renamed};
 use super::undone_changes::{TableChanges, UndoneChanges, list, list_absent};
@@ -214,6 +215,7 @@ impl<'a> UndoneChanges<'a> {
         let transaction = find_transaction(history, undo, commit).await?;
         let names = self.choose(self.names.resolve_all(transaction.tables.keys()));
         self.commits = Commits::of(Arc::new([commit].into()));
+        self.ends = Some(Box::new([transaction.clone(), transaction.clone()]));
         Box::pin(self.find_unlogged_changes(&transaction, &transaction)).await?;
         let mut objects = transaction.schema.keys();
         if names.is_empty() && !objects.any(|name| self.included.may_select(name)) {
@@ -343,10 +345,15 @@ impl<'a> UndoneChanges<'a> {
                 if let Some(keys) = Box::pin(finding).await? {
                     if keys.shared > 0 {
                         pair.expected = None;
-                        let lack = format!(
-                            "{} was altered at about that time, and other transactions changed {} of the same rows, whose values in between are unknown: those rows are not undone; to see their old values, run `holdfast query` with --as-of '{}'",
-                            pair.name, keys.shared, before.time
+                        let what = format!(
+                            "{} was altered at about that time, and other transactions changed {} of the same rows, whose values in between are unknown: those rows are not undone",
+                            pair.name, keys.shared
                         );
+                        let remedy = format!(
+                            "to see their old values, run `holdfast query` with --as-of '{}'",
+                            before.time
+                        );
+                        let lack = ShortfallKind::Rows.of(&pair.name, what, remedy);
                         self.shared_rows.insert(pair.name.clone(), lack);
                     }
                     pair.own_keys = Some(Arc::new(keys));
@@ -453,25 +460,29 @@ impl<'a> UndoneChanges<'a> {
         }
         self.around = None;
         let pairs = self.pair_whole(histories, [&before, &after]).await?;
-        let has_path = |name: &&QualifiedName| {
-            let links = self.links.as_ref();
-            links.is_none_or(|map| {
-                map.find_named(name)
-                    .is_some_and(|table| map.has_path(table))
-            })
-        };
-        let widened = list(pairs.iter().map(|pair| &pair.name).filter(has_path));
-        self.tables
-            .extend(pairs.into_iter().map(TableChanges::States));
-        if widened.is_empty() {
-            return Ok(());
+        let mut outside = BTreeSet::new();
+        for (since, until) in [(start, since), (until, end)] {
+            let mut changed = ChangedTables {
+                since,
+                until,
+                names: BTreeSet::new(),
+            };
+            if since < until {
+                self.history.walk(&mut changed).await?;
+            }
+            outside.append(&mut changed.names);
         }
-        if self.links.is_some() {
-            self.customer_problems.push(format!(
-                "the log lacks the rows of {widened}, so all of the customer's changes there from {start} to {end} are undone, also any just outside your period; check those rows; REPLICA IDENTITY FULL makes the next undo exact"
-            ));
-        } else {
-            self.notes.push(format!("the log lacks the rows of {widened}, so all their changes from {start} to {end} are undone, also the good ones"));
+        for pair in pairs {
+            let name = &pair.name;
+            if outside.contains(&name.to_string()) {
+                let what = format!(
+                    "the log lacks the rows of {name}, so all its changes from {start} to {end} are undone, also some just outside your period"
+                );
+                let remedy = "give that period, or exclude the table; REPLICA IDENTITY FULL makes the next undo exact";
+                self.widened
+                    .insert(name.clone(), ShortfallKind::Period.of(name, what, remedy));
+            }
+            self.tables.push(TableChanges::States(pair));
         }
         Ok(())
     }

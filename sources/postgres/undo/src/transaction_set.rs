@@ -253,6 +253,7 @@ impl UndoneChanges<'_> {
             ))
             .hint("try the filters with `holdfast changes`"));
         };
+        self.ends = Some(Box::new([first.clone(), last.clone()]));
         Box::pin(self.find_unlogged_changes(first, last)).await?;
         if let Some(matching) = matching.filter(|_| self.links.is_none()) {
             self.notes.extend(describe_unmatched(&tables, matching));

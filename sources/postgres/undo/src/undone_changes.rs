@@ -9,13 +9,14 @@ use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
 use holdfast_postgres_layer::course::Courses;
 use holdfast_postgres_layer::fingerprint::RowForms;
+use holdfast_postgres_schema::HIDDEN;
 use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_postgres_server::qualified_name::QualifiedName;
 use holdfast_postgres_server::value_shape::ValueShape;
 use holdfast_postgres_state::moment::TableStates;
 use holdfast_types::changes::TransactionSummary;
 use holdfast_types::undo::{Undo, UndoPart};
-use holdfast_types::{ErrorCode, Fault, RowSum, Timestamp};
+use holdfast_types::{ErrorCode, Fault, RowSum, Shortfall, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use super::dropped_columns::DroppedColumns;
 use super::last_commits::LastCommits;
 use super::lost_columns::LostColumns;
 use super::moves::Commits;
+use super::shortfalls::ShortfallKind;
 use super::state_pairs::TablePair;
 use super::table_names::TableNames;
 use super::transaction_set::{ChosenTransactions, TableSteps};
@@ -78,6 +80,8 @@ pub(crate) struct UndoneChanges<'a> {
     pub(crate) tables: Vec<TableChanges<'a>>,
     /// The transactions, as far as the log has them.
     pub(crate) commits: Commits,
+    /// The first and the last of them, unless they are a whole period.
+    pub(crate) ends: Option<Box<[TransactionSummary; 2]>>,
     /// What a list or filters have chosen.
     pub(crate) chosen: Option<ChosenTransactions>,
     /// The tables that cannot be undone, each with the reason.
@@ -85,10 +89,10 @@ pub(crate) struct UndoneChanges<'a> {
     /// Describes the changes that the request covers or may cover, but that are not undone.
     pub(crate) lacks: Vec<String>,
     /// The same for the rows that two states of a table cannot give, because other transactions changed them too.
-    pub(crate) shared_rows: BTreeMap<QualifiedName, String>,
+    pub(crate) shared_rows: BTreeMap<QualifiedName, Shortfall>,
     pub(crate) notes: Vec<String>,
-    /// Why a customer may not come back whole.
-    pub(crate) customer_problems: Vec<String>,
+    /// The tables in which changes just outside the period would be undone too.
+    pub(crate) widened: BTreeMap<QualifiedName, Shortfall>,
     pub(crate) included: TablePatterns,
     pub(crate) excluded: TablePatterns,
     /// All tables that were or may have been changed.
@@ -124,12 +128,13 @@ impl<'a> UndoneChanges<'a> {
         let mut own = Self {
             tables: Vec::new(),
             commits: Commits::default(),
+            ends: None,
             chosen: None,
             refused: BTreeMap::new(),
             lacks: Vec::new(),
             shared_rows: BTreeMap::new(),
             notes: Vec::new(),
-            customer_problems: Vec::new(),
+            widened: BTreeMap::new(),
             included: TablePatterns::new(&history, &undo.scope.tables)?,
             excluded: TablePatterns::new(&history, &undo.exclude_tables)?,
             changed: BTreeSet::new(),
@@ -190,6 +195,7 @@ impl<'a> UndoneChanges<'a> {
         {
             changed.remove(&name);
         }
+        changed.retain(|name| !name.schema.starts_with(HIDDEN));
         let names = changed
             .iter()
             .filter(|name| !self.excluded.has(name))
@@ -221,14 +227,16 @@ impl<'a> UndoneChanges<'a> {
     }
 
     /// Describes a table that cannot be undone, while others can.
-    pub(crate) fn describe_refusal(&self, table: &QualifiedName, why: &str) -> String {
-        if self.too_new.contains(table) {
-            return format!("{table} is not undone: {why}; {NO_EARLIER_ROWS}");
-        }
-        format!(
-            "{table} is not undone: {why}; restore it beside the live table{}",
-            self.offer_period("its")
-        )
+    pub(crate) fn describe_refusal(&self, table: &QualifiedName, why: &str) -> Shortfall {
+        let remedy = if self.too_new.contains(table) {
+            NO_EARLIER_ROWS.to_owned()
+        } else {
+            format!(
+                "restore it beside the live table{}",
+                self.offer_period("its")
+            )
+        };
+        ShortfallKind::Rows.of(table, format!("{table} is not undone: {why}"), remedy)
     }
 
     fn offer_period(&self, whose: &str) -> String {
@@ -269,7 +277,7 @@ impl<'a> UndoneChanges<'a> {
             .filter(|name| !self.changed.contains(name));
         self.unlogged = unlogged
             .chain(unkept)
-            .filter(|name| !self.excluded.has(name))
+            .filter(|name| !self.excluded.has(name) && !name.schema.starts_with(HIDDEN))
             .collect();
         if self.unlogged.is_empty() {
             return Ok(());

@@ -260,3 +260,16 @@ export async function restoreOrRefusal({ page }, { table, name, time, accept }) 
   await succeeds(page);
   return null;
 }
+
+// Returns the boxes that still stop the undo, if there are any.
+export async function undoOrRefusal({ page }, { transaction, accept }) {
+  await page.goto(`/sources/shop/undo?transaction=${transaction}`);
+  const write = page.getByRole("button", { name: /^Write \d+ rows? to the live database/ });
+  await write.waitFor();
+  if (accept) await page.getByLabel(`Go on in spite of ${accept}`).check();
+  const stopping = await page.locator("label:has([name=accept]:invalid)").allInnerTexts();
+  if (stopping.length > 0) return stopping.join("\n").replace(/\s+/g, " ");
+  await write.click();
+  await succeeds(page);
+  return null;
+}

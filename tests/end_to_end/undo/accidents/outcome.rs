@@ -5,9 +5,6 @@ use std::fmt;
 use super::database::{Content, find_surplus};
 use super::repair::Repair;
 
-/// The exit code of a command that did its work, and had problems.
-const PROBLEMS: i32 = 8;
-
 /// The number of differing lines that a report shows from each side.
 const SAMPLES: usize = 3;
 
@@ -15,11 +12,11 @@ const SAMPLES: usize = 3;
 pub(super) enum RepairOutcome {
     /// The database equals its twin.
     Exact,
-    /// It differs, and the repair has reported problems.
+    /// It differs, and the user has accepted shortfalls.
     Partial,
     /// It differs, and the repair has failed.
     Refused,
-    /// It differs, although the repair exits with 0.
+    /// It differs, although nothing has stopped the repair.
     Wrong,
 }
 
@@ -37,8 +34,8 @@ impl fmt::Display for RepairOutcome {
 pub(super) fn judge_repair(repair: &Repair, live: &Content, twin: &Content) -> RepairOutcome {
     match repair.code {
         _ if live == twin => RepairOutcome::Exact,
+        0 if repair.has_accepted => RepairOutcome::Partial,
         0 => RepairOutcome::Wrong,
-        PROBLEMS => RepairOutcome::Partial,
         _ => RepairOutcome::Refused,
     }
 }

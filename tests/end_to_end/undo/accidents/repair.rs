@@ -6,16 +6,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::application::{Application, Incident};
 use super::database::OWNER;
+use crate::undo::read_acceptances;
 
 /// What the user saw.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     /// The exit code of the last command.
     pub(super) code: i32,
+    pub(super) has_accepted: bool,
     pub(super) transcript: String,
 }
 
 /// Finds the accident, and runs its repair. If that advises statements, it runs them and repeats the repair.
+/// It accepts the shortfalls that are left.
 pub(super) async fn repair_accident(
     shop: &ShopServer,
     application: &mut Application<'_>,
@@ -43,19 +46,34 @@ pub(super) async fn repair_accident(
     }
 
     let line = format!("{variables}\n{}", accident.repair);
-    let output = type_beside_writer(shop, application, &line).await;
+    let mut output = type_beside_writer(shop, application, &line).await;
     repair.record_command(&accident.repair, &output);
-    let advice = find_advice(&output);
-    if advice.is_empty() {
-        return repair;
+    let advice = find_advice(&output).join(";\n");
+    if !advice.is_empty() {
+        let mut followed = run_psql(&owner, &advice);
+        // A statement may need a column that only the undo adds.
+        if followed.is_err() {
+            let accepting = format!("{line} {}", read_acceptances(&output));
+            output = type_beside_writer(shop, application, &accepting).await;
+            repair.record_command(&accepting, &output);
+            followed = run_psql(&owner, &find_advice(&output).join(";\n"));
+        }
+        if let Err(error) = followed {
+            repair.transcript += &format!("the advice fails: {error}");
+            return repair;
+        }
+        add_point(shop).await;
+        output = type_beside_writer(shop, application, &line).await;
+        repair.record_command(&accident.repair, &output);
     }
-    if let Err(error) = run_psql(&owner, &advice.join(";\n")) {
-        repair.transcript += &format!("the advice fails: {error}");
-        return repair;
+    // The writer may cause a conflict in another table meanwhile.
+    let mut accepted = String::new();
+    while !read_acceptances(&output).is_empty() {
+        accepted += &format!(" {}", read_acceptances(&output));
+        repair.has_accepted = true;
+        output = type_beside_writer(shop, application, &format!("{line}{accepted}")).await;
+        repair.record_command(&format!("{}{accepted}", accident.repair), &output);
     }
-    add_point(shop).await;
-    let output = type_beside_writer(shop, application, &line).await;
-    repair.record_command(&accident.repair, &output);
     repair
 }
 

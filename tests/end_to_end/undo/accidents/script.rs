@@ -79,9 +79,7 @@ fn read_family(family: &str, base_schema: &str) -> Vec<Accident> {
 }
 
 fn format_undo(options: &str) -> String {
-    format!(
-        "holdfast undo ./c --database $DATABASE --to $OWNER {options} --on-conflict merge --yes"
-    )
+    format!("holdfast undo ./c --database $DATABASE --to $OWNER {options} --yes")
 }
 
 impl Accident {

@@ -5,8 +5,6 @@ use holdfast_tests::{Output, assert_ends};
 
 use super::Deploy;
 
-const MERGE: &str = "--on-conflict merge --yes";
-
 /// Returns the statements that create equal tables of three rows.
 fn create_tables(names: &[&str]) -> String {
     let create = |name: &&str| {
@@ -60,16 +58,16 @@ fn rows_that_were_deleted_before_a_drop_get_its_values_in_either_order(deploy: &
     let migration = deploy.migrate(2, "ALTER TABLE items DROP label");
     deploy.add_point();
 
-    deploy.undo(&first, MERGE).assert_ok();
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.undo(&first, "--yes").assert_ok();
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_column("items", "label"), "l1 l3");
-    deploy.undo(&second, MERGE).assert_ok();
+    deploy.undo(&second, "--yes").assert_ok();
     assert_eq!(deploy.read_column("items", "label"), "l1 l2 l3");
 
     // A repeated undo fills a value that is still missing, and keeps a later one.
     deploy.commit("UPDATE items SET label = CASE id WHEN 2 THEN 'later' END WHERE id < 3");
-    deploy.undo(&first, MERGE).assert_ok();
-    assert_ends(&deploy.undo(&second, MERGE), 8, "another row has its key");
+    deploy.undo(&first, "--yes").assert_ok();
+    assert_ends(&deploy.undo(&second, "--yes"), 4, "another row has its key");
     assert_eq!(deploy.read_column("items", "label"), "l1 later l3");
 }
 
@@ -81,22 +79,18 @@ fn rows_that_were_deleted_after_a_drop_get_its_values_in_either_order(deploy: &D
     let second = deploy.commit("DELETE FROM parts WHERE id = 2");
     deploy.add_point();
 
-    deploy.undo(&first, MERGE).assert_ok();
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.undo(&first, "--yes").assert_ok();
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_column("parts", "label"), "l1 l3");
-    assert_ends(
-        &deploy.undo(&second, MERGE),
-        8,
-        "undo the migration that dropped it",
-    );
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.undo_despite(&second, "undo the migration that dropped it");
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_column("parts", "label"), "l1 l2 l3");
 
     deploy.commit("DELETE FROM parts WHERE id = 3; INSERT INTO parts VALUES (3, 7)");
     deploy.add_point();
     assert_ends(
-        &deploy.undo(&migration, MERGE),
-        8,
+        &deploy.undo(&migration, "--yes"),
+        4,
         "a row with its key was inserted",
     );
     assert_eq!(deploy.read_column("parts", "label"), "l1 l2 -");
@@ -115,7 +109,7 @@ async fn a_column_that_was_dropped_before_the_full_backup_and_is_back_is_named()
     deploy.add_point();
 
     assert_ends(
-        &deploy.undo(&deletion, MERGE),
+        &deploy.undo(&deletion, "--yes"),
         0,
         "get no old values in column label",
     );
@@ -134,15 +128,11 @@ fn a_required_column_comes_back_without_breaking_insertions(deploy: &Deploy) {
     let migration = deploy.migrate(2, "ALTER TABLE items DROP amount");
     deploy.add_point();
 
-    assert_ends(
-        &deploy.undo(&migration, MERGE),
-        8,
-        "column amount still allows nulls",
-    );
-    let repeated = deploy.undo(&migration, MERGE);
+    deploy.undo_despite(&migration, "column amount still allows nulls");
+    let repeated = deploy.undo(&migration, "--yes");
     deploy.commit("INSERT INTO items (id) VALUES (4); UPDATE items SET amount = 40 WHERE id = 4");
     deploy.follow_advice(&repeated);
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_column("items", "amount"), "10 20 30 40");
     assert_eq!(deploy.read_rows("schema_migrations"), "");
 }
@@ -158,8 +148,8 @@ fn a_column_that_was_renamed_replaced_and_dropped_comes_back(deploy: &Deploy) {
     let migration = deploy.migrate(3, "ALTER TABLE parts DROP old");
     deploy.add_point();
 
-    deploy.follow_advice(&deploy.undo(&migration, MERGE));
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.follow_advice(&deploy.undo(&migration, "--yes"));
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_column("parts", "label"), "l1 l2 l3");
     assert_eq!(deploy.read_column("parts", "label_replaced"), "1 0 0");
     assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
@@ -177,9 +167,8 @@ fn a_write_to_another_column_does_not_keep_the_default_of_a_replacement(deploy: 
     );
     deploy.add_point();
 
-    let merged = deploy.undo(&migration, MERGE);
-    assert_ends(&merged, 8, "later values of amount are kept in 1 row");
-    assert_ends(&merged, 8, "loses the migration's default");
+    let merged = deploy.undo_despite(&migration, "later values of amount are kept in 1 row");
+    assert_ends(&merged, 0, "loses the migration's default");
     assert_eq!(deploy.read_column("tools", "amount"), "10 5 30");
     assert_eq!(deploy.read_column("tools", "visits"), "1 0 0");
 }
@@ -195,11 +184,14 @@ fn a_computed_value_is_not_called_a_later_write(deploy: &Deploy) {
     deploy.add_point();
 
     assert_ends(
-        &deploy.undo(&migration, MERGE),
-        8,
+        &deploy.undo(&migration, "--yes"),
+        4,
         "may be later, or from the migration: amount",
     );
-    deploy.undo(&migration, "--on-conflict overwrite --yes");
+    deploy.undo(
+        &migration,
+        "--on-conflict overwrite --accept values:public.goods --yes",
+    );
     assert_eq!(deploy.read_column("goods", "amount"), "10 20 30");
     assert_eq!(deploy.read_column("goods", "visits"), "1 0 0");
 }
@@ -230,12 +222,20 @@ async fn a_table_that_was_altered_before_its_drop_gets_its_last_commits_from_the
     let migration = deploy.migrate(3, "DROP TABLE items");
     deploy.add_point();
 
-    let options = format!("--table public.items --as-of before:{migration}");
-    assert_ends(&deploy.undo(&migration, MERGE), 8, &options);
-    let restore = format!("holdfast restore ./c --to $SERVER/shop {options}");
+    deploy.undo(&migration, "--sql undo.sql").assert_ok();
+    let trial = "sed 's/^COMMIT;$/SELECT items::text FROM items ORDER BY 1; ROLLBACK;/' undo.sql";
+    let script = deploy
+        .shop
+        .types(&format!("{trial} | psql -XAt $SERVER/shop"));
+    assert_ends(&script, 0, &items.replace(' ', "\n"));
+
+    // The user may have restored the table first, without those commits.
+    let restore = format!(
+        "holdfast restore ./c --to $SERVER/shop --table public.items --as-of before:{migration}"
+    );
     let restored = deploy.shop.types(&restore);
     assert!(matches!(restored.code, 0 | 8), "{restored:?}");
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(deploy.read_rows("items"), items);
     writer.batch_execute("ROLLBACK").await.expect("its end");
 }
@@ -250,12 +250,12 @@ fn the_printed_restore_of_a_dropped_table_has_its_last_rows(deploy: &Deploy) {
     );
     deploy.add_point();
 
-    let partial = deploy.undo(&migration, MERGE);
-    for table in ["public.gone", "public.remade"] {
-        deploy.restore_as_advised(&partial, &format!("--table {table} "), table);
-        assert_eq!(deploy.read_rows("copy"), "(1)");
-        deploy.shop.sql("DROP TABLE copy");
-    }
+    let partial = deploy.undo(&migration, "--yes");
+    deploy.restore_as_advised(&partial, "--table public.remade ", "public.remade");
+    assert_eq!(deploy.read_rows("copy"), "(1)");
+    deploy.shop.sql("DROP TABLE copy");
+    deploy.undo_despite(&migration, "--accept schema:public.remade");
+    assert_eq!(deploy.read_rows("gone"), "(1)");
 }
 
 fn an_intended_drop_of_the_same_deploy_can_be_excluded(deploy: &Deploy) {
@@ -266,9 +266,9 @@ fn an_intended_drop_of_the_same_deploy_can_be_excluded(deploy: &Deploy) {
     deploy.add_point();
 
     let exclusion = "--exclude-table public.parts";
-    assert_ends(&deploy.undo(&migration, MERGE), 8, exclusion);
+    assert_ends(&deploy.undo(&migration, "--yes"), 4, exclusion);
     deploy
-        .undo(&migration, &format!("{MERGE} {exclusion}"))
+        .undo(&migration, &format!("--yes {exclusion}"))
         .assert_ok();
     assert_eq!(deploy.read_rows("schema_migrations"), "(2)");
 }
@@ -322,7 +322,7 @@ fn a_refusal_after_a_rewrite_names_a_restore_and_the_price_of_a_period(deploy: &
     deploy.commit("UPDATE items SET visits = 1 WHERE id = 1");
     deploy.add_point();
 
-    let refused = deploy.undo(&backfill, MERGE);
+    let refused = deploy.undo(&backfill, "--yes");
     assert_ends(&refused, 4, "would also take back every good write");
     deploy.restore_as_advised(&refused, "`", "items");
     assert_eq!(deploy.read_rows("copy"), items);
@@ -348,8 +348,8 @@ async fn a_label_comes_back_that_an_orm_removed_by_swapping_its_enum() {
         ALTER TYPE rank_new RENAME TO rank",
     );
     deploy.add_point();
-    deploy.follow_advice(&deploy.undo(&migration, MERGE));
-    deploy.undo(&migration, MERGE).assert_ok();
+    deploy.follow_advice(&deploy.undo(&migration, "--yes"));
+    deploy.undo(&migration, "--yes").assert_ok();
     assert_eq!(
         deploy.read_rows("members"),
         "(1,user,0) (2,editor,1) (3,editor,0)"

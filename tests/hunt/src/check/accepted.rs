@@ -10,14 +10,8 @@ use crate::group::Group;
 use crate::play::mark::Mark;
 use crate::script::{Address, Event, Job, Reader, Script, Step};
 
-/// Follows a table's name in the problem of an undo that repairs only the other tables.
+/// Follows a table's name in the shortfall of an undo that could repair only the other tables.
 pub(super) const NOT_UNDONE: &str = " is not undone: ";
-
-/// The problems of an undo that are about what its rows refer to. The rows must still be right.
-pub(super) const BEYOND_ROWS: [&str; 2] = [
-    "stays behind the rows that come back",
-    "names a large object that does not exist",
-];
 
 struct Acceptance {
     reason: &'static str,
@@ -26,7 +20,7 @@ struct Acceptance {
     applies: fn(&Circumstances, Option<Group>) -> bool,
 }
 
-const ACCEPTED: [Acceptance; 12] = [
+const ACCEPTED: [Acceptance; 13] = [
     Acceptance {
         reason: "the log lacks the rows of some kinds of table",
         texts: &[
@@ -61,14 +55,15 @@ const ACCEPTED: [Acceptance; 12] = [
     },
     Acceptance {
         reason: "DDL may leave a table in doubt, and an undo names it",
-        texts: &[
-            NOT_UNDONE,
-            "whose values in between are unknown",
-            "that it no longer has can have changed",
-        ],
+        texts: &[NOT_UNDONE, "whose values in between are unknown"],
         applies: |circumstances, group| {
             circumstances.reader == Reader::Undo && circumstances.has_ddl(group)
         },
+    },
+    Acceptance {
+        reason: "the log does not say who has dropped a table, or where its rows went",
+        texts: &["was dropped in the same seconds", "may be the only copy of"],
+        applies: |check, _| check.reader == Reader::Undo && check.has_ddl(None),
     },
     Acceptance {
         reason: "the log does not say whose partition a short-lived table was",
@@ -96,7 +91,10 @@ const ACCEPTED: [Acceptance; 12] = [
     },
     Acceptance {
         reason: "an undo cannot know whether a number came from a sequence, or named a large object",
-        texts: &BEYOND_ROWS,
+        texts: &[
+            "stays behind the rows that come back",
+            "names a large object that does not exist",
+        ],
         applies: |check, _| check.reader == Reader::Undo,
     },
     Acceptance {

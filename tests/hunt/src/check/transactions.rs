@@ -120,15 +120,32 @@ impl Checker<'_> {
         let mut conflicts: Vec<_> = conflicts
             .map(|conflict| conflict.replace('"', ""))
             .collect();
+        let shortfalls = plan["shortfalls"].as_array().into_iter().flatten();
+        let is_conflict = |shortfall: &&Value| {
+            shortfall["names"][0]
+                .as_str()
+                .is_some_and(|name| name.starts_with("conflicts:"))
+        };
+        let doubts = shortfalls
+            .filter(|shortfall| !is_conflict(shortfall))
+            .filter_map(|shortfall| shortfall["what"].as_str());
+        let doubts: Vec<String> = doubts.map(str::to_owned).collect();
         // A table that is not undone may keep rows of its group from coming back.
-        let mut doubts = output.complaints();
-        doubts.retain(|complaint| complaint.contains(NOT_UNDONE));
-        let doubtful_groups = Group::all_named_in(&doubts.join("\n"));
-        // A transaction that a blocker leaves out looks like a later write.
+        let refused = doubts.iter().filter(|doubt| doubt.contains(NOT_UNDONE));
+        let doubtful_groups: BTreeSet<Group> = refused
+            .flat_map(|doubt| Group::all_named_in(doubt))
+            .collect();
+        // A transaction that is left out looks like a later write.
+        if doubts
+            .iter()
+            .any(|doubt| doubt.contains("was altered at about the time of"))
+        {
+            conflicts.clear();
+        }
         let has_blockers = plan["blockers"]
             .as_array()
             .is_some_and(|blockers| !blockers.is_empty());
-        if !conflicts.is_empty() && !has_blockers {
+        if !(conflicts.is_empty() && doubts.is_empty() || has_blockers) {
             conflicts
                 .retain(|conflict| Group::all_named_in(conflict).is_disjoint(&doubtful_groups));
             return Ok(Reading {
@@ -136,12 +153,12 @@ impl Checker<'_> {
                 complaints: [doubts, conflicts].concat(),
             });
         }
-        if !output.has_result() {
+        if !output.is_ok() {
             return Ok(Reading::refused(&output));
         }
         Ok(Reading {
             state: Some(State::read(&Session::open(self.source, DATABASE)?)?),
-            complaints: output.complaints(),
+            complaints: Vec::new(),
         })
     }
 

@@ -85,6 +85,17 @@ async fn describe(
     owners: bool,
     rights: bool,
 ) -> Result<(), Fault> {
+    run(
+        session,
+        CONTEXT,
+        &write_descriptions(objects, owners, rights),
+    )
+    .await
+}
+
+/// Returns the statements that give large objects their owners, privileges and comments.
+#[must_use]
+pub fn write_descriptions(objects: &[LargeObject], owners: bool, rights: bool) -> String {
     let mut sql = String::new();
     for object in objects {
         let target = format!("LARGE OBJECT {}", object.oid);
@@ -100,5 +111,5 @@ async fn describe(
             }
         }
     }
-    run(session, CONTEXT, &sql).await
+    sql
 }

@@ -13,8 +13,8 @@ use holdfast_postgres_schema::large_objects::{LargeObject, LargeObjectChunk, off
 use holdfast_postgres_server::layout::Oid;
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::tuple::take;
-use holdfast_postgres_state::new_fold;
 use holdfast_postgres_state::point::RowOrder;
+use holdfast_postgres_state::{DatabaseState, new_fold};
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, RestoreOptions};
 use std::collections::BTreeSet;
@@ -89,7 +89,7 @@ pub(crate) async fn restore_large_objects(
     let chunks = read_chunks(
         resources.server.env(),
         &resources.scratch_dirs,
-        database,
+        &database.state,
         layer_reader,
     )
     .await?;
@@ -124,11 +124,11 @@ pub(crate) async fn restore_large_objects(
 pub async fn read_chunks<'a>(
     env: &Env,
     scratch_dirs: &Arc<ScratchDirs>,
-    database: &'a SelectedDatabase,
+    state: &'a DatabaseState,
     layer_reader: &'a dyn LayerReader,
 ) -> Result<Chunks<'a>, Fault> {
-    let Some(point) = database.state.point() else {
-        return Ok(merge(&database.state.layers, layer_reader).await?.0);
+    let Some(point) = state.point() else {
+        return Ok(merge(&state.layers, layer_reader).await?.0);
     };
     let scratch = scratch_dirs.take().await?;
     let table = (PG_LARGEOBJECT, COLUMNS.into(), RowOrder::Columns(PAGE_KEY));

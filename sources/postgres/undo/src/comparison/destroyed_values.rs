@@ -17,6 +17,7 @@ use crate::lost_columns::LostColumns;
 use crate::planner::row_marks::RowMarks;
 use crate::reversal::ReverseStep;
 use crate::revived_rows::RevivedRows;
+use crate::shortfalls::ShortfallKind;
 
 impl UndoComparison<'_> {
     pub(super) async fn read_dropped(
@@ -100,10 +101,12 @@ impl UndoComparison<'_> {
         let (difference, lost) = env.blocking(comparing).await?;
         let mut rows = ComparedRows::new(columns, difference);
         if lost > 0 {
-            rows.doubt = Some(format!(
-                "{lost} of the rows in {} came from another partition just after the drop, and get no values: restore the table beside the live one to see them",
+            let what = format!(
+                "{lost} of the rows in {} came from another partition just after the drop, and get no values",
                 dropped.name
-            ));
+            );
+            let remedy = "restore the table beside the live one to see them";
+            rows.doubt = Some(ShortfallKind::Values.of(&dropped.name, what, remedy));
         }
         Ok(rows)
     }

@@ -7,7 +7,6 @@ use holdfast_postgres_history::stretches::TableStretch;
 use holdfast_postgres_history::windows::DatabaseHistory;
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
 use holdfast_postgres_server::layout::Oid;
-use holdfast_types::undo::OnConflict;
 use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
 
@@ -20,6 +19,7 @@ use crate::live_tables::LiveTable;
 use crate::net_steps::NetSteps;
 use crate::planner::count_rules::explains_steps;
 use crate::planner::merge_rules::{MergeRule, RowMerger};
+use crate::shortfalls::ShortfallKind;
 use crate::transaction_set::TableSteps;
 use crate::unnamed_deletions::KeylessTable;
 
@@ -140,17 +140,15 @@ impl UndoComparison<'_> {
         };
         let (net, own) = target.scratch.blocking(adding).await?.require()?;
         let surplus = count_of(own.surplus, "row");
-        if own.surplus > 0 && !own.is_by_parents && self.on_conflict == OnConflict::Stop {
-            return Err(Obstacle::Advice(format!(
-                "it has no key, and nothing tells its removed rows from {surplus} that others removed at about that time: to put all of them back, merge conflicts"
-            )));
-        }
         let mut compared = self.finish_steps(target, net).await?;
         if own.surplus > 0 {
-            compared.doubt = Some(format!(
-                "{} has no key, so the rows that come back there include {surplus} that others had removed at about that time: check those rows; with a REPLICA IDENTITY, the next undo is exact",
+            let what = format!(
+                "{} has no key, so the rows that come back there include {surplus} that others had removed at about that time",
                 live.name
-            ));
+            );
+            let remedy =
+                "remove those again afterwards; with a REPLICA IDENTITY, the next undo is exact";
+            compared.doubt = Some(ShortfallKind::Rows.of(&live.name, what, remedy));
         }
         Ok(compared)
     }

@@ -13,6 +13,8 @@ use holdfast_types::{Fault, count_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::add_link_problems;
+use crate::shortfalls::ShortfallKind;
 use crate::undone_changes::{UndoneChanges, list};
 
 /// What some transactions did to one table.
@@ -61,21 +63,25 @@ pub(super) async fn describe(
         let name = map.show_table(table);
         let doubt = map
             .find_forgotten_path(table)
-            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0))
-            .map(|problem| problem.to_string());
+            .or_else(|| map.find_pointer(table).filter(|_| put_back == 0));
         let undone = if put_back == 0 {
             "undone"
         } else {
             "wholly undone"
         };
-        match (tallies.remove(&table).filter(|tally| !is_explained(tally)), doubt) {
-            (Some(tally), _) => plan.problems.push(format!(
-                "{name} is not {undone}, because it has no path to the customer, but {} changed it together with this customer alone; {}",
-                count_of(tally.transactions, "transaction"),
-                map.offer_path(table)
-            )),
-            (None, Some(problem)) if plan.problems.contains(&problem) => {}
-            (None, Some(problem)) => plan.problems.push(problem),
+        match (
+            tallies.remove(&table).filter(|tally| !is_explained(tally)),
+            doubt,
+        ) {
+            (Some(tally), _) => {
+                let what = format!(
+                    "{name} is not {undone}, because it has no path to the customer, but {} changed it together with this customer alone",
+                    count_of(tally.transactions, "transaction")
+                );
+                plan.shortfalls
+                    .push(ShortfallKind::Links.of(name, what, map.offer_path(table)));
+            }
+            (None, Some(problem)) => add_link_problems(plan, [problem]),
             (None, None) if put_back == 0 => others.push(name),
             (None, None) => {}
         }
