@@ -625,6 +625,7 @@ mod tests {
             undo: None,
             standby: None,
             promotion: None,
+            old_server: None,
             later_chains: vec![LaterChain {
                 layers: Vec::new(),
                 key: None,

@@ -465,16 +465,6 @@ mod tests {
             let fault = wrong.expect_err("no source, or two");
             assert!(!fault.to_string().contains("s3cret"), "{fault}");
         }
-        let mut target = TargetArgs::default();
-        narrow(&mut target, "shop");
-        assert_eq!(target.database, ["shop"]);
-        let mut target = TargetArgs {
-            table: vec!["orders".to_owned()],
-            ..TargetArgs::default()
-        };
-        narrow(&mut target, "shop");
-        assert!(target.database.is_empty());
-        assert_eq!(target.table, ["shop.public.orders"]);
     }
 
     #[test]

@@ -291,7 +291,7 @@ impl ControlApi for FakeCluster {
         Ok(v1::CheckRestoreResponse {
             description: "RESTORE the whole source".to_owned(),
             members: refused.into_iter().collect(),
-            restored: Vec::new(),
+            ..v1::CheckRestoreResponse::default()
         })
     }
 
