@@ -17,6 +17,7 @@ use holdfast_types::{
 
 use self::decision::{Decision, ServerAnswer, decide};
 use self::waiting::LogWait;
+use crate::changes::Continuation;
 use crate::core::Core;
 use crate::followed_chain::FollowedChain;
 use crate::location::Collection;
@@ -65,6 +66,11 @@ pub(crate) struct LastCommits {
     pub(crate) shortfalls: Vec<Shortfall>,
     /// Describes each server that does not answer.
     pub(crate) lost_servers: Vec<String>,
+    /// Describes each database whose follower cannot make complete points.
+    pub(crate) hindrances: Vec<String>,
+    /// Whether a follower has stored the commits, but no complete point. The tables that the log does not cover are
+    /// then older than their server's.
+    pub(crate) lacks_point: bool,
     /// Whether any log was seen to grow.
     pub(crate) has_grown: bool,
 }
@@ -80,6 +86,8 @@ pub(crate) async fn collect(
     for outcome in try_join_all(collecting).await? {
         all.shortfalls.extend(outcome.shortfalls);
         all.lost_servers.extend(outcome.lost_servers);
+        all.hindrances.extend(outcome.hindrances);
+        all.lacks_point |= outcome.lacks_point;
         all.has_grown |= outcome.has_grown;
     }
     all.lost_servers.dedup();
@@ -93,9 +101,19 @@ async fn collect_chain(
 ) -> Result<LastCommits, Fault> {
     let layer = chain.load_last_layer(core).await?;
     let mut wait = LogWait::begin(core, chain, &layer, scope, None).await?;
+    let hindrances = wait.list_late().iter().filter_map(|log| {
+        let why = chain.find_followed(core, log)?.hindrance?;
+        Some(format!(
+            "database {} gets no complete point: {why}",
+            log.name
+        ))
+    });
+    let mut outcome = LastCommits {
+        hindrances: hindrances.collect(),
+        ..LastCommits::default()
+    };
     wait.wait_while_growing().await?;
     let answers = servers::ask(core, chain, &layer, scope, wait.list_late()).await?;
-    let mut outcome = LastCommits::default();
     let mut awaited = Vec::new();
     for (log, answer) in wait.take_late().into_iter().zip(&answers) {
         let state = wait.read_follower_state(&log);
@@ -104,7 +122,10 @@ async fn collect_chain(
             let note = format!("{server} does not answer: {}", fault.message);
             outcome.lost_servers.push(note);
         }
-        let has_no_hold = *answer == ServerAnswer::Remainder(LogRemainder::NoHold);
+        let has_no_hold = matches!(
+            answer,
+            ServerAnswer::Remainder(LogRemainder::NoHold | LogRemainder::Replaced)
+        );
         if has_no_hold && scope.purpose == CommitPurpose::Removal {
             continue;
         }
@@ -123,6 +144,7 @@ async fn collect_chain(
     });
     let shortfalls = try_join_all(finishing).await?;
     outcome.has_grown = wait.has_grown();
+    outcome.lacks_point = wait.lacks_point();
     outcome.shortfalls.extend(shortfalls.into_iter().flatten());
     Ok(outcome)
 }
@@ -167,20 +189,27 @@ pub(crate) async fn wait_for_changes(core: &Core, scope: Option<&v1::ChangeScope
     waiting.await.unwrap_or(false)
 }
 
-/// Runs a query about a period after [`wait_for_changes`]. A query about transactions waits only if it finds none.
+/// Runs a query about a period after [`wait_for_changes`]. A query about transactions waits only if it finds none,
+/// or if its answer `is_doubtful`.
 pub(crate) async fn with_last_changes<T, Query: Future<Output = Result<T, Fault>>>(
     core: &Core,
     scope: Option<&v1::ChangeScope>,
-    query: impl Fn() -> Query,
+    query: impl Fn(Continuation) -> Query,
+    is_doubtful: impl Fn(&T) -> bool,
 ) -> Result<T, Fault> {
+    let first = Continuation::of(core, scope)?;
     if scope.is_none_or(|scope| scope.transaction.is_empty()) {
         wait_for_changes(core, scope).await;
-        return query().await;
+        return query(first).await;
     }
-    let answer = query().await;
-    let is_missing = matches!(&answer, Err(fault) if fault.code == ErrorCode::NotFound);
-    if is_missing && wait_for_changes(core, scope).await {
-        return query().await;
+    let answer = query(first).await;
+    let may_be_early = match &answer {
+        Ok(answer) => is_doubtful(answer),
+        Err(fault) => fault.code == ErrorCode::NotFound,
+    };
+    if may_be_early && wait_for_changes(core, scope).await {
+        // With the first continuation, the workers would repeat their answers.
+        return query(Continuation::of(core, scope)?).await;
     }
     answer
 }

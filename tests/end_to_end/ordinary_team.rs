@@ -120,7 +120,7 @@ async fn a_standby_follows_a_deploy_and_is_promoted_after_the_loss_of_its_source
         AND NOT EXISTS (TABLE shop.feature_1)";
     wait_for_sql(&spare, "shop", has_deploy).await;
     // Only the follower shows this command that the old database is in service.
-    assert_ends(&terminal.run(&promote), 1, "--accept old-open");
+    assert_ends(&terminal.run(&promote), 4, "--accept old-open");
     let acknowledged = application.acknowledged();
     // A later commit could reach the log without a complete point, and the promotion would report its loss.
     application.stop();
@@ -198,7 +198,7 @@ fn a_promotion_closes_an_old_database_that_answers_and_loses_no_commit() {
         "shop",
         "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')",
     );
-    machine.expect(promote, 1, "--accept feed:warehouse");
+    machine.expect(promote, 4, "--accept feed:warehouse");
     old.psql("shop", "SELECT pg_drop_replication_slot('warehouse')");
     application.assert_undisturbed();
 

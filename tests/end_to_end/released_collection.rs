@@ -27,8 +27,12 @@ fn a_collection_of_the_last_release_is_verified_listed_and_restored() {
     assert_ends(&run("changes ./c --since 2027-01-01"), 0, " 728 ");
     for (name, state, expected) in [
         ("before", "--as-of gifts", "100|10|20|2|invoice"),
-        ("after", "--as-of latest", "50|10|20|2|invoice"),
-        ("layer", "", "100|10|0|1|invoice"),
+        ("after", "", "50|10|20|2|invoice"),
+        (
+            "layer",
+            "--subdir 2027/01/04-061041.36",
+            "100|10|0|1|invoice",
+        ),
     ] {
         run(&format!("restore ./c --to $SERVER/{name} {state}")).assert_ok();
         assert_eq!(shop.server.psql(name, CONTENTS), expected, "{name}");

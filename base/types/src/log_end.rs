@@ -24,6 +24,8 @@ pub struct LogEnd {
 pub enum LogRemainder {
     /// The database is dropped or closed, or this is another server.
     NoDatabase,
+    /// Another database of the same server has taken its name, and has tables.
+    Replaced,
     /// The database is there, but no hold has kept its log.
     NoHold,
     /// No later commit has changed a row of the tables.

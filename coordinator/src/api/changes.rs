@@ -29,15 +29,19 @@ impl Coordinator {
         if let Some(answer) = forwarding.await {
             return answer;
         }
-        let own = Continuation::of(self.core(), request.scope.as_ref())?;
         let pending = |continuation| {
             Ok(v1::ListChangesResponse {
                 continuation,
                 ..Default::default()
             })
         };
-        let list = |request| own.limit(changes::list_changes(self.core(), request, own), pending);
-        let first = list(request.clone()).await?;
+        // Each list has its own continuation, or the second would get the workers' answers to the first.
+        let list = || async {
+            let own = Continuation::of(self.core(), request.scope.as_ref())?;
+            let listing = changes::list_changes(self.core(), request.clone(), own);
+            own.limit(listing, pending).await
+        };
+        let first = list().await?;
         // An accident may be only seconds old.
         let is_open = request
             .scope
@@ -45,7 +49,7 @@ impl Coordinator {
             .is_some_and(|scope| scope.until.is_empty());
         let is_empty = first.transactions.is_empty() && first.continuation.is_empty();
         if is_open && is_empty && wait_for_changes(self.core(), request.scope.as_ref()).await {
-            return list(request).await;
+            return list().await;
         }
         Ok(first)
     }
@@ -89,15 +93,17 @@ impl Coordinator {
         if let Some(answer) = forwarding.await {
             return answer;
         }
-        let own = Continuation::of(self.core(), request.scope.as_ref())?;
         let pending = |continuation| {
             Ok(v1::UndoPlan {
                 continuation,
                 ..Default::default()
             })
         };
-        let plan = || own.limit(plan_undo(self.core(), request.clone(), own), pending);
-        with_last_changes(self.core(), request.scope.as_ref(), plan).await
+        let plan =
+            |own: Continuation| own.limit(plan_undo(self.core(), request.clone(), own), pending);
+        // A former server may have had a transaction with the same number.
+        let is_blocked = |plan: &v1::UndoPlan| !plan.blockers.is_empty();
+        with_last_changes(self.core(), request.scope.as_ref(), plan, is_blocked).await
     }
 
     pub(super) async fn accept_undo(
@@ -118,8 +124,7 @@ impl Coordinator {
             }
             return answer;
         }
-        let own = Continuation::of(self.core(), request.scope.as_ref())?;
-        let submit = || Box::pin(submit_undo(self.core(), request.clone(), own));
-        with_last_changes(self.core(), request.scope.as_ref(), submit).await
+        let submit = |own| Box::pin(submit_undo(self.core(), request.clone(), own));
+        with_last_changes(self.core(), request.scope.as_ref(), submit, |_| false).await
     }
 }

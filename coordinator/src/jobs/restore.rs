@@ -18,8 +18,8 @@ use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
 use holdfast_types::{
-    ChainKey, Fault, JobOptions, JobSpec, RestoreSpec, SourceRecord, TableName, Target, Timestamp,
-    check_shortfalls,
+    ChainKey, Fault, JobOptions, JobSpec, Millis, RestoreSpec, SourceRecord, TableName, Target,
+    Timestamp, check_shortfalls,
 };
 use std::collections::BTreeSet;
 
@@ -130,7 +130,7 @@ pub(crate) async fn collect_for_restore(
         .map(|shortfall| shortfall.what);
     Ok(v1::CollectCommitsResponse {
         is_collected: true,
-        notes: commits.lost_servers.into_iter().chain(accepted).collect(),
+        notes: [commits.lost_servers, commits.hindrances, accepted.collect()].concat(),
         schedules: Vec::new(),
     })
 }
@@ -188,9 +188,13 @@ async fn resolve(
     }
     check_shortfalls(&shortfalls, &parsed.job_options.accept)?;
     let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
-    let fallback = Box::pin(fallback).await?;
+    let mut fallback = Box::pin(fallback).await?;
+    // The recovery point is what a lost server may cost. This one answers.
+    if let Some(fallback) = fallback.as_mut().filter(|_| commits.lacks_point) {
+        fallback.recovery_point = Millis(0);
+    }
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
-    let mut notes = commits.lost_servers;
+    let mut notes = [commits.lost_servers, commits.hindrances].concat();
     notes.extend(found.note);
     spec.job_options.log_point = log_point;
     spec.job_options.fallback = fallback;

@@ -364,14 +364,13 @@ pub(crate) async fn resolve_side(
         transaction: side.transaction.to_string(),
         ..v1::ChangeScope::default()
     };
-    let continuation = Continuation::of(core, None)?;
-    let parsed = ChangeRequest::read(core, Some(scope.clone()), continuation)?;
-    let find = || {
+    let find = |continuation: Continuation| {
+        let parsed = ChangeRequest::read(core, Some(scope.clone()), continuation);
         let finding =
-            async { find_transactions(&mut ChainSearch::begin(core, &parsed).await?).await };
+            async move { find_transactions(&mut ChainSearch::begin(core, &parsed?).await?).await };
         continuation.limit(finding, |_| Err(too_slow()))
     };
-    let found = with_last_changes(core, Some(&scope), find).await?;
+    let found = with_last_changes(core, Some(&scope), find, |_| false).await?;
     let member = &found.chains[0];
     let summary = &found.listed[0].summary;
     if side.is_after || summary.since.is_some() {

@@ -43,6 +43,13 @@ pub(super) fn decide(database: &str, follower: &FollowerState, answer: &ServerAn
     use FollowerState::{Failing, Foreign, Missing, Paused, Running, Stopped};
     let is_own = !matches!(follower, Foreign | Stopped);
     let lack = match answer {
+        ServerAnswer::Remainder(LogRemainder::Replaced) if is_own => {
+            return Decision::Refuse(Shortfall::new(
+                Shortfall::LAST_COMMITS,
+                format!("database {database} was replaced by one that no backup has yet"),
+                "name a time to get the former database, or take a backup with `holdfast schedule run`",
+            ));
+        }
         ServerAnswer::Remainder(LogRemainder::Commits) => {
             "has commits that the collection lacks".to_owned()
         }
@@ -119,6 +126,7 @@ mod tests {
             (has(LogRemainder::NoHold), "wait wait stop stop go go"),
             (ServerAnswer::Refused(fault()), "wait wait stop stop go go"),
             (has(LogRemainder::NoCommits), "linger go go go go go"),
+            (has(LogRemainder::Replaced), "stop stop stop stop go go"),
             (has(LogRemainder::NoDatabase), "go go go go go go"),
             (ServerAnswer::Lost(fault()), "go go go go go go"),
             (ServerAnswer::Unknown, "go go go go go go"),

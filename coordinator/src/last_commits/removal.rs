@@ -9,7 +9,7 @@ use crate::core::Core;
 use crate::followed_chain::FollowedChain;
 
 /// Has the source's followers store the commits so far. Returns the schedules that must run once more, because
-/// no job follows their holds.
+/// no job follows their holds, or makes complete points.
 ///
 /// # Errors
 /// The shortfall `last-commits`. Unlike a restore, a removal is also stopped by a server that does not answer.
@@ -31,7 +31,9 @@ pub(crate) async fn collect_before_removal(
         )
         .await
     };
-    let shortfalls = match Box::pin(collecting).await {
+    let outcome = Box::pin(collecting).await;
+    let lacks_point = outcome.as_ref().is_ok_and(|outcome| outcome.lacks_point);
+    let shortfalls = match outcome {
         Ok(mut outcome) => {
             let remedy = format!(
                 "try again when it answers, or if it is lost run `holdfast unprotect {source} --server-is-lost`"
@@ -53,13 +55,14 @@ pub(crate) async fn collect_before_removal(
     })?;
     Ok(core
         .replica
-        .read(|ledger| list_unfollowed(ledger, &source, is_removed)))
+        .read(|ledger| list_last_backups(ledger, &source, lacks_point, is_removed)))
 }
 
-/// Lists the schedules of incrementals whose chains have a hold, and no follower.
-fn list_unfollowed(
+/// Lists the schedules of incrementals whose chains have a hold, and no follower that gives a whole state.
+fn list_last_backups(
     ledger: &Ledger,
     source: &SourceName,
+    lacks_point: bool,
     is_removed: impl Fn(&str) -> bool,
 ) -> Vec<u64> {
     let schedules = ledger.schedules().filter(|schedule| {
@@ -75,7 +78,7 @@ fn list_unfollowed(
             && schedule.layer == ScheduledLayer::Incremental
             && !schedule.waits_for_full
             && has_hold
-            && ledger.follower_of(template).is_none()
+            && (lacks_point || ledger.follower_of(template).is_none())
     });
     schedules.map(|schedule| schedule.id.0).collect()
 }

@@ -37,6 +37,7 @@ pub(super) struct LogWait<'a> {
     /// By the monotonic clock.
     deadline: Duration,
     has_grown: AtomicBool,
+    lacks_point: AtomicBool,
 }
 
 impl<'a> LogWait<'a> {
@@ -59,6 +60,7 @@ impl<'a> LogWait<'a> {
             is_dry_run: scope.purpose == CommitPurpose::DryRun,
             deadline: core.env.clock.monotonic() + PATIENCE,
             has_grown: AtomicBool::new(false),
+            lacks_point: AtomicBool::new(false),
         };
         let reading = async {
             let mut logs = chain.open_logs(layer).await?;
@@ -95,6 +97,11 @@ impl<'a> LogWait<'a> {
 
     pub(super) fn has_grown(&self) -> bool {
         self.has_grown.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a log has reached the request without the point that was asked for.
+    pub(super) fn lacks_point(&self) -> bool {
+        self.lacks_point.load(Ordering::Relaxed)
     }
 
     pub(super) fn read_follower_state(&self, log: &WatchedLog) -> FollowerState {
@@ -175,16 +182,16 @@ impl<'a> LogWait<'a> {
                 Some(request) => log.find_point(request).is_some(),
                 None => has_rows,
             };
-            // The restore itself judges a state without a recent point.
-            let is_hindered = || self.chain.find_hindrance(self.core, log).is_some();
-            if has_point || has_rows && is_hindered() {
+            if has_point {
                 return Ok(true);
             }
             let now = clock.monotonic();
-            if self.is_dry_run
+            if has_rows && self.chain.find_hindrance(self.core, log).is_some()
+                || self.is_dry_run
                 || now >= self.deadline
                 || !is_worth_it(log, now.saturating_sub(grew_at))
             {
+                self.lacks_point.fetch_or(has_rows, Ordering::Relaxed);
                 return Ok(has_rows);
             }
             tokio::time::sleep(LOOK_INTERVAL).await;

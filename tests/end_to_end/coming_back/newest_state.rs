@@ -67,3 +67,34 @@ async fn a_database_that_was_emptied_after_its_last_backup_is_not_the_newest_sta
         "0"
     );
 }
+
+#[tokio::test]
+async fn a_dropped_table_gets_its_last_moment_or_is_refused() {
+    let shop = ShopServer::new(&format!("{TABLES}; CREATE TABLE lines AS SELECT 1 AS n"));
+    let _follower = shop.follow().await;
+    let restore = |table: &str| {
+        shop.types(&format!(
+            "holdfast restore ./c --to $SERVER/shop --table {table}"
+        ))
+    };
+
+    // The log has no rows of a table without a key, and no point has the second line.
+    shop.sql("INSERT INTO lines VALUES (2); DROP TABLE lines");
+    assert_ends(&restore("lines"), 4, "--accept last-commits");
+
+    // Later commits in other tables stop nothing, however long they go on.
+    shop.sql("INSERT INTO notes VALUES (2)");
+    shop.sql("DROP TABLE notes");
+    shop.sql(MORE_ORDERS);
+    assert_ends(&restore("notes"), 0, "notes: 2 rows");
+
+    // The first table of that name is not what the user has lost now.
+    shop.sql("INSERT INTO notes VALUES (3)");
+    shop.sql("DROP TABLE notes");
+    let second = restore("notes");
+    if second.code == 0 {
+        assert_eq!(shop.sql("SELECT count(*) FROM notes"), "3", "{second:?}");
+    } else {
+        assert_ends(&second, 4, "--accept last-commits");
+    }
+}

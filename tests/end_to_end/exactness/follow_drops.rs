@@ -114,12 +114,15 @@ async fn a_table_that_is_rewritten_just_before_its_drop_is_not_mixed_up(
     shop: &mut FollowedDatabase,
 ) {
     let server = shop.server;
-    shop.run("INSERT INTO rewritten VALUES (1)").await;
+    let before = shop.run("INSERT INTO rewritten VALUES (1)").await;
     let sql = "BEGIN; ALTER TABLE rewritten ALTER id TYPE int USING id * 10;
                INSERT INTO rewritten VALUES (20); DROP TABLE rewritten; COMMIT";
     server.psql(&shop.database, sql);
     shop.wait_for_closed_gaps().await;
-    let copy = shop.restore("", &["rewritten"]).await.expect("a restore");
+    // The log does not say that the last row was written by the transaction of the drop.
+    let fault = shop.restore("", &["rewritten"]).await.expect_err("a row");
+    assert!(fault.hint.contains("--accept last-commits"), "{fault:?}");
+    let copy = shop.restore(before, &["rewritten"]).await.expect("before");
     assert_eq!(server.psql(&copy, "TABLE rewritten"), "1");
 }
 

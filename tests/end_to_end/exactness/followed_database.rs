@@ -72,7 +72,9 @@ impl FollowedDatabase {
         time: impl ToString,
         tables: &[&str],
     ) -> Result<String, v1::Fault> {
-        let (name, job) = self.run_restore(time, tables, true).await;
+        // A strict restore without a time refuses a table that is gone.
+        let time = time.to_string();
+        let (name, job) = self.run_restore(&time, tables, !time.is_empty()).await;
         job.error.map_or(Ok(name), Err)
     }
 

@@ -109,7 +109,7 @@ async fn latest_has_a_complete_point_that_follows_the_end_of_another_log() {
 
     let spare = Server::start_alike(Options::default());
     let to = spare.dsn("postgres");
-    let line = format!("holdfast restore FROM $C --as-of latest --to {to}");
+    let line = format!("holdfast restore FROM $C --accept last-commits --to {to}");
     machine.expect(&line, 0, "the complete point of");
     assert_eq!(spare.psql("shop", "SELECT sum(n) FROM visits"), "3");
 }

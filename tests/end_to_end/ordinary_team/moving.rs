@@ -227,7 +227,11 @@ async fn a_subscriber_an_outbox_and_a_driver_outlive_repairs_and_get_their_advic
     let mut lines = printed.lines();
     let remedy = lines.find_map(|line| line.split_once("in its maintenance database: "));
     new.psql("postgres", remedy.expect("a remedy").1);
-    assert_ends(&team.run(""), 0, "open: database shop can be used\n");
+    assert_ends(
+        &team.run("--accept feed:warehouse"),
+        0,
+        "open: database shop can be used\n",
+    );
     assert!(team.application.query_with_remembered_type().is_err());
     team.application.restart_driver();
     team.application.assert_moved(&new, "shop");

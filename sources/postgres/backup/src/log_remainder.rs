@@ -12,6 +12,13 @@ use crate::{PostgresMember, any_database};
 /// Selects database `$1` of the server with system id `$3`, and its newest slot that has the log from `$2` on.
 const FIND_SLOT: &str = include_str!("log_remainder/find_slot.sql");
 
+/// Selects whether the server with system id `$3` has another database than `$1` under the name `$2`.
+const HAS_NAMESAKE: &str =
+    "SELECT EXISTS (SELECT FROM pg_catalog.pg_database WHERE oid <> $1 AND datname = $2::text)
+    AND coalesce($3 = (SELECT system_identifier FROM pg_catalog.pg_control_system()), false)";
+
+const HAS_TABLES: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_user_tables)";
+
 /// Copies slot `$1` for this session. A stuck follower may occupy the slot itself.
 const COPY_SLOT: &str = "SELECT (pg_catalog.pg_copy_logical_replication_slot(
     $1::text::name, ('holdfast_exact_' || pg_catalog.pg_backend_pid())::name, true)).slot_name::text";
@@ -48,6 +55,12 @@ async fn find_remainder(
     let (database, _) = split_relation_id(end.database);
     let position = WalPosition(end.position).to_string();
     let system_id = end.system_id.map(u64::cast_signed);
+    let namesake = session
+        .query_one(HAS_NAMESAKE, &[&database.0, &end.name, &system_id])
+        .await?;
+    if namesake.get(0) && has_tables(member, &end.name).await {
+        return Ok(LogRemainder::Replaced);
+    }
     let rows = session
         .query(FIND_SLOT, &[&database.0, &position, &system_id])
         .await?;
@@ -64,6 +77,18 @@ async fn find_remainder(
         Ok(false) => LogRemainder::NoCommits,
         Err(fault) => LogRemainder::Unreadable(fault),
     })
+}
+
+/// A database that cannot be entered serves no application of this role.
+async fn has_tables(member: &PostgresMember, database: &str) -> bool {
+    let asking = async {
+        member
+            .control(database)
+            .await?
+            .query_one(HAS_TABLES, &[])
+            .await
+    };
+    asking.await.is_ok_and(|row| row.get(0))
 }
 
 async fn has_changes(

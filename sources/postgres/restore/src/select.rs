@@ -3,6 +3,7 @@
 
 mod choice;
 mod customer;
+mod dropped_tables;
 mod earlier_state;
 mod end_times;
 mod log;

@@ -37,6 +37,8 @@ const CAN_CREATE: &str = "SELECT pg_catalog.to_regclass($1) IS NULL AS is_missin
     AND ($3::text IS NULL OR EXISTS (SELECT FROM pg_roles WHERE rolname = $3 AND pg_catalog.pg_has_role(oid, 'USAGE')))
     AND NOT EXISTS (SELECT FROM unnest($4::text[]) t (name) WHERE pg_catalog.to_regtype(name) IS NULL) AS is_allowed";
 
+const IS_MISSING: &str = "SELECT pg_catalog.to_regclass($1) IS NULL";
+
 /// The rows of a table just before its drop.
 struct LastRows {
     /// An earlier state, or that very one. Only the earlier side has rows.
@@ -173,15 +175,53 @@ impl UndoneChanges<'_> {
             {
                 continue;
             }
-            let Some(difference) =
-                Box::pin(SchemaDifference::read(&self.history, step, &self.commits)).await?
-            else {
-                continue;
-            };
+            let reading = SchemaDifference::read(&self.history, step, &self.commits);
+            let definitions = Box::pin(reading)
+                .await?
+                .map(|own| own.list_dropped_tables());
             let dropper = self.find_dropper(step, &steps);
-            for definition in difference.list_dropped_tables() {
+            for definition in definitions.unwrap_or_default() {
                 Box::pin(self.add_dropped_table(definition, step, dropper, since, session, work))
                     .await?;
+            }
+            if dropper == Dropper::Undone {
+                self.check_young_tables(step, session, work).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a shortfall for each dropped table that no whole state has, and whose definition is therefore unknown.
+    async fn check_young_tables(
+        &self,
+        step: &TransactionSummary,
+        session: &Session,
+        work: &mut SchemaWork,
+    ) -> Result<(), Fault> {
+        let dropped = step.schema.iter();
+        for (table, _) in dropped.filter(|(_, change)| **change == SchemaChange::DroppedTable) {
+            let Some(name) = QualifiedName::list_readings(table).next() else {
+                continue;
+            };
+            let own_name = ShortfallKind::Schema.name(table);
+            let mut returning = work.returning.iter();
+            let is_settled = returning.any(|own| own.layout.display_name() == *table)
+                || work.steps.iter().any(|own| own.is_of(&name))
+                || work
+                    .shortfalls
+                    .iter()
+                    .any(|own| own.names.contains(&own_name))
+                || !self.is_chosen(&StepObject::Relation(name.clone()));
+            if is_settled {
+                continue;
+            }
+            let quoted = qualified(&name.schema, &name.name);
+            if session.query_one(IS_MISSING, &[&quoted]).await?.get(0) {
+                let what =
+                    format!("{table} stays dropped, because no complete point or backup has it");
+                let remedy = "create it again, and then repeat the undo";
+                work.shortfalls
+                    .push(ShortfallKind::Schema.of(table, what, remedy));
             }
         }
         Ok(())

@@ -317,16 +317,14 @@ impl<'a> SchemaDifference<'a> {
 
     /// Describes the restore that gets closest to the drop of a table.
     fn describe_restore(&self, table: &QualifiedName, is_replaced: bool) -> String {
-        let command = format!("holdfast restore --table {table} --as-of");
+        let command = format!("holdfast restore --table {table}");
         match self.migration.id() {
-            Some(id) => format!("`{command} before:{id}`"),
+            Some(id) => format!("`{command} --as-of before:{id}`"),
             None if is_replaced => format!(
-                "`{command} {}`, which lacks any later writes",
+                "`{command} --as-of {}`, which lacks any later writes",
                 self.before.time
             ),
-            None => {
-                format!("`{command} latest`, which lacks any writes after the time that it prints")
-            }
+            None => format!("`{command}`"),
         }
     }
 

@@ -110,7 +110,7 @@ impl Chain {
         }
         let hint = fault.hint.clone().unwrap_or_default();
         fault.hint(format!(
-            "{hint}; if it was created or renamed just now, wait for the next incremental, or restore its whole database"
+            "{hint}; if it was created or renamed just now, wait for the next incremental, or restore its whole database as of a time at which it existed"
         ))
     }
 

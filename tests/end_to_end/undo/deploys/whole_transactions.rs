@@ -1,6 +1,6 @@
 //! An undo brings back the tables and large objects that its rows need, and takes back no deploy in passing.
 
-use holdfast_tests::assert_ends;
+use holdfast_tests::{assert_ends, wait_until};
 
 use super::Deploy;
 
@@ -28,6 +28,24 @@ async fn an_undo_is_whole_and_loses_no_last_copy() {
     the_copy_of_a_dropped_column_stays_until_the_column_is_back(&deploy);
     deleted_and_overwritten_large_objects_come_back(&deploy);
     a_period_takes_no_deploy_back_and_has_no_work_tables(&deploy);
+    a_young_table_comes_back_or_stops_the_undo(&deploy);
+}
+
+/// Whether a complete point has the table depends on the follower's rhythm.
+fn a_young_table_comes_back_or_stops_the_undo(deploy: &Deploy) {
+    let shop = &deploy.shop;
+    deploy.commit("CREATE TABLE young (id int PRIMARY KEY); INSERT INTO young VALUES (1)");
+    wait_until("the follower has seen the table", || {
+        let listed = shop.types("holdfast changes ./c --kind schema --table young");
+        listed.stdout.contains("created")
+    });
+    let dropping = deploy.commit("DROP TABLE young; INSERT INTO schema_migrations VALUES ('y')");
+    let undone = deploy.undo(&dropping, "--yes");
+    if undone.code == 0 {
+        assert_eq!(deploy.read_rows("young"), "(1)");
+    } else {
+        assert_ends(&undone, 4, "--accept schema:public.young");
+    }
 }
 
 fn an_archived_table_comes_back_with_all_its_parts(deploy: &Deploy) {
@@ -121,7 +139,7 @@ fn a_period_takes_no_deploy_back_and_has_no_work_tables(deploy: &Deploy) {
     let since = shop.now().to_string();
     deploy.commit("DELETE FROM wares WHERE id = 2");
     deploy.commit("CREATE INDEX ON wares (price); INSERT INTO schema_migrations VALUES ('index')");
-    shop.types("holdfast restore ./c --to $SERVER/shop --table people --as-of latest")
+    shop.types("holdfast restore ./c --to $SERVER/shop --table people")
         .assert_ok();
     deploy.add_point();
     undo(&since).assert_ok();

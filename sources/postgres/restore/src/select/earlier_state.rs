@@ -11,6 +11,7 @@ use holdfast_source::{CheckFinding, ShortfallKind};
 use holdfast_types::{AsOf, Fault, Millis, Target, TimeRequest, Timestamp};
 
 use super::SelectedDatabase;
+use super::dropped_tables::DroppedTables;
 use super::log::{LogAddition, LogRestore};
 use super::unknown_objects::UnknownObjects;
 use crate::Finding;
@@ -40,6 +41,23 @@ impl EarlierState {
             LogAddition::Log(_) => format!("{time}, the last time that the collected log covers"),
             LogAddition::Point(_) => format!("the complete point of {time}"),
         }
+    }
+
+    /// Returns the shortfall of a state that is not the last one of a dropped table.
+    fn describe_lack(&self, dropped: &DroppedTables) -> Option<Finding> {
+        let (table, time) = dropped.later_write.as_ref()?;
+        let why = format!(
+            "table {} was written then, and the last state that can be restored by its name is {}",
+            table.escape_debug(),
+            self.describe()
+        );
+        let help = "`holdfast changes --table` lists the later transactions; if the table was created again, restore its database as of a time at which it existed";
+        let finding = Finding::missing(format!("{LATER_COMMITS} {time}"), why);
+        Some(
+            finding
+                .help(help)
+                .with_shortfall(ShortfallKind::LastCommits),
+        )
     }
 }
 
@@ -79,10 +97,12 @@ impl LogRestore<'_> {
     /// Chooses the last whole state for a job that asks for no certain time, and notes which it is.
     pub(super) async fn choose_last(
         &self,
-        selected: &SelectedDatabase,
+        selected: &mut SelectedDatabase,
         covered: Option<LogSelection>,
     ) -> Result<LogAddition, Fault> {
         let state = self.find_last_state(selected, covered).await?;
+        let dropped = Box::pin(self.check_dropped(selected, state.time)).await?;
+        selected.findings = state.describe_lack(&dropped).into_iter().collect();
         let name = selected.source_name()?.escape_debug();
         self.restore.notes.add(match &state.extension {
             LogAddition::None => format!(
@@ -190,9 +210,17 @@ impl LogRestore<'_> {
             describe_lag(lag),
             gaps.summarize()
         );
-        let has_later_commits = Box::pin(self.has_commits_after(selected, state.time)).await?;
+        let mut dropped = DroppedTables::default();
+        if fallback.request == TimeRequest::Latest {
+            dropped = Box::pin(self.check_dropped(selected, state.time)).await?;
+        }
+        // The log does not show writes to large objects, so it cannot excuse a state that must be current.
+        let must_be_current = fallback.recovery_point == Millis(0);
+        let has_later_commits = !dropped.are_all
+            && (must_be_current || Box::pin(self.has_commits_after(selected, state.time)).await?);
         Ok(match fallback.request {
             _ if options.strict => None,
+            _ if dropped.later_write.is_some() => state.describe_lack(&dropped),
             // A name promises every commit before it.
             TimeRequest::Name if selected.unusable_points.is_some() => None,
             _ if lag <= fallback.recovery_point => Some(Finding::changed(RESTORE_POINT, why)),
