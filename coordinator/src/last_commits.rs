@@ -68,8 +68,8 @@ pub(crate) struct LastCommits {
     pub(crate) lost_servers: Vec<String>,
     /// Describes each database whose follower cannot make complete points.
     pub(crate) hindrances: Vec<String>,
-    /// Whether a follower has stored the commits, but no complete point. The tables that the log does not cover are
-    /// then older than their server's.
+    /// Whether a database that answers has got no complete point. What the log does not cover is then older than on
+    /// the server.
     pub(crate) lacks_point: bool,
     /// Whether any log was seen to grow.
     pub(crate) has_grown: bool,
@@ -122,11 +122,12 @@ async fn collect_chain(
             let note = format!("{server} does not answer: {}", fault.message);
             outcome.lost_servers.push(note);
         }
-        let has_no_hold = matches!(
-            answer,
-            ServerAnswer::Remainder(LogRemainder::NoHold | LogRemainder::Replaced)
-        );
-        if has_no_hold && scope.purpose == CommitPurpose::Removal {
+        if scope.purpose == CommitPurpose::Removal
+            && let ServerAnswer::Remainder(
+                remainder @ (LogRemainder::NoHold | LogRemainder::Replaced),
+            ) = answer
+        {
+            outcome.lacks_point |= *remainder == LogRemainder::Replaced;
             continue;
         }
         match decide(&log.name, &state, answer) {
@@ -144,7 +145,7 @@ async fn collect_chain(
     });
     let shortfalls = try_join_all(finishing).await?;
     outcome.has_grown = wait.has_grown();
-    outcome.lacks_point = wait.lacks_point();
+    outcome.lacks_point |= wait.lacks_point();
     outcome.shortfalls.extend(shortfalls.into_iter().flatten());
     Ok(outcome)
 }

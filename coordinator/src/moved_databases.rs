@@ -43,7 +43,9 @@ fn is_still_there(ledger: &Ledger, job: &Job, member: &str) -> bool {
     let mut own = job.spec().members().into_iter();
     let own = own.find(|own| own.name.as_str() == member);
     own.is_some_and(|own| {
-        present.any(|now| now.name == own.name && is_same_server(&now.address, &own.address))
+        present.find(|now| now.name == own.name).is_some_and(|now| {
+            now.address == own.address || is_same_server(&now.address, &own.address)
+        })
     })
 }
 

@@ -150,6 +150,57 @@ fn commands_collect_the_commits_from_just_before_them() {
 }
 
 #[test]
+fn the_commits_of_a_restored_database_are_not_taken_for_those_of_the_dropped_one() {
+    let shop = ShopServer::new(ORDERS);
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let line = machine.protect_at(&shop.server.dsn("shop"), "--prove never");
+    machine.expect(&line, 0, "shop is protected");
+    shop.server.psql("postgres", "DROP DATABASE shop (FORCE)");
+    machine.expect("holdfast restore --database shop", 0, "100 rows");
+    shop.sql("INSERT INTO orders VALUES (777)");
+
+    // An automatic backup may have the new database already.
+    let query = machine.types("holdfast query shop 'SELECT max(id) FROM orders'");
+    let is_refused = query.code == 4 && query.stderr.contains("no backup has yet");
+    assert!(is_refused || query.stdout.contains("777"), "{query:?}");
+
+    machine.expect("holdfast unprotect --all --yes --data-dir one", 0, "");
+    let restore = format!(
+        "holdfast restore $C --to {} --passphrase-file holdfast-shop.passphrase",
+        shop.server.dsn("last")
+    );
+    machine.expect(&restore, 0, "shop as last: 101 rows");
+}
+
+#[test]
+fn without_complete_points_the_newest_state_is_refused_and_a_removal_takes_a_backup() {
+    let shop = ShopServer::new(&format!(
+        "CREATE ROLE owner LOGIN CREATEDB REPLICATION; ALTER DATABASE shop OWNER TO owner;
+        SET ROLE owner; {ORDERS}; SELECT lo_from_bytea(7000, 'old')"
+    ));
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    // The role may not read pg_largeobject.
+    let line = machine.protect_at(&shop.server.dsn_as("owner", "shop"), "--prove never");
+    machine.expect(&line, 0, "shop is protected");
+    shop.sql("SELECT lo_put(7000, 0, 'new')");
+    let export = "holdfast export shop -o shop.dump";
+    machine.expect(export, 4, "--accept last-commits");
+
+    machine.expect("holdfast unprotect --all --yes --data-dir one", 0, "");
+    let restore = format!(
+        "holdfast restore $C --to {} --passphrase-file holdfast-shop.passphrase",
+        shop.server.dsn("last")
+    );
+    machine.expect(&restore, 0, "100 rows");
+    let contents = "SELECT encode(lo_get(7000), 'escape')";
+    assert_eq!(shop.server.psql("last", contents), "new");
+}
+
+#[test]
 fn a_promotion_has_the_last_commit_and_a_standby_does_not_stop_a_removal() {
     let [shop, spare] = [(); 2].map(|()| ShopServer::new(ORDERS));
     let home = TestDirectory::create();

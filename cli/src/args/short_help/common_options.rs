@@ -228,10 +228,6 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
             TABLES,
             FOR,
             (
-                "--link LINK",
-                "with --for: add a link, as in audits.subject=users",
-            ),
-            (
                 "--on-conflict WHAT",
                 "for rows changed since: merge, stop, skip or overwrite",
             ),

@@ -295,14 +295,15 @@ mod tests {
     /// Returns the commands for the schedules of a default `protect`, after a change of the full one.
     fn write(place: &str, change: fn(&mut v1::Schedule)) -> String {
         let made = Protection::of("bank").request("file:///b/bank");
+        let retention = made.default_retention.expect("a retention");
         let mut full = v1::Schedule {
             id: 1,
             partner: 2,
             backup_type: "FULL".to_owned(),
             recurrence: made.full_backup,
             into: made.into,
-            keep: made.keep,
-            keep_calendar: made.keep_calendar,
+            keep: retention.keep,
+            keep_calendar: retention.keep_calendar,
             options: made.options,
             keys: Some(v1::ScheduleKeys::default()),
             ..v1::Schedule::default()
