@@ -190,7 +190,10 @@ async fn resolve(
     let fallback = find_fallback(core, parsed, &found, (newest, plan.at), log_point.as_ref());
     let mut fallback = Box::pin(fallback).await?;
     // The recovery point is what a lost server may cost. This one answers.
-    if let Some(fallback) = fallback.as_mut().filter(|_| commits.lacks_point) {
+    if commits.lacks_point
+        && parsed.state_use == StateUse::Result
+        && let Some(fallback) = &mut fallback
+    {
         fallback.recovery_point = Millis(0);
     }
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;

@@ -201,7 +201,7 @@ async fn submit_promotion(
     // A cutover gets the last commits by itself, once it has stopped the writes.
     let state_use = match promotion {
         Promotion::Cutover => StateUse::DryRun,
-        Promotion::Unnamed | Promotion::Latest | Promotion::Named => StateUse::Result,
+        Promotion::Unnamed | Promotion::Latest | Promotion::Named => StateUse::Promotion,
     };
     let (mut spec, mut notes) = resolve(core, request, state_use).await?;
     call::check_promotion_on(&spec.source)?;

@@ -15,6 +15,9 @@ use crate::followed_chain::{FollowedChain, LOOK_INTERVAL, WatchedLog};
 /// The longest wait for a follower. It leaves a call the time for its own work.
 const PATIENCE: Duration = Duration::from_secs(25);
 
+/// The wait for the point of a follower that reports a hindrance, which may be just a slow server.
+const HINDERED_PATIENCE: Duration = Duration::from_secs(10);
+
 /// How long a follower that works may take to store a segment, after it has found a request.
 const ROUND_TIME: Duration = Duration::from_secs(5);
 
@@ -186,7 +189,8 @@ impl<'a> LogWait<'a> {
                 return Ok(true);
             }
             let now = clock.monotonic();
-            if has_rows && self.chain.find_hindrance(self.core, log).is_some()
+            let has_waited = now + PATIENCE >= self.deadline + HINDERED_PATIENCE;
+            if has_rows && has_waited && self.chain.find_hindrance(self.core, log).is_some()
                 || self.is_dry_run
                 || now >= self.deadline
                 || !is_worth_it(log, now.saturating_sub(grew_at))

@@ -23,7 +23,7 @@ pub(super) async fn find_current_chain(
         members: chosen_members(&parsed.members),
         destination: parsed.into_source.as_ref(),
         purpose: match parsed.state_use {
-            StateUse::Result => CommitPurpose::Result,
+            StateUse::Result | StateUse::Promotion => CommitPurpose::Result,
             StateUse::DryRun | StateUse::Standby => CommitPurpose::DryRun,
         },
     };

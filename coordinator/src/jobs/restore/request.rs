@@ -19,6 +19,8 @@ use crate::submit::{execution_locality, job_options, own_key};
 pub(crate) enum StateUse {
     /// A user gets it, so a shortfall stops the request.
     Result,
+    /// The same, but the job goes on to a later state once it has closed the old database.
+    Promotion,
     /// The same, but nothing is written, so no follower is waited for.
     DryRun,
     /// A standby starts from it. Any earlier state will do, because the standby's lag shows how much is missing.

@@ -215,7 +215,8 @@ impl LogRestore<'_> {
             dropped = Box::pin(self.check_dropped(selected, state.time)).await?;
         }
         // The log does not show writes to large objects, so it cannot excuse a state that must be current.
-        let must_be_current = fallback.recovery_point == Millis(0);
+        let is_of_standby = options.standby.is_some() || options.promotion.is_some();
+        let must_be_current = fallback.recovery_point == Millis(0) && !is_of_standby;
         let has_later_commits = !dropped.are_all
             && (must_be_current || Box::pin(self.has_commits_after(selected, state.time)).await?);
         Ok(match fallback.request {
