@@ -28,6 +28,8 @@ fn write_state(shop: &ShopServer) {
         directory.exists(&format!("{STATE}/identity.json")) && TcpStream::connect(&listen).is_ok()
     });
     process.terminate(STEP_TIMEOUT);
+    // A process that is stopped while it writes a file leaves the draft.
+    fs::write(format!("{state}/identity.json.draft"), "").expect("a file");
 }
 
 #[test]
