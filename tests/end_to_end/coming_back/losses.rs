@@ -176,7 +176,7 @@ async fn the_last_state_before_a_loss_includes_the_collected_log() {
     machine.expect(
         &format!("{restore} empty --as-of after:{accident}"),
         0,
-        "this state follows a loss",
+        "it follows a loss",
     );
     let chain = &machine.list_chains()[0];
     machine.expect(

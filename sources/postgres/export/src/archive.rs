@@ -7,7 +7,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use holdfast_postgres_layer::large_object_chunks::Chunks;
-use holdfast_postgres_restore::finish::lost_rows;
 use holdfast_postgres_restore::select::SelectedDatabase;
 use holdfast_postgres_schema::large_objects::{LargeObject, LargeObjectChunk};
 use holdfast_postgres_schema::pg_dump::text;
@@ -17,7 +16,6 @@ use holdfast_postgres_server::layout::Oid;
 use holdfast_source::ExportPiece;
 use holdfast_types::{ArchiveFormat, Fault};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::compression::{CompressedBlock, Joiner, Method};
 use crate::contents::{Contents, ExportedTable};
@@ -106,15 +104,10 @@ pub(crate) fn write<'a>(
         .into_iter()
         .map(|(entry, data)| (entry.id, data))
         .collect();
-    let rows = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&rows);
     let data = stream::iter(with_data).flat_map(move |(id, data)| {
         let (steps, weight) = match data {
             EntryData::None => return stream::empty().boxed(),
-            EntryData::Rows(table) => (
-                writer.write_rows(id, table, Arc::clone(&counter)),
-                table.weight as f64,
-            ),
+            EntryData::Rows(table) => (writer.write_rows(id, table), table.weight as f64),
             EntryData::LargeObjects => (writer.write_large_objects(id), 0.0),
         };
         let before = done;
@@ -157,7 +150,6 @@ pub(crate) fn write<'a>(
             }
         });
     let check = stream::once(async move {
-        lost_rows::report(&exporter.restore, database, rows.load(Ordering::Relaxed))?;
         exporter.restore.notes.check_shortfalls()?;
         Ok::<_, Fault>(stream::empty())
     });
@@ -279,13 +271,7 @@ impl<'a> ArchiveWriter<'a> {
             .then(|| ArchiveStep::Plain(String::new(), bytes.freeze()))
     }
 
-    /// Adds the number of rows to `counter`.
-    fn write_rows(
-        self,
-        id: EntryId,
-        table: &'a ExportedTable,
-        counter: Arc<AtomicU64>,
-    ) -> Steps<'a> {
+    fn write_rows(self, id: EntryId, table: &'a ExportedTable) -> Steps<'a> {
         let method = self.method;
         let data = Arc::new(TableData::of(table, self.contents));
         let blocks = rows::read(
@@ -294,7 +280,6 @@ impl<'a> ArchiveWriter<'a> {
             table.layout.oid,
             None,
             move |block| {
-                counter.fetch_add(block.rows, Ordering::Relaxed);
                 method
                     .compress(data.convert(block)?.bytes)
                     .map(ArchiveStep::Block)

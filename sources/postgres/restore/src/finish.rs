@@ -6,7 +6,6 @@ pub mod comparison;
 pub mod database;
 pub(crate) mod duplicates;
 pub(crate) mod indexes;
-pub mod lost_rows;
 pub mod matviews;
 mod own_sql;
 pub mod publish;
@@ -76,7 +75,6 @@ pub(crate) async fn finish_restore(
                 finisher.finish_tables(&tables).boxed().await?
             }
         };
-        lost_rows::report(restore, database, sum.rows.0)?;
         total.merge(&sum);
         let around = match &database.into {
             TargetDatabase::Existing(tables) if matches!(database.stage, SelectionStage::Only) => {

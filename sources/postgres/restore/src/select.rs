@@ -8,6 +8,7 @@ mod earlier_state;
 mod end_times;
 mod log;
 mod log_gaps;
+mod lost_rows;
 pub(crate) mod mask;
 mod point;
 mod revised_tables;
@@ -258,6 +259,7 @@ impl Selection {
         for selected in &mut databases {
             selected.condition =
                 Some(restore.job_options.condition.clone()).filter(|sql| !sql.is_empty());
+            selected.findings.extend(selected.find_loss(restore));
             let tables = selected.restored_tables()?;
             selected.state.resolve(&tables, layer_reader).await?;
         }

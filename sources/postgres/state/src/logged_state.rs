@@ -8,7 +8,7 @@ use holdfast_postgres_log::changes::{
 use holdfast_postgres_log::commits::Commits;
 use holdfast_postgres_log::fold::{Fold, FoldedRows, KeepVersions, NetChanges, RelationRange};
 use holdfast_postgres_log::scratch_dirs::ScratchDir;
-use holdfast_postgres_server::layout::{Oid, WalPosition};
+use holdfast_postgres_server::layout::{Layout, Oid, WalPosition};
 use holdfast_source::LogReader;
 use holdfast_types::{Fault, HeldRows, Position, SegmentId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -174,6 +174,7 @@ impl DatabaseState {
                 ranges: rows.relations()?,
                 rows,
                 tallies: BTreeMap::new(),
+                other_tallies: BTreeMap::new(),
                 commits,
                 _scratch: scratch,
             })
@@ -256,6 +257,7 @@ async fn find_dated_end(
 pub(crate) struct LoggedVersions {
     versions: Fold,
     tallies: BTreeMap<Oid, RowTally>,
+    other_tallies: BTreeMap<String, RowTally>,
     commits: Commits,
     scratch: ScratchDir,
 }
@@ -274,6 +276,7 @@ impl LoggedVersions {
         Ok(Self {
             versions,
             tallies: stream.tallies().clone(),
+            other_tallies: stream.unplanned_tallies(),
             commits: stream.commits().unwrap_or_default(),
             scratch,
         })
@@ -284,6 +287,7 @@ impl LoggedVersions {
         let Self {
             versions,
             tallies,
+            other_tallies,
             mut commits,
             scratch,
         } = self;
@@ -295,6 +299,7 @@ impl LoggedVersions {
             Ok(LoggedChanges {
                 ranges: rows.relations()?,
                 tallies,
+                other_tallies,
                 commits,
                 rows,
                 _scratch: scratch,
@@ -311,6 +316,8 @@ pub struct LoggedChanges {
     ranges: BTreeMap<Oid, RelationRange>,
     /// The tally of each relation over the whole stream.
     tallies: BTreeMap<Oid, RowTally>,
+    /// The same for the relations that were not asked for, by their names.
+    other_tallies: BTreeMap<String, RowTally>,
     /// The commits of the state that these changes lead to.
     pub(crate) commits: Commits,
     /// Declared last, so that the directory is dropped after its files.
@@ -320,6 +327,13 @@ pub struct LoggedChanges {
 impl LoggedChanges {
     fn range_of(&self, relation: Oid) -> RelationRange {
         self.ranges.get(&relation).copied().unwrap_or_default()
+    }
+
+    /// Returns what the changes add up to for any table, even one whose rows were not asked for.
+    pub fn find_tally(&self, table: &Layout) -> RowTally {
+        let own = self.tallies.get(&table.oid);
+        let tally = own.or_else(|| self.other_tallies.get(&table.display_name()));
+        tally.copied().unwrap_or_default()
     }
 
     /// Returns the relations that had other columns or another key in a part of the log.

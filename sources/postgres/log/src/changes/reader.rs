@@ -517,6 +517,11 @@ impl<'a> ChangeStream<'a> {
         self.translator.tallies()
     }
 
+    /// See [`Translator::unplanned_tallies`].
+    pub fn unplanned_tallies(&self) -> BTreeMap<String, RowTally> {
+        self.translator.unplanned_tallies()
+    }
+
     async fn message(&mut self) -> Result<Option<Bytes>, Fault> {
         match &mut self.source {
             MessageSource::Slot(messages) => messages.next().await,

@@ -65,6 +65,8 @@ pub struct Translator {
     shapes: BTreeMap<Oid, Shape>,
     /// The relations without a layout. The `last` commit is zero until a relation has a change.
     unplanned: Vec<UnplannedRelation>,
+    /// The tally of each relation in `unplanned`.
+    unplanned_tallies: Vec<RowTally>,
     /// The index of each relation in `unplanned`.
     unplanned_places: BTreeMap<RelationKey, usize>,
     tallies: BTreeMap<Oid, RowTally>,
@@ -102,6 +104,7 @@ impl Translator {
             layouts,
             shapes: BTreeMap::new(),
             unplanned: Vec::new(),
+            unplanned_tallies: Vec::new(),
             unplanned_places: BTreeMap::new(),
             tallies: BTreeMap::new(),
             keyless: None,
@@ -213,6 +216,13 @@ impl Translator {
     /// Returns the tallies of the planned relations that had changes in the window so far.
     pub fn tallies(&self) -> &BTreeMap<Oid, RowTally> {
         &self.tallies
+    }
+
+    /// Returns the tallies of the other relations, by `schema.table`.
+    pub fn unplanned_tallies(&self) -> BTreeMap<String, RowTally> {
+        let relations = self.unplanned.iter();
+        let names = relations.map(|relation| format!("{}.{}", relation.schema, relation.name));
+        names.zip(self.unplanned_tallies.iter().copied()).collect()
     }
 
     fn begin(&mut self, commit: WalPosition, time: i64, xid: u32) -> Result<Option<Event>, Fault> {
@@ -351,6 +361,7 @@ impl Translator {
                 last: WalPosition::ZERO,
                 columns: is_named.then(|| columns.collect()),
             });
+            self.unplanned_tallies.push(RowTally::default());
             self.unplanned.len() - 1
         })
     }
@@ -418,17 +429,12 @@ impl Translator {
             }
             LayoutMatch::Unplanned(place) => {
                 note_change(&mut self.unplanned[*place], position);
+                count_line(&mut self.unplanned_tallies[*place], kind, old);
                 return Ok(None);
             }
         };
         let relation = shape.relation.unwrap_or_default();
-        let tally = self.tallies.entry(relation).or_default();
-        tally.lines += 1;
-        match (kind, old) {
-            (LineAction::Insert, _) => tally.net_rows += 1,
-            (LineAction::Delete, _) => tally.net_rows -= 1,
-            (LineAction::Update, old) => tally.has_plain_updates |= old.is_none(),
-        }
+        count_line(self.tallies.entry(relation).or_default(), kind, old);
         match change {
             // Only the missing key shows that the table had another replica identity.
             Err(_) if shape.is_named => {
@@ -450,6 +456,10 @@ impl Translator {
         if !is_wanted {
             return Ok(None);
         }
+        let emptied = RowTally {
+            is_truncated: true,
+            ..RowTally::default()
+        };
         let mut bound = Vec::new();
         for relation in &mut relations {
             if let Some(table) = self.bound.find_truncated(*relation, position) {
@@ -457,19 +467,20 @@ impl Translator {
                 *relation = Oid(0);
                 continue;
             }
-            let Some(shape) = self.shapes.get(relation).filter(|shape| shape.is_named) else {
+            let Some(shape) = self.shapes.get(relation) else {
                 continue;
             };
-            *relation = shape.relation.unwrap_or_default();
             if let LayoutMatch::Unplanned(place) = shape.layout {
-                note_change(&mut self.unplanned[place], position);
+                self.unplanned_tallies[place] = emptied;
+                if shape.is_named {
+                    note_change(&mut self.unplanned[place], position);
+                }
+            }
+            if shape.is_named {
+                *relation = shape.relation.unwrap_or_default();
             }
         }
         relations.retain(|relation| self.layouts.contains_key(relation));
-        let emptied = RowTally {
-            is_truncated: true,
-            ..RowTally::default()
-        };
         self.tallies
             .extend(relations.iter().map(|relation| (*relation, emptied)));
         relations.append(&mut bound);
@@ -486,6 +497,15 @@ impl Translator {
 
 fn lossy(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
+}
+
+fn count_line(tally: &mut RowTally, kind: LineAction, old: Option<&OldRow>) {
+    tally.lines += 1;
+    match kind {
+        LineAction::Insert => tally.net_rows += 1,
+        LineAction::Delete => tally.net_rows -= 1,
+        LineAction::Update => tally.has_plain_updates |= old.is_none(),
+    }
 }
 
 fn note_change(relation: &mut UnplannedRelation, position: ChangePosition) {

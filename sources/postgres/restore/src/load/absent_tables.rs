@@ -74,11 +74,11 @@ pub fn report_absent(
     let entry = database.newest()?.relation(layout.oid);
     let is_empty =
         entry.is_some_and(|entry| entry.rows == Some(0)) && !database.state.has_changes(relation);
-    let cause = match is_of_extension(relation) {
-        true if is_empty => return Ok(()),
-        true => "extension",
-        false => "table",
-    };
+    let has_extension = is_of_extension(relation);
+    if has_extension && is_empty {
+        return Ok(());
+    }
+    let cause = if has_extension { "extension" } else { "table" };
     let name = layout.display_name();
     let what = format!(
         "the rows of {} are missing, because the {cause} is missing",

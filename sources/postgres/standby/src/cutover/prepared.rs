@@ -16,7 +16,7 @@ use holdfast_postgres_schema::sequences::SequenceValue;
 use holdfast_postgres_server::identifier::{literal, qualified};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::run_alone;
-use holdfast_source::{LayerReader, LoggedRestore, Note, Notes};
+use holdfast_source::{LayerReader, LoggedRestore, Note, Notes, ShortfallKind};
 use holdfast_types::{ACCESS, Fault, NoteKind, Shortfall, Timestamp};
 use std::time::Duration;
 
@@ -100,9 +100,11 @@ impl PreparedPromotion {
         let mut claimed = claimed
             .filter(|claimed| !claimed.position.is_promoted)
             .ok_or_else(|| Fault::precondition("another job has promoted the standby"))?;
-        // Later steps move on from this state.
+        // Later steps move on from this state, to whatever rows the server has.
         for database in &mut claimed.next.selection.databases {
-            database.findings.retain(|finding| !finding.is_of_time());
+            database.findings.retain(|finding| {
+                !finding.is_of_time() && finding.shortfall != Some(ShortfallKind::Emptied)
+            });
         }
         let locked_out = LastStep::new(resources, restore, layer_reader)
             .prepare_server(&claimed.next)
