@@ -2,7 +2,7 @@
 //!
 //! Before a layer is committed, its census is compared with that of the backup before it. A loss pins the
 //! chain of that backup with a [`LossAlarm`]. Until somebody confirms the loss, no expiry removes the chain,
-//! the schedule's health is critical, and a restore of the newest state is refused.
+//! and the schedule's health is critical. If rows are gone, a restore of the newest state is refused too.
 
 mod comparison;
 mod recovery;
@@ -223,14 +223,17 @@ impl LossCheck<'_> {
 
     async fn raise_alarm(&self, earlier: &EarlierBackup, loss: &Loss) -> Result<(), Fault> {
         let full = &earlier.path.full;
-        let earlier_pin = self.store.pins().await?.remove(full);
-        if earlier_pin.as_deref().and_then(LossAlarm::of_pin).is_some() {
-            return Ok(());
-        }
+        let pin = self.store.pins().await?.remove(full);
+        let earlier_pin = match pin.as_deref().and_then(LossAlarm::of_pin) {
+            None => pin,
+            Some(milder) if milder.keeps_rows && !loss.keeps_rows() => milder.earlier_pin,
+            Some(_) => return Ok(()),
+        };
         let alarm = LossAlarm {
             databases: Some(loss.databases.clone())
                 .filter(|tags| tags.len() <= MAX_DATABASES)
                 .unwrap_or_default(),
+            keeps_rows: loss.keeps_rows(),
             text: printable(&format!(
                 "{} in the backup of {}, and {} in that of {}; {}",
                 loss.describe_before(self.name_database(loss)),

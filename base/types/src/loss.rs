@@ -16,6 +16,8 @@ pub fn has_lost_most_rows(before: u64, after: u64) -> bool {
 pub struct LossAlarm {
     /// The tags of the affected databases. Empty if a whole server is affected.
     pub databases: Vec<String>,
+    /// Whether they were replaced by others with nearly all of their rows, as after a restore.
+    pub keeps_rows: bool,
     /// The end of the first backup that shows the loss.
     pub noticed_at: Timestamp,
     /// Names the state before and the state after, in one line.
@@ -39,11 +41,14 @@ mod tests {
     fn an_alarm_keeps_the_pin_that_was_there() {
         let alarm = LossAlarm {
             databases: vec!["ab12".to_owned()],
+            keeps_rows: true,
             noticed_at: Timestamp::from_micros(1_790_000_000_000_001),
             text: "database shop [old]: is empty".to_owned(),
             earlier_pin: Some("audit 2026".to_owned()),
         };
-        assert_eq!(LossAlarm::of_pin(&alarm.to_pin()), Some(alarm));
+        let pin = "unconfirmed loss [ab12 rows-kept] at 2026-09-21T14:13:20.000001Z: database shop [old]: is empty | also pinned: audit 2026";
+        assert_eq!(alarm.to_pin(), pin);
+        assert_eq!(LossAlarm::of_pin(pin), Some(alarm));
         assert_eq!(LossAlarm::of_pin("audit 2026"), None);
     }
 }

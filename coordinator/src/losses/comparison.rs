@@ -17,6 +17,12 @@ pub(super) struct Loss {
 }
 
 impl Loss {
+    /// Whether the replacement has nine tenths of the rows. It is then the application's database, and no empty one.
+    pub(super) fn keeps_rows(&self) -> bool {
+        let rows = self.rows_before.zip(self.rows_after);
+        self.is_replacement && rows.is_some_and(|(before, after)| after >= before - before / 10)
+    }
+
     pub(super) fn describe_before(&self, database: Option<&str>) -> String {
         let subject = match (database, self.databases.len()) {
             (Some(name), _) => format!("database {name}"),
@@ -241,6 +247,15 @@ mod tests {
             loss("", true),
             "a new image on an empty volume"
         );
+    }
+
+    #[test]
+    fn only_a_replacement_with_nearly_all_rows_keeps_them() {
+        let before = census("a", 16, &[("shop", 1, 1000)]);
+        for (rows, expected) in [(1100, true), (900, true), (899, false), (0, false)] {
+            let loss = find_loss(&before, &census("a", 16, &[("shop", 2, rows)]));
+            assert_eq!(loss.expect("a replacement").keeps_rows(), expected);
+        }
     }
 
     #[test]

@@ -15,6 +15,9 @@ const ON_SERVER: &str = " on ";
 /// The start of the reason of a pin that keeps the last state before a loss.
 const LOSS: &str = "unconfirmed loss [";
 
+/// The last of an alarm's tags if its databases have kept their rows.
+const ROWS_KEPT: &str = "rows-kept";
+
 /// Separates the alarm from the reason for which the chain was pinned before.
 const EARLIER_PIN: &str = " | also pinned: ";
 
@@ -88,8 +91,10 @@ impl LossAlarm {
             Some((text, earlier)) => (text, Some(earlier.to_owned())),
             None => (rest, None),
         };
+        let mut databases: Vec<String> = tags.split_whitespace().map(str::to_owned).collect();
         Some(Self {
-            databases: tags.split_whitespace().map(str::to_owned).collect(),
+            keeps_rows: databases.pop_if(|tag| tag == ROWS_KEPT).is_some(),
+            databases,
             noticed_at: noticed_at.parse().ok()?,
             text: text.to_owned(),
             earlier_pin,
@@ -99,9 +104,11 @@ impl LossAlarm {
     /// Writes the reason of its pin.
     #[must_use]
     pub fn to_pin(&self) -> String {
+        let mut tags = self.databases.clone();
+        tags.extend(self.keeps_rows.then(|| ROWS_KEPT.to_owned()));
         let mut reason = format!(
             "{LOSS}{}] at {}: {}",
-            self.databases.join(" "),
+            tags.join(" "),
             self.noticed_at,
             self.text
         );

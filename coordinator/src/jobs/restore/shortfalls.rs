@@ -73,7 +73,7 @@ pub(super) async fn describe_losses(
     }
     let what = format!("reading the pins of {}", parsed.collection);
     let mut alarms = core.bounded(what, found.store.loss_alarms()).await?;
-    alarms.retain(|(_, alarm)| losses::concerns(alarm, &parsed.target));
+    alarms.retain(|(_, alarm)| !alarm.keeps_rows && losses::concerns(alarm, &parsed.target));
     if parsed.names_chain() {
         // A chain may go on after the loss.
         let last = found.chain.last().map(|layer| &layer.manifest);
