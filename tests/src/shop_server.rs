@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 
 use crate::files::find_files;
 use crate::servers::clock;
-use crate::{Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line};
+use crate::{
+    Output, Process, Shape, TestDirectory, eventually, holdfast_binary, type_line, wait_until,
+};
 
 /// The smallest cluster.
 pub const SMALL: Shape = Shape {
@@ -60,6 +62,21 @@ impl ShopServer {
         let follower = self.start_follower(&self.directory.path("c"));
         self.wait_for_log().await;
         follower
+    }
+
+    /// Freezes a follower. Earlier DDL may have started an incremental, whose frozen locks would block a migration.
+    pub fn freeze_follower(&self, follower: &Process) {
+        const HAS_LOCKS: &str =
+            "SELECT count(*) > 0 FROM pg_locks JOIN pg_class c ON c.oid = relation
+            WHERE relnamespace = 'public'::regnamespace";
+        wait_until("the follower is frozen without a lock on a table", || {
+            follower.freeze(true);
+            let has_locks = self.sql(HAS_LOCKS) == "t";
+            if has_locks {
+                follower.freeze(false);
+            }
+            !has_locks
+        });
     }
 
     pub fn start_follower(&self, into: &str) -> Process {

@@ -178,6 +178,18 @@ pub enum Alteration {
         /// The column's name.
         column: String,
     },
+    /// The rows were written anew just before the table's drop, which hides the columns that changed.
+    Rewritten,
+}
+
+impl Alteration {
+    /// Whether the rows have values afterwards that they did not have before.
+    fn gives_new_values(&self) -> bool {
+        matches!(
+            self,
+            Self::AddedColumn { .. } | Self::RetypedColumn { .. } | Self::Rewritten
+        )
+    }
 }
 
 impl fmt::Display for Alteration {
@@ -194,6 +206,7 @@ impl fmt::Display for Alteration {
                 write!(f, "changed column {column} from {from} to {to}")
             }
             Self::AlteredColumn { column } => write!(f, "altered column {column}"),
+            Self::Rewritten => write!(f, "rewrote the rows"),
         }
     }
 }
@@ -226,6 +239,13 @@ pub struct TransactionSummary {
 }
 
 impl TransactionSummary {
+    /// Whether its DDL has given the rows of a table new values, which the log lacks.
+    #[must_use]
+    pub fn has_converted(&self, table: &str) -> bool {
+        let mut alterations = self.alterations.get(table).into_iter().flatten();
+        alterations.any(Alteration::gives_new_values)
+    }
+
     /// Returns the counts of all tables together.
     #[must_use]
     pub fn total(&self) -> RowCounts {

@@ -54,7 +54,17 @@ async fn a_database_that_was_emptied_after_its_last_backup_is_not_the_newest_sta
     let shop = ShopServer::new(&format!("{TABLES}; {MORE_ORDERS}; ANALYZE"));
     let _follower = shop.follow().await;
     shop.sql("DELETE FROM orders");
-    for line in ["restore ./c --to $SERVER/copy", "export ./c -o shop.dump"] {
+    // A table that has kept its rows is as good as ever.
+    let notes = "holdfast export ./c --table notes -o kept.csv";
+    shop.types(notes).assert_ok();
+    shop.sql("TRUNCATE notes");
+    for line in [
+        "restore ./c --to $SERVER/copy",
+        "export ./c -o shop.dump",
+        "export ./c --table orders -o orders.csv",
+        "export ./c --table notes -o notes.csv",
+        "query ./c 'SELECT count(*) FROM orders'",
+    ] {
         assert_ends(
             &shop.types(&format!("holdfast {line}")),
             4,
@@ -70,13 +80,26 @@ async fn a_database_that_was_emptied_after_its_last_backup_is_not_the_newest_sta
 
 #[tokio::test]
 async fn a_dropped_table_gets_its_last_moment_or_is_refused() {
-    let shop = ShopServer::new(&format!("{TABLES}; CREATE TABLE lines AS SELECT 1 AS n"));
-    let _follower = shop.follow().await;
+    let shop = ShopServer::new(&format!(
+        "{TABLES}; CREATE TABLE lines AS SELECT 1 AS n;
+        CREATE TABLE \"Prices\" (id int PRIMARY KEY, price int); INSERT INTO \"Prices\" VALUES (1, 5), (2, 6);
+        CREATE TABLE taxes (LIKE \"Prices\" INCLUDING ALL); INSERT INTO taxes VALUES (1, 7)"
+    ));
+    let follower = shop.follow().await;
     let restore = |table: &str| {
         shop.types(&format!(
             "holdfast restore ./c --to $SERVER/shop --table {table}"
         ))
     };
+
+    // Between two looks of the follower, euros become cents. Only the table that has them is refused.
+    shop.freeze_follower(&follower);
+    shop.sql("ALTER TABLE \"Prices\" ALTER price TYPE int USING price * 100");
+    shop.sql("UPDATE \"Prices\" SET price = 700 WHERE id = 1; INSERT INTO taxes VALUES (2, 19)");
+    shop.sql("DROP TABLE \"Prices\", taxes");
+    follower.freeze(false);
+    assert_ends(&restore("Prices"), 4, "--accept last-commits");
+    assert_ends(&restore("taxes"), 0, "taxes: 2 rows");
 
     // The log has no rows of a table without a key, and no point has the second line.
     shop.sql("INSERT INTO lines VALUES (2); DROP TABLE lines");

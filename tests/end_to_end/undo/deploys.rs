@@ -7,7 +7,7 @@ mod ways_out;
 mod whole_transactions;
 
 use holdfast_postgres_testing::connect;
-use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually, wait_until};
+use holdfast_tests::{Output, Process, ShopServer, assert_ends, eventually};
 
 use super::accept;
 
@@ -48,19 +48,8 @@ impl Deploy {
 
     /// Keeps the follower from making a complete point until [`Self::add_point`].
     fn freeze_follower(&self) {
-        const HAS_LOCKS: &str =
-            "SELECT count(*) > 0 FROM pg_locks JOIN pg_class c ON c.oid = relation
-            WHERE relnamespace = 'public'::regnamespace";
         self.add_point();
-        // Earlier DDL may have started an incremental, whose frozen locks would block a migration.
-        wait_until("the follower is frozen without a lock on a table", || {
-            self.follower.freeze(true);
-            let has_locks = self.shop.sql(HAS_LOCKS) == "t";
-            if has_locks {
-                self.follower.freeze(false);
-            }
-            !has_locks
-        });
+        self.shop.freeze_follower(&self.follower);
     }
 
     /// Returns when the collection has a complete point of the present.

@@ -435,8 +435,11 @@ impl Follower {
         if has_new_table {
             self.spoilt_until = Some(clock(session).await?);
         }
-        let changes = &mut self.feed.last_changes;
         let base = &self.base.catalog;
+        let ddl = &mut self.observer.ddl;
+        let finding = Box::pin(ddl.find_rewrites(session, base, &read.commits, read_end.end));
+        self.feed.keep_alive_during(finding).await??;
+        let changes = &mut self.feed.last_changes;
         let ending = self
             .observer
             .end_round(session, base, &read_end, &changes.times, &mut read);

@@ -53,7 +53,7 @@ mod scan_merge;
 mod scan_results;
 mod schema;
 mod settler;
-mod slot_copy;
+pub(crate) mod slot_copy;
 mod slot_log;
 mod small_tables;
 mod source_database;

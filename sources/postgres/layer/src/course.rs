@@ -357,6 +357,12 @@ impl TableCourse {
             now.is_truncated && written.all(|attnum| then.column(*attnum).is_none());
         let is_rewritten = revision.has_new_file(&then) && !is_only_truncated;
         let rewriting = revision.locate(now.file_writer);
+        let explains_rewrite = |new: &Column| match then.column(new.attnum) {
+            Some((_, old)) => old.type_name != new.type_name,
+            None => now.column_writers.get(&new.attnum) == now.file_writer.as_ref(),
+        };
+        let has_hidden_rewrite =
+            is_rewritten && !now.is_truncated && !now.layout.columns.iter().any(explains_rewrite);
         let newest = self.columns.keys().next_back().copied();
         let last_generated = revision.former_stamp().and_then(|own| own.last_generated);
         let newest = newest.max(last_generated).unwrap_or(0);
@@ -382,7 +388,13 @@ impl TableCourse {
                     self.alter_column(new);
                 }
                 (Some(_), Some(_)) => {}
-                (Some(_), None) => self.drop_column(attnum, &writing),
+                (Some(_), None) => {
+                    // A drop erases the trace of a rewrite from the column's row.
+                    if has_hidden_rewrite && rewriting.start < writing.start {
+                        self.add_break(revision, rewriting.clone(), Some(attnum));
+                    }
+                    self.drop_column(attnum, &writing);
+                }
                 (None, Some(new)) => {
                     // A column that is no longer generated looks like an added one.
                     let is_known = !is_rewritten && attnum > newest && !new.as_text;

@@ -253,6 +253,20 @@ mod tests {
     }
 
     #[test]
+    fn the_rewrite_of_a_dropped_table_is_read_and_written_as_ever() {
+        let kept = include_str!("../../../../tests/compat/postgres-rewrite-v1.json");
+        let summary: Summary = from_json(kept.as_bytes()).expect("a summary");
+        assert!(
+            summary.migrations[0]
+                .transaction
+                .has_converted("public.orders")
+        );
+        let written = serde_json::to_value(&summary).expect("JSON");
+        let kept: serde_json::Value = serde_json::from_str(kept).expect("JSON");
+        assert_eq!(written, kept);
+    }
+
+    #[test]
     fn misfit_lines_are_read_and_written_as_ever() {
         let kept = include_str!("../../../../tests/compat/postgres-misfit-lines-v1.json");
         let samples: Vec<LineSample> = from_json(kept.as_bytes()).expect("samples");

@@ -22,7 +22,7 @@ use super::later_writes::{LaterWrite, WriteFilter};
 use super::migrations::list_steps;
 use super::moves::Commits;
 use super::only_copies::could_hold;
-use super::reversal::{SchemaDifference, StepObject, TableDefinition};
+use super::reversal::{SchemaDifference, StepObject, TableDefinition, describe_young_restore};
 use super::schema_work::SchemaWork;
 use super::shortfalls::ShortfallKind;
 use super::staging::{RowSender, StagedRows, list_columns, text_of};
@@ -283,7 +283,8 @@ impl UndoneChanges<'_> {
                 .iter()
                 .any(|own| own.names.contains(&own_name));
             if dropper != Dropper::OtherMigration && is_brief(step) && !is_named {
-                work.shortfalls.push(describe_unknown_drop(&name));
+                work.shortfalls
+                    .push(self.describe_unknown_drop(layout, step));
             }
             return Ok(());
         };
@@ -306,6 +307,21 @@ impl UndoneChanges<'_> {
         work.returning
             .push(ReturningTable::new(definition, rows, restarts));
         Ok(())
+    }
+
+    fn describe_unknown_drop(&self, layout: &Layout, step: &TransactionSummary) -> Shortfall {
+        let table = layout.qualified_name();
+        let mut backups = self.history.list_catalogs();
+        let way = if backups.any(|backup| backup.relation(layout.oid).is_some()) {
+            format!("`holdfast restore --table {table}`")
+        } else {
+            describe_young_restore(step.since.unwrap_or(step.time))
+        };
+        ShortfallKind::Schema.of(
+            &table,
+            format!("{table} was dropped in the same seconds, perhaps by the undone changes, and stays dropped"),
+            format!("bring it back with {way}, or exclude it"),
+        )
     }
 
     /// Whether the undone transactions have inserted rows into a table that could hold those of a dropped one.
@@ -342,6 +358,16 @@ impl UndoneChanges<'_> {
         let Some(before) = before else {
             return Ok(None);
         };
+        let steps = list_steps(&self.history, before.time, step.time).await?;
+        let is_conversion = |other: &TransactionSummary| {
+            let is_undone = other
+                .commit
+                .is_some_and(|commit| self.commits.has(WalPosition(commit)));
+            other.has_converted(&layout.display_name()) && !before.has(other) && !is_undone
+        };
+        if steps.iter().any(is_conversion) {
+            return Ok(None);
+        }
         let filter = WriteFilter {
             table: layout.qualified_name().to_string(),
             count: |counts| counts.weight(),
@@ -417,12 +443,4 @@ impl UndoneChanges<'_> {
 fn is_brief(step: &TransactionSummary) -> bool {
     let start = step.since.filter(|_| step.commit.is_none());
     start.is_some_and(|start| step.time.since(start) <= MAX_COMMIT_DELAY)
-}
-
-fn describe_unknown_drop(table: &QualifiedName) -> Shortfall {
-    ShortfallKind::Schema.of(
-        table,
-        format!("{table} was dropped in the same seconds, perhaps by the undone changes, and stays dropped"),
-        format!("bring it back with `holdfast restore --table {table}`, or exclude it"),
-    )
 }

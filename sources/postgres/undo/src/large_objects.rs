@@ -232,6 +232,10 @@ impl<'a> NamedObjects<'a> {
         }))
     }
 
+    pub(crate) fn has(&self, object: Oid) -> bool {
+        self.objects.contains_key(&object)
+    }
+
     /// Whether the next complete point would show what the changes have done to the objects.
     pub(crate) fn awaits_point(&self) -> bool {
         self.after.is_none()

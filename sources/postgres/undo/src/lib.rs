@@ -80,6 +80,7 @@ mod triggers;
 mod undone_changes;
 mod unnamed_deletions;
 mod unnamed_deploys;
+mod unnamed_objects;
 mod unpublished_tables;
 mod writes;
 mod yielding;

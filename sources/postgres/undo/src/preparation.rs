@@ -36,6 +36,7 @@ use super::triggers::TriggerMode;
 use super::undone_changes::{UndoneChanges, choose_database};
 use super::{
     PreparedUndo, UndoWork, dependents, left_out, lost_history, report, rights, unnamed_deploys,
+    unnamed_objects,
 };
 use crate::planner::merge_rules::AccidentPeriod;
 
@@ -179,11 +180,14 @@ impl PreparedUndo {
             search_path,
         };
         let objects = Box::pin(NamedObjects::find(&session, &changes, undo, &work)).await?;
-        if let Some(objects) = objects {
+        if let Some(objects) = &objects {
             if may_await_point && objects.awaits_point() {
                 return Ok(None);
             }
             Box::pin(objects.send(&session, &changes, &mut work)).await?;
+        }
+        if is_same == Some(true) {
+            unnamed_objects::check(&session, &changes, undo, objects.as_ref(), &mut plan).await?;
         }
         report::describe_tables(&work, &mut plan);
         Box::pin(dependents::describe(&session, &whole, &mut work, &mut plan)).await?;

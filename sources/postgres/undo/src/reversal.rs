@@ -210,6 +210,8 @@ pub(crate) struct SchemaDifference<'a> {
     before: DumpedState,
     after: DumpedState,
     newest: DumpedState,
+    /// The tables of the last backup before the migration.
+    backed_up: BTreeSet<QualifiedName>,
     /// The migrations between `before` and `after` that are not undone.
     neighbours: Vec<TransactionSummary>,
     /// All migrations between `before` and this one.
@@ -251,8 +253,10 @@ impl<'a> SchemaDifference<'a> {
                 .is_some_and(|commit| !undone.has(WalPosition(commit)));
             is_other && other.commit != migration.commit && !before.has(other) && after.has(other)
         });
+        let backup = history.catalog(before.place).relations.iter();
         Ok(Some(Self {
             migration,
+            backed_up: backup.map(|entry| entry.layout.qualified_name()).collect(),
             neighbours,
             earlier,
             before: DumpedState::read(history, &before).await?,
@@ -317,6 +321,9 @@ impl<'a> SchemaDifference<'a> {
 
     /// Describes the restore that gets closest to the drop of a table.
     fn describe_restore(&self, table: &QualifiedName, is_replaced: bool) -> String {
+        if !self.backed_up.contains(table) {
+            return describe_young_restore(self.before.time);
+        }
         let command = format!("holdfast restore --table {table}");
         match self.migration.id() {
             Some(id) => format!("`{command} --as-of before:{id}`"),
@@ -616,6 +623,13 @@ impl<'a> SchemaDifference<'a> {
     }
 }
 
+/// Describes how to get a table that existed at a time, and that no backup has.
+pub(crate) fn describe_young_restore(time: Timestamp) -> String {
+    format!(
+        "a copy from a restore of its whole database as of {time}, because it is newer than the last backup"
+    )
+}
+
 /// Returns the column that an alteration has changed in another way than by its name.
 fn name_column(alteration: &Alteration) -> Option<&String> {
     match alteration {
@@ -623,7 +637,9 @@ fn name_column(alteration: &Alteration) -> Option<&String> {
         | Alteration::DroppedColumn { column }
         | Alteration::RetypedColumn { column, .. }
         | Alteration::AlteredColumn { column } => Some(column),
-        Alteration::Renamed { .. } | Alteration::RenamedColumn { .. } => None,
+        Alteration::Renamed { .. } | Alteration::RenamedColumn { .. } | Alteration::Rewritten => {
+            None
+        }
     }
 }
 

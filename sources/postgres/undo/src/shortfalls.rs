@@ -14,7 +14,7 @@ pub(crate) enum ShortfallKind {
     Deleted,
     /// The undo would take back a deploy that the user has not named. It names the transaction.
     Deploy,
-    /// The contents of large objects would not fit their rows.
+    /// The contents of large objects would not fit their rows. Without such rows, it names the database.
     LargeObjects,
     /// It is not certain which rows belong to the customer.
     Links,

@@ -150,6 +150,7 @@ fn describe_unmatched(tables: &[TableSteps<'_>], matching: u64) -> Option<String
 #[derive(Default)]
 pub(crate) struct ChosenTransactions {
     commits: BTreeSet<u64>,
+    pub(crate) numbers: Vec<u32>,
     pub(crate) count: u64,
     /// The first and the last few, by their commits.
     pub(crate) listed: BTreeMap<u64, TransactionSummary>,
@@ -158,6 +159,7 @@ pub(crate) struct ChosenTransactions {
 impl ChosenTransactions {
     fn add(&mut self, commit: u64, transaction: TransactionSummary) {
         self.commits.insert(commit);
+        self.numbers.extend(transaction.number);
         self.count += 1;
         self.listed.insert(commit, transaction);
         if self.listed.len() > 2 * LISTED

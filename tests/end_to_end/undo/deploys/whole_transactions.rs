@@ -27,7 +27,9 @@ async fn an_undo_is_whole_and_loses_no_last_copy() {
     an_archived_table_comes_back_with_all_its_parts(&deploy);
     the_copy_of_a_dropped_column_stays_until_the_column_is_back(&deploy);
     deleted_and_overwritten_large_objects_come_back(&deploy);
+    a_large_object_without_a_changed_row_stops_the_undo(&deploy);
     a_period_takes_no_deploy_back_and_has_no_work_tables(&deploy);
+    a_column_that_was_converted_just_before_its_drop_stops_the_undo(&deploy);
     a_young_table_comes_back_or_stops_the_undo(&deploy);
 }
 
@@ -126,6 +128,28 @@ fn deleted_and_overwritten_large_objects_come_back(deploy: &Deploy) {
         .assert_ok();
     deploy.undo(&accident, "--yes").assert_ok();
     assert_eq!(read_contents(), expected);
+}
+
+fn a_large_object_without_a_changed_row_stops_the_undo(deploy: &Deploy) {
+    deploy.shop.sql("GRANT pg_read_all_data TO owner");
+    let accident = deploy.commit(
+        "DO 'BEGIN PERFORM lo_put(body, 0, ''wrong''), lo_from_bytea(0, ''new'') FROM documents WHERE id = 2; END';
+        UPDATE people SET street = 'Long Lane'",
+    );
+    deploy.add_point();
+    let refused = deploy.undo(&accident, "--yes");
+    assert_ends(&refused, 4, "overwritten 1 large object that");
+    let accepted = deploy.undo(&accident, "--yes --accept large-objects:shop");
+    assert_ends(&accepted, 0, "2 rows set back");
+    deploy.shop.sql("REVOKE pg_read_all_data FROM owner");
+}
+
+fn a_column_that_was_converted_just_before_its_drop_stops_the_undo(deploy: &Deploy) {
+    deploy.freeze_follower();
+    deploy.commit("ALTER TABLE wares ALTER price TYPE int USING price * 100");
+    let drop = deploy.commit("ALTER TABLE wares DROP price");
+    deploy.add_point();
+    assert_ends(&deploy.undo(&drop, "--yes"), 4, "hides the values");
 }
 
 fn a_period_takes_no_deploy_back_and_has_no_work_tables(deploy: &Deploy) {

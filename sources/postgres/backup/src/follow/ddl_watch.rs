@@ -5,6 +5,7 @@
 //! [revisions](holdfast_postgres_layer::revisions) of tables, and the migrations in a summary.
 
 mod attribution;
+mod rewrites;
 mod table_revisions;
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
@@ -320,6 +321,9 @@ fn date_revisions(
                 round.last_moment()
             };
             former.until = former.until.max(last);
+        }
+        if let Some(moment) = ddl.rewrites.get(&name) {
+            former.until = former.until.min(Some(*moment));
         }
     }
 }

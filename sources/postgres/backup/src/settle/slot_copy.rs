@@ -22,21 +22,27 @@ pub(super) struct SlotCopy {
     start: WalPosition,
 }
 
+/// Copies a slot for one session, and returns the copy's name. Returns `None` if the server cannot spare a slot, or
+/// refuses the copy.
+pub(crate) async fn copy_slot(session: &Session, slot: &str) -> Result<Option<String>, Fault> {
+    let copied = session.attempt(session.query(COPY_SLOT, &[&slot])).await?;
+    Ok(copied.unwrap_or_default().first().map(|row| row.get(0)))
+}
+
 impl SlotCopy {
-    /// Returns `None` if the server cannot spare a slot, or refuses the copy.
+    /// See [`copy_slot`].
     pub(super) async fn make(
         source: &SourceDatabase<'_>,
         slot: &str,
     ) -> Result<Option<Self>, Fault> {
         let session = source.open_data_session().await?;
-        let copied = session.attempt(session.query(COPY_SLOT, &[&slot])).await?;
-        let Some(row) = copied.ok().and_then(|mut rows| rows.pop()) else {
+        let Some(name) = copy_slot(&session, slot).await? else {
             source.member.idle.give_back(session);
             return Ok(None);
         };
         Ok(Some(Self {
             session,
-            name: row.get(0),
+            name,
             start: WalPosition::ZERO,
         }))
     }

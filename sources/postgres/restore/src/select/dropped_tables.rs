@@ -1,7 +1,7 @@
 //! Finds out whether the state of a dropped table is really its last one.
 //!
 //! The log cannot restore a table without a key, or one that was altered just before its drop. Such a table gets an
-//! earlier state. That is as good as its last moment only if nobody has written the table since.
+//! earlier state. That is as good as its last moment only if nobody has written or converted its rows since.
 
 use holdfast_postgres_layer::catalog::from_json;
 use holdfast_postgres_layer::description::Details;
@@ -73,7 +73,9 @@ impl LogRestore<'_> {
         let base = &selected.newest()?.catalog;
         let database = base.relation_id(Oid(0));
         let find_in = |transaction: &TransactionSummary| {
-            let name = transaction.tables.keys().find(|name| names.contains(*name));
+            let name = names.iter().find(|name| {
+                transaction.tables.contains_key(*name) || transaction.has_converted(name)
+            });
             name.filter(|_| time < transaction.time)
                 .map(|name| (name.clone(), transaction.time))
         };
@@ -81,7 +83,10 @@ impl LogRestore<'_> {
             let stored = self.log.details(database, batch).await?;
             for (segment, details) in batch.iter().zip(stored) {
                 let summary = from_json::<Details>(&details)?.summary.unwrap_or_default();
-                if let Some(write) = summary.largest.iter().find_map(find_in) {
+                let migrations = summary.migrations.iter().map(|own| &own.transaction);
+                let ddl = migrations.chain(&summary.stand_ins);
+                let conversions = ddl.filter(|step| !step.alterations.is_empty());
+                if let Some(write) = summary.largest.iter().chain(conversions).find_map(find_in) {
                     return Ok(Some(write));
                 }
                 // A summary has no times for its smaller transactions.

@@ -236,7 +236,7 @@ impl LogRestore<'_> {
                         "`holdfast changes --table` lists the later transactions; restore as of after:ID, with the last one before the table's migration"
                     }
                     Target::Source | Target::Databases(_) => {
-                        "tables that the log covers can be restored further, by their names"
+                        "tables that the log covers can be restored further if you name only those"
                     }
                 };
                 Some(

@@ -36,6 +36,15 @@ struct LoggedCommit {
     content: Content,
 }
 
+impl LoggedCommit {
+    fn moment_before(self) -> LogMoment {
+        LogMoment {
+            end: self.commit,
+            time: Timestamp::from_micros(self.time.as_micros().saturating_sub(1)),
+        }
+    }
+}
+
 /// The transactions of one round.
 #[derive(Debug, Default)]
 pub(in crate::follow) struct RoundCommits {
@@ -137,6 +146,8 @@ pub(super) struct SeenDdl {
     /// Whether an earlier round had a part of its range.
     has_earlier_rounds: bool,
     has_found_drops: bool,
+    /// For each dropped table that was rewritten, the last moment before that.
+    pub(super) rewrites: BTreeMap<String, LogMoment>,
 }
 
 impl SeenDdl {
@@ -160,6 +171,7 @@ impl SeenDdl {
             last: None,
             has_earlier_rounds: false,
             has_found_drops: false,
+            rewrites: BTreeMap::new(),
         }
     }
 
@@ -172,6 +184,53 @@ impl SeenDdl {
             });
         }
         self.alterations.truncate(MAX_ALTERATIONS);
+    }
+
+    /// Lists the commits of a round that look like a migration.
+    fn list_suspects(&self, round: &RoundCommits) -> impl Iterator<Item = LoggedCommit> {
+        round.commits.iter().copied().filter(|logged| {
+            self.commits.contains(&logged.commit)
+                && (logged.content != Content::Rows || self.writers.contains_key(&logged.xid))
+        })
+    }
+
+    /// Lists the dropped tables if another migration of the round may have come before their drop.
+    pub(super) fn list_late_drops(&self, round: &RoundCommits) -> BTreeSet<ObjectKey> {
+        if self.list_suspects(round).count() < 2 {
+            return BTreeSet::new();
+        }
+        let objects = self.objects.iter().map(|written| &written.object);
+        let dropped = objects.filter(|object| object.change == SchemaChange::DroppedTable);
+        dropped.map(|object| object.key.clone()).collect()
+    }
+
+    /// Adds that a transaction has rewritten a dropped table, unless it is the last one that can have dropped it.
+    pub(super) fn add_rewrite(&mut self, round: &RoundCommits, xid: u32, table: &ObjectKey) {
+        let last = self.list_suspects(round).map(|logged| logged.commit).max();
+        let rewriter = round.commits.iter().find(|logged| {
+            logged.xid == xid && self.commits.contains(&logged.commit) && Some(logged.commit) < last
+        });
+        let dropped = self
+            .objects
+            .iter()
+            .find(|written| written.object.key == *table);
+        let Some((rewriter, dropped)) = rewriter.zip(dropped) else {
+            return;
+        };
+        let object = ChangedObject {
+            change: SchemaChange::Altered,
+            ..dropped.object.clone()
+        };
+        let name = object.display_name().to_owned();
+        self.objects.push(WrittenObject {
+            object,
+            writers: [xid].into(),
+        });
+        self.writers.entry(xid).or_default();
+        self.add_alterations(&name, vec![(Alteration::Rewritten, vec![xid])]);
+        let moment = rewriter.moment_before();
+        let first = self.rewrites.entry(name).or_insert(moment);
+        *first = moment.min(*first);
     }
 
     /// Names the objects that are no relations.
@@ -194,10 +253,7 @@ impl SeenDdl {
 
     /// Returns the last moment before any transaction that looks like a migration.
     pub(super) fn last_moment_before(&self) -> Option<LogMoment> {
-        self.first.map(|first| LogMoment {
-            end: first.commit,
-            time: Timestamp::from_micros(first.time.as_micros().saturating_sub(1)),
-        })
+        self.first.map(LoggedCommit::moment_before)
     }
 
     /// Returns the moment after a dropped table's last change, or the one before if that transaction may have
@@ -253,15 +309,7 @@ impl SeenDdl {
         has_empty: bool,
         summary: &mut Summary,
     ) {
-        let suspects: Vec<LoggedCommit> = round
-            .commits
-            .iter()
-            .filter(|logged| self.commits.contains(&logged.commit))
-            .filter(|logged| {
-                logged.content != Content::Rows || self.writers.contains_key(&logged.xid)
-            })
-            .copied()
-            .collect();
+        let suspects: Vec<LoggedCommit> = self.list_suspects(round).collect();
         self.first = self.first.or(suspects.first().copied());
         self.last = suspects.last().copied().or(self.last);
         let is_passed = self.commits.end <= end;
