@@ -333,6 +333,23 @@ impl OwnCluster {
     }
 }
 
+/// Starts the cluster that `protect` made, if the command line is logged in to it, and it is down.
+pub(crate) async fn start_if_stopped(context: &Context) -> Result<(), Fault> {
+    let own = OwnCluster::find(context, None)?;
+    let Some(own) = own.filter(|own| own.find_profile().is_some()) else {
+        return Ok(());
+    };
+    if !context.is_listening(&own.listen).await {
+        let note = format!(
+            "starting the cluster in {}, which is not running",
+            own.directory
+        );
+        context.output.note(note);
+        Box::pin(own.start(context)).await?;
+    }
+    Ok(())
+}
+
 /// Says how to start the cluster, if an error comes from one that `protect` made and that is down.
 pub(crate) async fn explain_silence(context: &Context, fault: Fault) -> Fault {
     if fault.code != ErrorCode::Unavailable || context.lacks_cluster() {

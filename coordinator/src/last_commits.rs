@@ -4,6 +4,7 @@
 //! it has any. Only a server that answers, and has such commits, stops the request.
 
 mod decision;
+pub(crate) mod incremental;
 pub(crate) mod removal;
 mod servers;
 mod waiting;

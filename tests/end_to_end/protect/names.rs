@@ -175,7 +175,28 @@ fn the_commits_of_a_restored_database_are_not_taken_for_those_of_the_dropped_one
 }
 
 #[test]
-fn without_complete_points_the_newest_state_is_refused_and_a_removal_takes_a_backup() {
+fn a_restore_elsewhere_starts_the_stopped_cluster_and_a_replacement_is_the_newest_state() {
+    let [shop, spare] = [(); 2].map(|()| ShopServer::new(ORDERS));
+    let home = TestDirectory::create();
+    let collection = home.path("backups");
+    let machine = Machine::new(&home, &collection);
+    let address = shop.server.dsn("shop");
+    let line = machine.protect_at(&address, "--no-encryption --prove never");
+    machine.expect(&line, 0, "shop is protected");
+    machine.lose_power();
+    shop.sql("INSERT INTO orders VALUES (777)");
+    let restore = format!("holdfast restore $C --to {}", spare.server.dsn("copy"));
+    machine.expect(&restore, 0, "101 rows");
+
+    let replace = format!("holdfast restore $C --to {address} --replace");
+    machine.expect(&replace, 0, "101 rows");
+    machine.take_full();
+    machine.expect("holdfast health", 8, "emptied or replaced");
+    machine.expect("holdfast export shop -o shop.dump", 0, "exported");
+}
+
+#[test]
+fn without_complete_points_the_newest_state_and_a_removal_take_a_backup() {
     let shop = ShopServer::new(&format!(
         "CREATE ROLE owner LOGIN CREATEDB REPLICATION; ALTER DATABASE shop OWNER TO owner;
         SET ROLE owner; {ORDERS}; SELECT lo_from_bytea(7000, 'old')"
@@ -186,10 +207,11 @@ fn without_complete_points_the_newest_state_is_refused_and_a_removal_takes_a_bac
     // The role may not read pg_largeobject.
     let line = machine.protect_at(&shop.server.dsn_as("owner", "shop"), "--prove never");
     machine.expect(&line, 0, "shop is protected");
-    shop.sql("SELECT lo_put(7000, 0, 'new')");
-    let export = "holdfast export shop -o shop.dump";
-    machine.expect(export, 4, "--accept last-commits");
+    shop.sql("SELECT lo_put(7000, 0, 'odd')");
+    let query = "holdfast query shop \"SELECT encode(lo_get(7000), 'escape')\"";
+    machine.expect(query, 0, "odd");
 
+    shop.sql("SELECT lo_put(7000, 0, 'new')");
     machine.expect("holdfast unprotect --all --yes --data-dir one", 0, "");
     let restore = format!(
         "holdfast restore $C --to {} --passphrase-file holdfast-shop.passphrase",

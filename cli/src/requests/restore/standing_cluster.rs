@@ -1,9 +1,10 @@
 //! Lets the cluster that protects a collection prepare a restore that runs in this process.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{Fault, FaultKind};
+use holdfast_types::{AsOf, Fault, FaultKind};
 
 use crate::context::Context;
+use crate::own_cluster::start_if_stopped;
 
 /// Passes a request to this machine's cluster, which alone knows the address of the protected server.
 ///
@@ -13,6 +14,13 @@ pub(crate) async fn collect_commits(
     context: &Context,
     request: &mut v1::SubmitRestoreRequest,
 ) -> Result<(), Fault> {
+    let has_time = !request.as_of.is_empty() && request.as_of.parse() != Ok(AsOf::Latest);
+    if has_time {
+        return Ok(());
+    }
+    if let Err(fault) = start_if_stopped(context).await {
+        context.output.warning(&fault.message);
+    }
     let (true, Ok(api)) = (context.may_have_cluster().await, context.client()) else {
         return Ok(());
     };

@@ -1,12 +1,13 @@
 //! Finds the chain of a restore, after the server's last commits have reached it.
 
-use holdfast_types::{Fault, Timestamp};
+use holdfast_types::{Fault, Target, Timestamp};
 
 use super::members::chosen_members;
-use super::read_chain::{RestoreChain, find_chain};
+use super::read_chain::{RestoreChain, find_chain, find_last_backup};
 use super::request::{RestoreRequest, StateUse};
 use crate::core::Core;
 use crate::followed_chain::FollowedChain;
+use crate::last_commits::incremental::back_up_now;
 use crate::last_commits::{self, CommitPurpose, CommitScope, LastCommits};
 
 /// Like [`find_chain`]. If the request means the newest state, that is the server's, as far as it can be had.
@@ -30,6 +31,17 @@ pub(super) async fn find_current_chain(
     let own = open_own_chains(core, parsed).await?;
     if !own.is_empty() {
         let commits = Box::pin(last_commits::collect(core, &own, &scope)).await?;
+        // The log may well cover single tables.
+        let needs_backup = commits.lacks_point
+            && commits.shortfalls.is_empty()
+            && parsed.state_use == StateUse::Result
+            && !matches!(parsed.target, Target::Tables(_));
+        if needs_backup && back_up_now(core, &parsed.collection.to_string()).await? {
+            return Ok((
+                find_last_backup(core, parsed).await?,
+                LastCommits::default(),
+            ));
+        }
         return Ok((find_chain(core, parsed, now).await?, commits));
     }
     let found = find_chain(core, parsed, now).await?;

@@ -66,15 +66,7 @@ pub(super) async fn find_chain(
     parsed: &RestoreRequest,
     now: Timestamp,
 ) -> Result<RestoreChain, Fault> {
-    let store = core.open_existing(&parsed.collection).await?;
-    let what = format!("reading the chain in {}", parsed.collection);
-    let chosen = core.bounded(what, store.choose(&parsed.subdir)).await?;
-    let finder = ChainFinder {
-        core,
-        parsed,
-        store,
-        chosen,
-    };
+    let finder = ChainFinder::new(core, parsed).await?;
     if let Some(name) = &parsed.point {
         return Box::pin(finder.find_named(name)).await;
     }
@@ -87,7 +79,28 @@ pub(super) async fn find_chain(
     Ok(found)
 }
 
-impl ChainFinder<'_> {
+/// Like [`find_chain`], but leaves out the log after the newest backup.
+pub(super) async fn find_last_backup(
+    core: &Core,
+    parsed: &RestoreRequest,
+) -> Result<RestoreChain, Fault> {
+    let finder = ChainFinder::new(core, parsed).await?;
+    Box::pin(finder.find_newest_backup()).await
+}
+
+impl<'a> ChainFinder<'a> {
+    async fn new(core: &'a Core, parsed: &'a RestoreRequest) -> Result<Self, Fault> {
+        let store = core.open_existing(&parsed.collection).await?;
+        let what = format!("reading the chain in {}", parsed.collection);
+        let chosen = core.bounded(what, store.choose(&parsed.subdir)).await?;
+        Ok(Self {
+            core,
+            parsed,
+            store,
+            chosen,
+        })
+    }
+
     async fn open(&self, chosen: &ChainSelection) -> Result<RestoreChain, Fault> {
         let core = self.core;
         let parsed = self.parsed;
