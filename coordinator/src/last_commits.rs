@@ -35,6 +35,8 @@ pub(crate) struct CommitScope<'a> {
     pub(crate) members: Vec<&'a MemberName>,
     /// The source that the request writes to. Without a cluster, that is the only server that can be asked.
     pub(crate) destination: Option<&'a SourceName>,
+    /// Whether the user has named the chain, and so means its own database, whatever has taken its place.
+    pub(crate) names_chain: bool,
     pub(crate) purpose: CommitPurpose,
 }
 
@@ -55,6 +57,7 @@ impl<'a> CommitScope<'a> {
             target,
             members: Vec::new(),
             destination: None,
+            names_chain: false,
             purpose,
         }
     }
@@ -129,6 +132,9 @@ async fn collect_chain(
             ) = answer
         {
             outcome.lacks_point |= *remainder == LogRemainder::Replaced;
+            continue;
+        }
+        if scope.names_chain && *answer == ServerAnswer::Remainder(LogRemainder::Replaced) {
             continue;
         }
         match decide(&log.name, &state, answer) {

@@ -31,6 +31,9 @@ pub enum StandbyCommand {
         /// The time or named point, as for `restore`. Default: latest, unless the standby is delayed
         #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = times::restore_time)]
         as_of: Option<RestoreTime>,
+        /// The chain, if the state is not in the newest one
+        #[arg(long, default_value = "LATEST")]
+        subdir: String,
         /// Go on in spite of a shortfall, by the name that the refusal gives it; old-open makes a drill
         #[arg(long, value_name = "NAME")]
         accept: Vec<String>,

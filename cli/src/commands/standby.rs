@@ -53,10 +53,12 @@ pub(crate) async fn run(context: &Context, command: StandbyCommand) -> Result<Ex
         }
         StandbyCommand::Promote {
             as_of,
+            subdir,
             accept,
             standby,
         } => {
             let mut arguments = standby.into_restore(as_of);
+            arguments.subdir = subdir;
             arguments.options.set("accept", &accept)?;
             (StandbyAction::Promote, arguments)
         }

@@ -32,12 +32,19 @@ pub(crate) struct ChainMember {
     pub(crate) spec: RestoreSpec,
     /// The end of the chain's full.
     pub(crate) start: Timestamp,
+    /// The system id of its server.
+    server: Option<u64>,
     is_only_member: bool,
 }
 
 impl ChainMember {
     pub(crate) fn name(&self) -> &MemberName {
         &self.spec.members[0].from
+    }
+
+    /// Whether it is the same member as one of a later chain, but on another server.
+    pub(crate) fn precedes(&self, later: &Self) -> bool {
+        self.name() == later.name() && self.server != later.server
     }
 
     /// Adds the specification's options to a query, because an order to a worker does not carry
@@ -207,6 +214,18 @@ impl<'a> ChainSearch<'a> {
         Ok(found)
     }
 
+    /// Returns whether the oldest of the remaining chains has a member on another server, as before a move.
+    pub(crate) async fn has_former_server(&mut self, member: &ChainMember) -> Result<bool, Fault> {
+        let Some(oldest) = self.remaining.first().cloned() else {
+            return Ok(false);
+        };
+        match Box::pin(self.open(&oldest)).await {
+            Ok(members) => Ok(members.iter().any(|own| own.precedes(member))),
+            Err(fault) if fault.is_retryable() => Err(fault),
+            Err(_) => Ok(true),
+        }
+    }
+
     async fn open(&mut self, summary: &ChainSummary) -> Result<Vec<ChainMember>, Fault> {
         let core = self.core;
         let request = self.request;
@@ -234,11 +253,14 @@ impl<'a> ChainSearch<'a> {
         }
         self.has_opened = true;
         let mut members = Vec::new();
-        for ManifestMember { name, .. } in newest
+        for held in newest
             .members
             .iter()
             .filter(|member| self.note_member(member))
         {
+            let name = &held.name;
+            let mut databases = held.databases();
+            let identity = databases.find_map(|own| held.identify_database(&own.name.database));
             let member = unconnected_member(core, &newest.source, name);
             let spec = RestoreSpec {
                 source: newest.source.clone(),
@@ -267,6 +289,7 @@ impl<'a> ChainSearch<'a> {
             members.push(ChainMember {
                 spec,
                 start: summary.start.wall,
+                server: identity.map(|identity| identity.system_id),
                 is_only_member: newest.members.len() == 1,
             });
         }

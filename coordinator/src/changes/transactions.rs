@@ -1,7 +1,7 @@
 //! Finds the transactions that a request names.
 
 use holdfast_proto::ChangeQuery;
-use holdfast_types::changes::{ChangeList, ListedTransaction, TransactionId};
+use holdfast_types::changes::{ChangeList, ListedTransaction, TransactionId, TransactionSummary};
 use holdfast_types::{Fault, Timestamp};
 use std::collections::BTreeSet;
 
@@ -44,6 +44,7 @@ pub(crate) async fn find_transactions(
             found.add(member, own)?;
         }
         if missing.is_empty() {
+            found.check_former_server(search, &query).await?;
             found
                 .listed
                 .sort_by_key(|transaction| transaction.summary.commit);
@@ -57,6 +58,32 @@ pub(crate) async fn find_transactions(
 }
 
 impl FoundTransactions {
+    /// Refuses a number that the server before a move has given to another transaction.
+    async fn check_former_server(
+        &self,
+        search: &mut ChainSearch<'_>,
+        query: &ChangeQuery,
+    ) -> Result<(), Fault> {
+        let Some(oldest) = self.chains.last() else {
+            return Ok(());
+        };
+        if !search.has_former_server(oldest).await? {
+            return Ok(());
+        }
+        while let Some(mut members) = search.next_chain().await? {
+            members.retain(|member| member.precedes(oldest));
+            let lists = search.ask_all::<ChangeList>(members, query).await?;
+            for former in lists.iter().flat_map(|(_, list)| &list.transactions) {
+                let mut listed = self.listed.iter().map(|own| &own.summary);
+                let former = &former.summary;
+                if let Some(own) = listed.find(|own| own.id() == former.id()) {
+                    return Err(describe_ambiguity([former, own]));
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, member: ChainMember, listed: Vec<ListedTransaction>) -> Result<(), Fault> {
         let known = self.chains.first().map(|chain| chain.name().clone());
         let name = member.name().clone();
@@ -80,6 +107,18 @@ impl FoundTransactions {
         }
         Ok(())
     }
+}
+
+fn describe_ambiguity(both: [&TransactionSummary; 2]) -> Fault {
+    let [former, present] = both.map(|own| {
+        let commit = TransactionId::Commit(own.commit.unwrap_or_default());
+        format!("{commit} of {}", own.time)
+    });
+    let number = both[0].number.unwrap_or_default();
+    let message = format!(
+        "two transactions have the number {number}: {former} on the former server, and {present}"
+    );
+    Fault::precondition(message).hint("write one of these two commits instead of the number")
 }
 
 fn describe_missing(

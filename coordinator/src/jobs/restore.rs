@@ -177,7 +177,7 @@ async fn resolve(
     let newest = newest_layer(&found.chain, &plan)?;
     let exclude = parsed.job_options.exclude.read()?;
     check_missing(newest, &parsed.target, &parsed.members, &exclude)?;
-    let mut shortfalls = Box::pin(find_moves(core, parsed, &found.store, newest)).await?;
+    let mut shortfalls = Box::pin(find_moves(core, parsed, &found, newest)).await?;
     shortfalls.extend(commits.shortfalls);
     if parsed.state_use != StateUse::Standby {
         shortfalls.extend(Box::pin(find_shortfalls(core, parsed, &found, plan.at)).await?);

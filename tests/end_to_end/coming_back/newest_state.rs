@@ -78,6 +78,25 @@ async fn a_database_that_was_emptied_after_its_last_backup_is_not_the_newest_sta
     );
 }
 
+#[test]
+fn the_advice_for_a_table_that_was_created_again_keeps_its_keys_free() {
+    let table = "CREATE TABLE tags (id serial PRIMARY KEY)";
+    let shop = ShopServer::new(&format!(
+        "{table}; INSERT INTO tags SELECT FROM generate_series(1, 5)"
+    ));
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    for advice in ["lacks: ", "still use it): "] {
+        shop.sql(&format!("DROP TABLE tags; {table}"));
+        let restored = shop.types("holdfast restore ./c --to $SERVER/shop --table tags");
+        let text = restored.stdout + &restored.stderr;
+        let (_, statements) = text.split_once(advice).expect("the advice");
+        shop.sql(statements.lines().next().expect("a line"));
+        shop.sql("INSERT INTO tags DEFAULT VALUES");
+        assert_eq!(shop.sql("SELECT count(*), max(id) FROM tags"), "6|6");
+    }
+}
+
 #[tokio::test]
 async fn a_dropped_table_gets_its_last_moment_or_is_refused() {
     let shop = ShopServer::new(&format!(

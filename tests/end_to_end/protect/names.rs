@@ -1,7 +1,7 @@
 //! A newcomer's day: an address as a framework prints it, the source's name in every command, and the removal.
 
-use holdfast_postgres_testing::Server;
-use holdfast_tests::{ShopServer, TestDirectory, wait_until};
+use holdfast_postgres_testing::{Options, Server};
+use holdfast_tests::{ShopServer, TestDirectory, assert_ends, wait_until};
 
 use super::machine::Machine;
 
@@ -193,6 +193,13 @@ fn a_restore_elsewhere_starts_the_stopped_cluster_and_a_replacement_is_the_newes
     machine.take_full();
     machine.expect("holdfast health", 8, "emptied or replaced");
     machine.expect("holdfast export shop -o shop.dump", 0, "exported");
+
+    // Another server takes the source's place. An automatic backup may have it already.
+    spare.sql("INSERT INTO orders VALUES (888)");
+    let update = format!("holdfast source update shop {}", spare.server.dsn("shop"));
+    machine.types(&update).assert_ok();
+    let query = machine.types("holdfast query shop 'SELECT max(id) FROM orders'");
+    assert!(query.code == 4 || query.stdout.contains("888"), "{query:?}");
 }
 
 #[test]
@@ -250,6 +257,81 @@ fn a_promotion_has_the_last_commit_and_a_standby_does_not_stop_a_removal() {
     let removal = "holdfast unprotect --all --yes --data-dir one";
     machine.expect(removal, 0, "the standby kept on the server of spare");
     assert_eq!(list_leftovers(&shop.server), "");
+}
+
+#[test]
+fn what_was_lost_before_a_promotion_comes_back_after_it() {
+    let shop = ShopServer::new(&format!(
+        "{ORDERS}; CREATE TABLE reviews AS SELECT 1 AS id; CREATE TABLE schema_migrations (version text PRIMARY KEY);
+        CREATE TABLE visits (id int PRIMARY KEY); INSERT INTO visits VALUES (1);
+        CREATE TABLE events (id int PRIMARY KEY); INSERT INTO events SELECT generate_series(1, 2000)"
+    ));
+    let spare = Server::start(Options::default());
+    let home = TestDirectory::create();
+    let collection = home.path("backups/shop");
+    let machine = Machine::new(&home, &collection);
+    let line = machine.protect_at(&shop.server.dsn("shop"), "--prove never");
+    machine.expect(&line, 0, "shop is protected");
+    let add = format!("holdfast source add spare {}", spare.dsn("postgres"));
+    machine.types(&add).assert_ok();
+    machine.expect("holdfast standby add shop --into-source spare", 0, "");
+    let replace = "holdfast restore --database shop --into-source spare --replace";
+    machine.expect(replace, 4, "it is a standby");
+
+    // An emptied database stops the promotion before the application notices anything.
+    let standby = "$(holdfast job list | awk '$2 == \"STANDBY\" { print $1 }')";
+    machine.expect(&format!("holdfast job pause --wait {standby}"), 0, "paused");
+    shop.sql("DELETE FROM events");
+    let refused = machine.types("holdfast standby promote shop --into-source spare");
+    assert_ends(&refused, 4, "--accept emptied");
+    assert!(!refused.stderr.contains("open again"), "{refused:?}");
+    shop.sql("INSERT INTO events SELECT generate_series(1, 2000)");
+
+    // The new server will reach the number of the accident.
+    use_numbers(&shop.server, 3000);
+    let accident = shop.sql("WITH gone AS (DELETE FROM orders WHERE id < 5) SELECT txid_current()");
+    shop.sql("DROP TABLE reviews");
+    machine.expect("holdfast point add last", 0, "last");
+
+    // An ORM resets the database. The application would go on in the new one.
+    shop.server.psql("postgres", "DROP DATABASE shop (FORCE)");
+    shop.server.psql("postgres", "CREATE DATABASE shop");
+    let promote = format!(
+        "holdfast standby promote shop --into-source spare --subdir {} --as-of last",
+        machine.list_chains()[0]
+    );
+    machine.expect(&promote, 4, "another database named shop");
+    shop.server.psql("postgres", "DROP DATABASE shop (FORCE)");
+    machine.expect(&promote, 0, "promoted");
+    wait_until("the new server is followed", || {
+        machine.types("holdfast point add moved").code == 0
+    });
+
+    machine.expect("holdfast restore --table shop.public.reviews", 0, "1 row");
+    spare.psql(
+        "shop",
+        "UPDATE orders SET id = -id; INSERT INTO schema_migrations VALUES ('1')",
+    );
+    use_numbers(&spare, accident.parse::<u32>().expect("a number") + 1);
+    machine.expect("holdfast point add later", 0, "later");
+    let undo = |id: &str| format!("holdfast undo shop --transaction {id} --other-database --yes");
+    let refusal = machine.types(&undo(&accident));
+    let (_, commits) = refusal
+        .stderr
+        .split_once(&format!("{accident}: "))
+        .expect("two commits");
+    let (former, _) = commits.split_once(' ').expect("a commit");
+    machine.expect(&undo(former), 4, "--accept migration:");
+}
+
+/// Writes one row in each transaction, until the server has used a number.
+fn use_numbers(server: &Server, last: u32) {
+    let sql = format!(
+        "DO 'BEGIN WHILE txid_current() < {last} LOOP
+            SET LOCAL synchronous_commit = off; UPDATE visits SET id = id; COMMIT;
+        END LOOP; END'"
+    );
+    server.psql("shop", &sql);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Finds the databases of a restore that have moved. Their backups must not pass for the newest state.
 
-use holdfast_collection::{CollectionStore, MoveRecord};
+use holdfast_collection::MoveRecord;
 use holdfast_format::Manifest;
 use holdfast_types::{Fault, Shortfall, TimeRequest};
 
 use super::members::chosen_members;
+use super::read_chain::RestoreChain;
 use super::request::RestoreRequest;
 use crate::core::Core;
 
@@ -13,14 +14,18 @@ use crate::core::Core;
 pub(super) async fn find_moves(
     core: &Core,
     parsed: &RestoreRequest,
-    store: &CollectionStore,
+    found: &RestoreChain,
     newest: &Manifest,
 ) -> Result<Vec<Shortfall>, Fault> {
     if parsed.time_request() != TimeRequest::Latest || parsed.names_chain() {
         return Ok(Vec::new());
     }
+    // The backups have moved too, and show that the new database does not have the tables either.
+    if found.has_dropped_tables {
+        return Ok(Vec::new());
+    }
     let what = format!("reading the records of moves in {}", parsed.collection);
-    let records = core.bounded(what, store.read_moves()).await?;
+    let records = core.bounded(what, found.store.read_moves()).await?;
     let chosen = chosen_members(&parsed.members);
     let mut shortfalls = Vec::new();
     for member in &newest.members {

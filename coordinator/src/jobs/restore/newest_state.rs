@@ -23,6 +23,7 @@ pub(super) async fn find_current_chain(
         target: &parsed.target,
         members: chosen_members(&parsed.members),
         destination: parsed.into_source.as_ref(),
+        names_chain: parsed.names_chain(),
         purpose: match parsed.state_use {
             StateUse::Result | StateUse::Promotion => CommitPurpose::Result,
             StateUse::DryRun | StateUse::Standby => CommitPurpose::DryRun,

@@ -44,6 +44,8 @@ pub(super) struct RestoreChain {
     /// The chain of a server that the present server has replaced, and a database that only the
     /// former server had.
     pub(super) former_server: Option<(String, DatabaseName)>,
+    /// Whether the target is tables that the newest backup lacks, although it has their database.
+    pub(super) has_dropped_tables: bool,
 }
 
 /// Opens the chains of a collection for a request.
@@ -120,6 +122,7 @@ impl<'a> ChainFinder<'a> {
             store: open.store,
             later_chain: None,
             former_server: None,
+            has_dropped_tables: false,
         })
     }
 

@@ -2,6 +2,7 @@
 
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_log::hold;
+use holdfast_postgres_restore::for_standby::STANDBY_COMMENT;
 use holdfast_postgres_server::layout::WalPosition;
 use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::session::Session;
@@ -12,10 +13,12 @@ use crate::{PostgresMember, any_database};
 /// Selects database `$1` of the server with system id `$3`, and its newest slot that has the log from `$2` on.
 const FIND_SLOT: &str = include_str!("log_remainder/find_slot.sql");
 
-/// Selects whether the server with system id `$3` has another database than `$1` under the name `$2`.
+/// Selects whether the name `$2` is that of another database than `$1` of the server with system id `$3`. A
+/// standby, which has the comment `$4`, does not count.
 const HAS_NAMESAKE: &str =
-    "SELECT EXISTS (SELECT FROM pg_catalog.pg_database WHERE oid <> $1 AND datname = $2::text)
-    AND coalesce($3 = (SELECT system_identifier FROM pg_catalog.pg_control_system()), false)";
+    "SELECT EXISTS (SELECT FROM pg_catalog.pg_database, pg_catalog.pg_control_system()
+    WHERE datname = $2::text AND (oid <> $1 OR system_identifier <> $3) AND $3::int8 IS NOT NULL
+      AND pg_catalog.shobj_description(oid, 'pg_database') IS DISTINCT FROM $4::text)";
 
 const HAS_TABLES: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_stat_user_tables)";
 
@@ -56,7 +59,10 @@ async fn find_remainder(
     let position = WalPosition(end.position).to_string();
     let system_id = end.system_id.map(u64::cast_signed);
     let namesake = session
-        .query_one(HAS_NAMESAKE, &[&database.0, &end.name, &system_id])
+        .query_one(
+            HAS_NAMESAKE,
+            &[&database.0, &end.name, &system_id, &STANDBY_COMMENT],
+        )
         .await?;
     if namesake.get(0) && has_tables(member, &end.name).await {
         return Ok(LogRemainder::Replaced);

@@ -34,6 +34,7 @@ use self::definitions::{DatabaseSchema, read_definitions};
 use self::other_application::find_other_application;
 use crate::database_destination::placed_destination;
 use crate::early_opening::is_open;
+use crate::for_standby::is_standby;
 use crate::for_standby::pg_cron::check_job_scheduler;
 use crate::load::generated_columns::find_joining_columns;
 use crate::load::large_objects::LargeObjectRoles;
@@ -239,6 +240,11 @@ async fn plan_database(
                 let other =
                     find_other_application(server, selected, &definitions.archive, maintenance);
                 findings.extend(Box::pin(other).await?);
+                if is_standby(maintenance, &selected.name).await? {
+                    let help =
+                        "choose another name, or cancel the standby's job and drop its database";
+                    findings.push(Finding::blocks(object(selected), "it is a standby", help));
+                }
             }
             (PlannedContents::Database(Box::new(new)), findings)
         }

@@ -8,8 +8,8 @@
 //!
 //! The stored rows may not fit the database as it is now. What they depend on is repaired (`sequences`), or is a
 //! shortfall (`dependents`, `later_migrations`, `later_rewrites`, `later_conversions`, `mass_updates`,
-//! `derived_tables`, `only_copies`, `unnamed_deploys`). An undo is all or nothing: each of its `shortfalls` stops
-//! it before it commits, unless the user has accepted that one by name.
+//! `derived_tables`, `only_copies`, `unnamed_deploys`, `unnamed_objects`, `successor`). An undo is all or nothing:
+//! each of its `shortfalls` stops it before it commits, unless the user has accepted that one by name.
 //!
 //! The undo of one `customer` drops all other rows before it sends any.
 //!
@@ -74,6 +74,7 @@ mod sequences;
 mod shortfalls;
 mod staging;
 mod state_pairs;
+mod successor;
 mod table_names;
 mod transaction_set;
 mod triggers;

@@ -31,6 +31,7 @@ use super::orm_records::has_unseen_deploy;
 use super::repairs::Repairs;
 use super::shortfalls::ShortfallKind;
 use super::staging::RowSender;
+use super::successor::Succession;
 use super::table_names::TableNames;
 use super::triggers::TriggerMode;
 use super::undone_changes::{UndoneChanges, choose_database};
@@ -105,6 +106,16 @@ impl PreparedUndo {
             && is_same == Some(true)
             && whole.last().kept_until() < began
             && has_unseen_deploy(&session, whole.last()).await?
+        {
+            return Ok(None);
+        }
+        let mut succession = None;
+        if is_same == Some(false) {
+            succession = Succession::find(&session, &whole, chains).await?;
+        }
+        if let Some(succession) = &succession
+            && may_await_point
+            && succession.has_unseen_deploy(&session).await?
         {
             return Ok(None);
         }
@@ -193,6 +204,9 @@ impl PreparedUndo {
         Box::pin(dependents::describe(&session, &whole, &mut work, &mut plan)).await?;
         Box::pin(dropped.check_copies(&session, &changes, &work, &mut plan)).await?;
         Box::pin(unnamed_deploys::check(&changes, undo, &work, &mut plan)).await?;
+        if let Some(succession) = &succession {
+            Box::pin(succession.check(&changes.commits, undo, &work, &mut plan)).await?;
+        }
         left_out::describe(&session, &changes, &work, &mut plan).await?;
         left_out::describe_unread_heirs(&session, &changes, &undo.part, &mut plan).await?;
         Ok(Some(Self {

@@ -26,6 +26,14 @@ impl RestoreChain {
     fn last_manifest(&self) -> Option<&Manifest> {
         self.chain.last().map(|layer| &layer.manifest)
     }
+
+    /// Whether a target is tables, and the chain's end has their databases.
+    fn holds_databases_of(&self, target: &Target) -> bool {
+        let (Target::Tables(names), Some(last)) = (target, self.last_manifest()) else {
+            return false;
+        };
+        names.iter().all(|name| last.holds_complete(&name.database))
+    }
 }
 
 impl ChainFinder<'_> {
@@ -37,7 +45,9 @@ impl ChainFinder<'_> {
             NewestBackup::InNewestChain => Ok(newest),
             NewestBackup::Continued(found) => Ok(found.mention_chain()),
             NewestBackup::LastState(older, end) => {
-                let found = older.map_or(newest, |boxed| *boxed);
+                let has_dropped_tables = newest.holds_databases_of(&parsed.target);
+                let mut found = older.map_or(newest, |boxed| *boxed);
+                found.has_dropped_tables = has_dropped_tables;
                 found.up_to(end, parsed).with_last_log(parsed).await
             }
         }

@@ -313,8 +313,11 @@ async fn next_steps(
         "SELECT FROM pg_catalog.pg_class WHERE oid IN ({living}, {restored}) AND relkind = 'r' AND relhassubclass"
     );
     let has_children = !query_rows(session, CONTEXT, &sql).await?.is_empty();
-    let mut steps = RowStatements::of(&old, &new, &columns, has_children)
-        .map_or_else(Vec::new, |statements| statements.describe(&old));
+    let mut steps = Vec::new();
+    if let Some(mut statements) = RowStatements::of(&old, &new, &columns, has_children) {
+        statements.insert += &carry_sequences(session, &restored, &living).await?;
+        steps = statements.describe(&old);
+    }
     let sql = format!(
         "SELECT k.conrelid::pg_catalog.regclass::text FROM pg_catalog.pg_constraint AS k \
          WHERE k.confrelid = {living} AND k.conrelid <> k.confrelid AND k.confdeltype IN ('c', 'n', 'd') GROUP BY 1 ORDER BY 1"
@@ -359,14 +362,10 @@ async fn next_steps(
     Ok(steps)
 }
 
-/// Builds the statements that continue the restored table's sequences where the live table's are,
-/// so that no number is given out twice.
-async fn carry_sequences(session: &Session, living: &str, restored: &str) -> Result<String, Fault> {
-    let sql = format!(
-        include_str!("carried_sequences.sql"),
-        restored = restored,
-        living = living
-    );
+/// Builds the statements that move one table's sequences on to where another's are, so that no number is given out
+/// twice. Either may be ahead, because the live table may have been created anew.
+async fn carry_sequences(session: &Session, from: &str, to: &str) -> Result<String, Fault> {
+    let sql = format!(include_str!("carried_sequences.sql"), from = from, to = to);
     let rows = query_rows(session, CONTEXT, &sql).await?;
     Ok(rows.iter().map(|row| row.text("statement")).collect())
 }

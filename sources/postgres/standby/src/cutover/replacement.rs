@@ -4,9 +4,11 @@ use async_trait::async_trait;
 use holdfast_env::Env;
 use holdfast_postgres_layer::catalog::split_relation_id;
 use holdfast_postgres_restore::RestoreServer;
+use holdfast_postgres_restore::for_standby::is_standby;
 use holdfast_postgres_schema::system_catalog::databases;
 use holdfast_postgres_server::dsn::Dsn;
 use holdfast_postgres_server::hurry::ask_to_hurry;
+use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::{Purpose, Session, is_past_login, sql_state};
 use holdfast_source::{OldDatabaseState, ReplacedDatabase};
 use holdfast_types::standby::DatabaseIdentity;
@@ -31,7 +33,7 @@ const OUTSIDE_DATABASES: [&str; 2] = ["postgres", "template1"];
 /// See [`holdfast_source::LoggedSource::find_old_database`].
 ///
 /// # Errors
-/// The server answers with an error.
+/// The server answers with an error, or has another open database of that name.
 pub async fn find_old_database(
     env: &Env,
     dsn: &Dsn,
@@ -44,12 +46,21 @@ pub async fn find_old_database(
         Ok(Err(fault)) if !is_down(&fault) => return Err(fault),
         _ => return Ok(OldDatabaseState::Lost),
     };
-    if read_system_id(&session).await? != identity.system_id {
-        return Ok(OldDatabaseState::Gone);
-    }
+    let is_same_server = read_system_id(&session).await? == identity.system_id;
     let (oid, _) = split_relation_id(identity.relation);
     let all = databases(&session).await?;
-    let Some(found) = all.into_iter().find(|database| database.oid == oid) else {
+    let Some(found) = all.iter().find(|own| is_same_server && own.oid == oid) else {
+        let has_namesake = all
+            .iter()
+            .any(|own| own.name == name && own.allows_connections);
+        if has_namesake && !is_standby(&session, name).await? {
+            // It may have rows that no backup has, so its fate is not Holdfast's to decide.
+            let message = format!("its server has another database named {name} in its place");
+            return Err(Fault::precondition(message).hint(format!(
+                "drop that one, or close it with ALTER DATABASE {} ALLOW_CONNECTIONS false, and end its sessions",
+                quote(name)
+            )));
+        }
         return Ok(OldDatabaseState::Gone);
     };
     let replaced = Box::new(Replacement {

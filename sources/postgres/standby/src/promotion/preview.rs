@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use holdfast_postgres_restore::plan::plan_restore;
 use holdfast_postgres_restore::resources::Resources;
-use holdfast_source::{LayerReader, LoggedRestore, PromotionPreview};
+use holdfast_source::{LayerReader, LoggedRestore, Notes, PromotionPreview};
 use holdfast_types::{Fault, Timestamp};
 
 use crate::position::StandbyPosition;
@@ -51,11 +51,20 @@ impl PromotionPreview for StandbyPreview<'_> {
         restore: &LoggedRestore,
         layer_reader: &dyn LayerReader,
     ) -> Result<(), Fault> {
-        let next = Box::pin(self.select(restore, layer_reader)).await?;
+        let mut next = Box::pin(self.select(restore, layer_reader)).await?;
+        // The promotion moves on from this state.
+        for database in &mut next.selection.databases {
+            database.findings.retain(|finding| !finding.is_of_time());
+        }
         let maintenance = self.0.server.maintenance().await?;
-        let quiet = silence(restore);
+        let quiet = LoggedRestore {
+            notes: Notes::default().refusing(&restore.job_options.accept),
+            ..restore.clone()
+        };
         let planning = plan_restore(self.0, &quiet, &next.selection, &maintenance, layer_reader);
-        Box::pin(planning).await?.refuse()
+        let plan = Box::pin(planning).await?;
+        plan.refuse()?;
+        plan.note(&quiet)
     }
 
     async fn find_time(
