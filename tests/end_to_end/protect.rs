@@ -22,7 +22,7 @@ struct Background<'a>(&'a TestDirectory);
 
 impl Drop for Background<'_> {
     fn drop(&mut self) {
-        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/stat";
+        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/task/*/stat";
         let _ = type_line(
             self.0.root(),
             &format!("kill $(cat one/holdfast.pid) && while {running}; do sleep 0.1; done"),

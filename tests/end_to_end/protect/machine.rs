@@ -68,7 +68,8 @@ impl<'a> Machine<'a> {
     }
 
     pub(crate) fn lose_power(&self) {
-        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/stat";
+        // The process keeps its port until its last thread has ended.
+        let running = "grep -sqv '^[0-9]* ([^)]*) Z' /proc/$(cat one/holdfast.pid)/task/*/stat";
         self.types(&format!(
             "kill -9 $(cat one/holdfast.pid); while {running}; do sleep 0.1; done"
         ))

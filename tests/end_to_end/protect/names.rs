@@ -276,7 +276,7 @@ fn what_was_lost_before_a_promotion_comes_back_after_it() {
     machine.types(&add).assert_ok();
     machine.expect("holdfast standby add shop --into-source spare", 0, "");
     let replace = "holdfast restore --database shop --into-source spare --replace";
-    machine.expect(replace, 4, "it is a standby");
+    machine.expect(replace, 1, "it is a standby");
 
     // An emptied database stops the promotion before the application notices anything.
     let standby = "$(holdfast job list | awk '$2 == \"STANDBY\" { print $1 }')";

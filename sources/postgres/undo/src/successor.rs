@@ -72,8 +72,12 @@ impl<'a> Succession<'a> {
             names.any(|name| step.has_converted(name) || step.tables.contains_key(name))
         };
         for (place, step) in steps.iter().enumerate() {
-            let is_of_data = kinds.contains(&(place, MigrationKind::Data));
-            if let Some(id) = step.id().filter(|_| is_of_data || has_changed_rows(step)) {
+            let mut recorded = kinds.iter();
+            let may_have_written =
+                recorded.any(|(own, kind)| *own == place && *kind != MigrationKind::Schema);
+            if (may_have_written || has_changed_rows(step))
+                && let Some(id) = step.id()
+            {
                 let what = format!(
                     "the migration in transaction {id} ran while the undone rows were missing or wrong"
                 );

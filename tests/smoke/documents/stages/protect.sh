@@ -9,7 +9,7 @@ allow_replication() {
 }
 
 # A killed process stays as a zombie if nothing reaps orphans, as in some containers.
-has_ended() { ! grep -qv '^[0-9]* ([^)]*) Z' "/proc/$1/stat"; }
+has_ended() { ! grep -sqv '^[0-9]* ([^)]*) Z' "/proc/$1"/task/*/stat; }
 
 kill_cluster() {
   local process=$(cat ~/.local/state/holdfast/cluster/holdfast.pid)
