@@ -35,6 +35,7 @@ const ACCEPTED: [Acceptance; 13] = [
         reason: "the log lacks DDL",
         texts: &[
             "does not record the state",
+            "which do not record its state",
             "is in the chain, but not as of",
             "has no table ",
             "was added at about that time",
@@ -62,7 +63,10 @@ const ACCEPTED: [Acceptance; 13] = [
     },
     Acceptance {
         reason: "the log does not say who has dropped a table, or where its rows went",
-        texts: &["was dropped in the same seconds", "may be the only copy of"],
+        texts: &[
+            "was dropped in the same seconds",
+            "what the undo would remove from",
+        ],
         applies: |check, _| check.reader == Reader::Undo && check.has_ddl(None),
     },
     Acceptance {

@@ -17,11 +17,16 @@ pub(crate) const TEXT: Oid = 25;
 /// The number of rows that make a padded table larger than 1 MiB.
 const MANY_ROWS: u32 = 140;
 
+/// How deep a value is nested. Some servers let a composite type contain itself, through a multirange.
+const MAX_DEPTH: u8 = 12;
+
 /// The types of the server and of one group.
 #[derive(Clone, Copy)]
 struct KnownTypes<'a> {
     values: &'a Values,
     own: &'a Types,
+    /// The number of values around the one that is drawn.
+    depth: u8,
 }
 
 impl<'a> KnownTypes<'a> {
@@ -40,10 +45,14 @@ impl<'a> KnownTypes<'a> {
         }
     }
 
-    fn draw(self, oid: Oid, random: &mut StdRng) -> Option<String> {
+    fn draw(mut self, oid: Oid, random: &mut StdRng) -> Option<String> {
         if let Some(value) = self.values.draw(oid, random) {
             return Some(value);
         }
+        if self.depth == MAX_DEPTH {
+            return None;
+        }
+        self.depth += 1;
         let data_type = self.get(oid)?;
         let name = &data_type.name;
         Some(match &data_type.shape {
@@ -136,6 +145,7 @@ impl<'a> Picker<'a> {
         KnownTypes {
             values: &self.ingredients.values,
             own: &self.catalog.types,
+            depth: 0,
         }
     }
 
