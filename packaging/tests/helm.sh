@@ -49,6 +49,16 @@ wait_for kubectl get serviceaccount default
 printf '[servers.shop]\naddress = "postgres://backup@db/shop?a=b&c={name}"\n' >fleet.toml
 values=(--set image=holdfast:test --set fleetSecret=secrets --set-file fleet=fleet.toml)
 helm lint --strict "$chart" "${values[@]}"
+
+# Applying the rendered chart ends no protection, and another fleet file gives a new job.
+list_rendered_jobs() {
+    helm template holdfast "$chart" "${values[@]}" "$@" | kubectl create --dry-run=server --filename - -o name | grep ^job
+}
+[[ $(list_rendered_jobs) == job.batch/holdfast-apply-1-???????? ]]
+[ "$(list_rendered_jobs)" = "$(list_rendered_jobs)" ]
+[ "$(list_rendered_jobs)" != "$(list_rendered_jobs --set-file fleet=/dev/null)" ]
+
+find_apply_job() { kubectl get jobs -o name | grep "holdfast-apply-$1-"; }
 helm install holdfast "$chart" "${values[@]}"
 wait_for kubectl get pod holdfast-coordinator-{1,2,3} holdfast-worker-{0,1}
 kubectl get configmap holdfast-fleet -o 'jsonpath={.data.fleet\.toml}' | cmp - fleet.toml
@@ -56,7 +66,7 @@ kubectl get configmap holdfast-fleet -o 'jsonpath={.data.fleet\.toml}' | cmp - f
 helm upgrade holdfast "$chart" "${values[@]}" --set prune=true \
     --set-json 'workers=[{"name": "eu", "replicas": 1, "locality": "region=eu", "nodeSelector": {"region": "eu"}}]'
 wait_for kubectl get pod holdfast-eu-0
-kubectl wait job/holdfast-apply-2 --for 'jsonpath={.status.active}=1'
+kubectl wait "$(find_apply_job 2)" --for 'jsonpath={.status.active}=1'
 expect statefulset/holdfast-eu "$pod.securityContext.fsGroup" 7420
 expect statefulset/holdfast-eu "$pod.volumes[?(@.name=='fleet-secrets')].secret.secretName" secrets
 
@@ -86,7 +96,7 @@ workers: [{name: eu, replicas: 1, nodeSelector: {pool: eu}, resources: {requests
 serviceMonitor: {secret: scraping, labels: {release: prometheus}, interval: 20s}
 END
 helm upgrade holdfast "$chart" "${values[@]}" --values production.yaml
-for object in statefulset/holdfast-{coordinator,eu} job/holdfast-apply-3; do
+for object in statefulset/holdfast-{coordinator,eu} "$(find_apply_job 3)"; do
     expect "$object" '.spec.template.metadata.labels.azure\.workload\.identity/use' true
     expect "$object" '.spec.template.metadata.labels.app\.kubernetes\.io/name' holdfast
     expect "$object" '.spec.template.metadata.annotations.example\.com/team' data

@@ -106,3 +106,8 @@ securityContext:
 - {{ toJson . }}
 {{- end }}
 {{- end }}
+
+{{- /* A job runs once, and cannot be changed. A rendered chart always has revision 1, so its checksum counts too. */}}
+{{- define "holdfast.applyJob" -}}
+{{ .Release.Name }}-apply-{{ .Release.Revision }}-{{ list .Chart.Version .Values | toJson | sha256sum | trunc 8 }}
+{{- end }}

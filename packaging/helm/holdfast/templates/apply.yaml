@@ -12,7 +12,7 @@ data:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-apply-{{ .Release.Revision }}
+  name: {{ include "holdfast.applyJob" . }}
 spec:
   # The first attempts may precede the coordinators.
   backoffLimit: 6

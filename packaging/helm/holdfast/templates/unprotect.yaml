@@ -1,4 +1,5 @@
-{{- if not .Values.keepSlotsOnUninstall }}
+{{- /* Whoever only renders the chart may know no hooks, and would start this job at once. A lookup is empty then. */}}
+{{- if and (not .Values.keepSlotsOnUninstall) (lookup "batch/v1" "Job" .Release.Namespace "") }}
 # If a server keeps a slot, this job fails, and Helm removes nothing. The job's log has the SQL that drops the slot.
 apiVersion: batch/v1
 kind: Job
