@@ -1,6 +1,16 @@
 //! Runs pg_dump. This is the only module that starts a program, and the simulator never uses it.
+//!
+//! pg_dump keeps its locks until it has written everything, and turns off the server's timeouts. So it must end even if
+//! this process is frozen: it writes to a file in memory instead of a pipe, and has a process group of its own.
+#![expect(
+    clippy::disallowed_types,
+    reason = "a program's output is no file on a disk"
+)]
 
 use holdfast_types::{ErrorCode, Fault};
+use rustix::fs::{MemfdFlags, memfd_create};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::process::Stdio;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
@@ -64,6 +74,8 @@ impl Program {
             };
             Fault::new(code, format!("cannot run {}: {error}", self.path))
         };
+        let output = memfd_create("output", MemfdFlags::CLOEXEC);
+        let output = File::from(output.map_err(|error| failed(error.into()))?);
         let mut command = Command::new(&self.path);
         command.args(&self.arguments).env_clear();
         command.envs(INHERITED_VARIABLES.into_iter().filter_map(|name| {
@@ -78,11 +90,12 @@ impl Program {
             } else {
                 Stdio::piped()
             })
-            .stdout(Stdio::piped())
+            .stdout(output.try_clone().map_err(failed)?)
             .stderr(Stdio::piped())
+            .process_group(0)
             .kill_on_drop(true);
         let mut child = command.spawn().map_err(failed)?;
-        let (Some(stdout), Some(stderr)) = (child.stdout.take(), child.stderr.take()) else {
+        let Some(stderr) = child.stderr.take() else {
             return Err(Fault::internal("the child process has no pipes"));
         };
         let stdin = child.stdin.take();
@@ -93,21 +106,18 @@ impl Program {
                 let _ = stdin.write_all(input).await;
             }
         };
-        let ((), written, error_output) = tokio::join!(
-            write_input,
-            read_up_to(stdout, limit),
-            read_up_to(stderr, MAX_STDERR_BYTES)
-        );
-        let written = written.map_err(failed)?;
+        let ((), error_output) = tokio::join!(write_input, read_up_to(stderr, MAX_STDERR_BYTES));
         let error_output = error_output.map_err(failed)?;
-        if written.len() > limit {
-            return Err(Fault::unsupported(format!(
-                "{} wrote more than {limit} bytes",
-                self.path
-            )));
-        }
         let status = child.wait().await.map_err(failed)?;
         if status.success() {
+            let length = output.metadata().map_err(failed)?.len();
+            let length = usize::try_from(length).unwrap_or(usize::MAX);
+            if length > limit {
+                let message = format!("{} wrote more than {limit} bytes", self.path);
+                return Err(Fault::unsupported(message));
+            }
+            let mut written = vec![0; length];
+            output.read_exact_at(&mut written, 0).map_err(failed)?;
             return Ok(written);
         }
         let error_output = String::from_utf8_lossy(&error_output);
@@ -157,10 +167,22 @@ mod tests {
         assert!(fault.message.contains("no disk"), "{fault}");
         let fault = shell("kill -KILL $$").output(100).await;
         assert_eq!(fault.expect_err("killed").code, ErrorCode::Unavailable);
-        let fault = shell("yes").output(1000).await.expect_err("too much");
-        assert_eq!(fault.code, ErrorCode::Unsupported);
+        let fault = shell("seq 1000").output(1000).await;
+        assert_eq!(fault.expect_err("too much").code, ErrorCode::Unsupported);
         let fault = Program::new("/nowhere/pg_dump").output(1).await;
         assert_eq!(fault.expect_err("not there").code, ErrorCode::NotFound);
+    }
+
+    #[tokio::test]
+    async fn a_program_ends_although_nobody_reads_its_output() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let end = directory.path().join("end");
+        let script = format!("seq 1000000 && touch '{}'", end.display());
+        let mut frozen = std::pin::pin!(shell(&script).output(usize::MAX));
+        assert!(futures::poll!(&mut frozen).is_pending());
+        let waiting = format!("until [ -e '{}' ]; do sleep 0.01; done", end.display());
+        shell(&waiting).output(0).await.expect("it has ended");
+        assert!(frozen.await.expect("runs").ends_with(b"\n1000000\n"));
     }
 
     #[tokio::test]
