@@ -148,7 +148,7 @@ async fn keep_passwords(
         let origin = member.server.origin("password");
         matches!(
             origin,
-            Some(SettingOrigin::Service(_) | SettingOrigin::PasswordFile(_))
+            Some(SettingOrigin::Service(_) | SettingOrigin::File(_))
         )
     };
     if !members.iter().any(is_from_file) {

@@ -48,7 +48,8 @@ pub enum SettingOrigin {
     Service(String),
     /// An environment variable.
     Variable(&'static str),
-    PasswordFile(String),
+    /// A file that PostgreSQL's clients read by default.
+    File(String),
     /// The default, which is the same as in PostgreSQL's clients.
     Default,
 }
@@ -58,7 +59,7 @@ impl fmt::Display for SettingOrigin {
         match self {
             Self::Service(name) => write!(f, "from service {name}"),
             Self::Variable(name) => write!(f, "from {name}"),
-            Self::PasswordFile(path) => write!(f, "from {path}"),
+            Self::File(path) => write!(f, "from {path}"),
             Self::Default => f.write_str("by default"),
         }
     }
@@ -237,14 +238,8 @@ pub fn resolve(
             keywords::check_unused(name, value)?;
         }
     }
-    if let (Some(value), None) = (
-        environment.variable("PGGSSENCMODE"),
-        parts.get("gssencmode"),
-    ) {
-        keywords::check_unused("gssencmode", &value)
-            .map_err(|fault| fault.context("PGGSSENCMODE"))?;
-    }
-    parts.add_variables(environment);
+    parts.add_variables(environment)?;
+    parts.add_home_files(environment)?;
     let has_host = parts.get("host").or(parts.get("hostaddr")).is_some();
     if !has_host && ends_in_role(address) {
         return Err(Fault::invalid("the address has no host after the @").hint(
@@ -374,7 +369,7 @@ impl AddressParts {
         Ok(())
     }
 
-    fn add_variables(&mut self, environment: &dyn Environment) {
+    fn add_variables(&mut self, environment: &dyn Environment) -> Result<(), Fault> {
         for keyword in KEYWORDS {
             let Some(variable) = keyword.variable else {
                 continue;
@@ -388,11 +383,9 @@ impl AddressParts {
             }
             if keyword.used_by != UsedBy::Nobody {
                 self.set_if_missing(keyword.name, value, SettingOrigin::Variable(variable));
-            } else if !self.settings.contains_key(keyword.name)
-                && let Some(loss) = keywords::loss(keyword.name, &value)
-            {
-                self.warnings
-                    .push(format!("{variable} is not used: {loss}"));
+            } else if !self.settings.contains_key(keyword.name) {
+                keywords::check_unused(keyword.name, &value)
+                    .map_err(|fault| fault.hint(format!("to do without that, unset {variable}")))?;
             }
         }
         let is_required = environment.variable("PGREQUIRESSL");
@@ -400,6 +393,32 @@ impl AddressParts {
             let origin = SettingOrigin::Variable("PGREQUIRESSL");
             self.set_if_missing("sslmode", "require".to_owned(), origin);
         }
+        Ok(())
+    }
+
+    /// Adds the authorities that libpq takes from `~/.postgresql`. Weaker modes go on without TLS if a
+    /// certificate fails, so these files protect nothing there.
+    fn add_home_files(&mut self, environment: &dyn Environment) -> Result<(), Fault> {
+        let modes = ["require", "verify-ca", "verify-full"];
+        let needs_tls = self
+            .get("sslmode")
+            .is_some_and(|mode| modes.contains(&mode));
+        let Some(home) = environment.variable("HOME").filter(|_| needs_tls) else {
+            return Ok(());
+        };
+        let find = |name: &str| {
+            let path = format!("{home}/.postgresql/{name}");
+            std::path::Path::new(&path).is_file().then_some(path)
+        };
+        if let (None, Some(path)) = (self.get("sslrootcert"), find("root.crt")) {
+            self.set("sslrootcert", path.clone(), SettingOrigin::File(path));
+        }
+        if let (Some(_), Some(path)) = (self.get("sslrootcert"), find("root.crl")) {
+            keywords::check_unused("sslcrl", &path).map_err(|fault| {
+                fault.hint(format!("to do without that, move {path} elsewhere"))
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the servers that the settings name. `typed_in_full` is the address, if it was typed
@@ -506,7 +525,7 @@ impl AddressParts {
                 // A login falls back on the maintenance database too.
                 None => find(role).or_else(|| find(MAINTENANCE))?,
             };
-            let origin = SettingOrigin::PasswordFile(file.path.clone());
+            let origin = SettingOrigin::File(file.path.clone());
             origins.insert("password".to_owned(), origin);
             Some(found)
         });

@@ -20,7 +20,7 @@ const DEFAULT_PORT: u16 = 5432;
 /// Where the server listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Host {
-    /// The level of TLS protection, with libpq's names and meanings.
+    /// A host's name or address.
     Tcp(String),
     /// The directory of a local socket.
     Local(String),
@@ -217,6 +217,7 @@ fn tls_mode(mode: Option<&str>, root: Option<&str>) -> Result<TlsMode, Fault> {
         None | Some("prefer" | "allow" | "require" | "verify-ca") if root == Some("system") => {
             TlsMode::VerifyFull
         }
+        Some("verify-ca") if root.is_none() => TlsMode::VerifyFull,
         None | Some("prefer" | "allow") => TlsMode::Prefer,
         Some("require") if root.is_some() => TlsMode::VerifyCa,
         Some("require") => TlsMode::Require,
@@ -287,10 +288,10 @@ mod tests {
             let weak = format!("postgres://a@h?sslrootcert=system&sslmode={mode}");
             assert_eq!(dsn(&weak).tls, TlsMode::VerifyFull);
         }
-        assert_eq!(
-            dsn("postgres://a@h?sslrootcert=system").tls,
-            TlsMode::VerifyFull
-        );
+        for public in ["sslrootcert=system", "sslmode=verify-ca"] {
+            let read = dsn(&format!("postgres://a@h?{public}"));
+            assert_eq!(read.tls, TlsMode::VerifyFull);
+        }
     }
 
     #[test]

@@ -44,6 +44,36 @@ fn addresses_are_told_from_names_and_paths() {
 }
 
 #[test]
+fn no_check_of_psql_is_left_out() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let home = [("HOME", directory.path().to_str().expect("UTF-8"))];
+    let files = directory.path().join(".postgresql");
+    std::fs::create_dir(&files).expect("a directory");
+    std::fs::write(files.join("root.crt"), "").expect("a file");
+    let pinned = format!("{}/root.crt", files.display());
+    for (settings, expected) in [
+        ("sslmode=require", Some(pinned.as_str())),
+        ("sslmode=verify-full", Some(pinned.as_str())),
+        ("sslmode=require&sslrootcert=/own", Some("/own")),
+        ("sslmode=prefer", None),
+    ] {
+        let server = read(&format!("postgres://u@h/d?{settings}"), &home).expect(settings);
+        let dsn = server.dsn().expect(settings);
+        assert_eq!(dsn.root_certificates.as_deref(), expected, "{settings}");
+    }
+
+    std::fs::write(files.join("root.crl"), "").expect("a file");
+    for (variables, way_out) in [
+        (home, "root.crl"),
+        ([("PGSSLCRL", "/crl")], "unset PGSSLCRL"),
+        ([("PGREQUIREAUTH", "scram-sha-256")], "unset PGREQUIREAUTH"),
+    ] {
+        let refusal = read("postgres://u@h/d?sslmode=require", &variables).expect_err(way_out);
+        assert!(refusal.hint.is_some_and(|hint| hint.contains(way_out)));
+    }
+}
+
+#[test]
 fn another_database_of_the_same_server() {
     for (typed, expected) in [
         ("postgres://u:s3cret@h:5/d", "postgres://u@h:5/my%20db"),
@@ -356,14 +386,6 @@ fn what_cannot_be_kept_to_is_refused_or_noted() {
     assert_eq!(
         server.warnings,
         ["the server is postgres://u@h:5433/d: port from PGPORT"]
-    );
-    // A setting in the global environment must not stop a job that ran without it.
-    let server = read("postgres://u@h/d", &[("PGSSLCRL", "/crl")]).expect("legal");
-    assert_eq!(server.address, "postgres://u@h/d");
-    assert!(
-        server.warnings[0].starts_with("PGSSLCRL is not used"),
-        "{:?}",
-        server.warnings
     );
     let nobody = TestEnvironment::default();
     assert!(resolve("host=h", None, &nobody).is_err());
