@@ -2,6 +2,7 @@
 
 mod certs;
 mod cluster_key;
+mod copies;
 mod endpoints;
 mod front_ends;
 mod paths;

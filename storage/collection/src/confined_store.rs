@@ -16,9 +16,11 @@ use object_store::{
 };
 use std::fmt::{self, Display};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::directory_access::close_directory;
 use crate::directory_listing::list_directory;
 use crate::error::io_error;
 
@@ -70,6 +72,22 @@ impl ConfinedStore {
         }
     }
 
+    /// Checks the path of a new object, and closes its place to other users.
+    async fn prepare(&self, location: &Path) -> Result<()> {
+        self.check(location).await?;
+        let Some((name, _)) = location.as_ref().split_once('/') else {
+            return Ok(());
+        };
+        let name = name.to_owned();
+        let collection = PathBuf::from(&*self.directory);
+        let closing = move || close_directory(&collection, &name);
+        // Some file systems have no modes. If the directory cannot be made, the write says why.
+        if let Err(error) = self.env.blocking(closing).await {
+            tracing::debug!(%error, %location, "cannot close a directory to other users");
+        }
+        Ok(())
+    }
+
     async fn check(&self, location: &Path) -> Result<()> {
         if !self.env.paths.is_confined() {
             return Ok(());
@@ -108,7 +126,7 @@ impl ObjectStore for ConfinedStore {
         payload: PutPayload,
         opts: PutOptions,
     ) -> Result<PutResult> {
-        self.check(location).await?;
+        self.prepare(location).await?;
         if opts.mode != PutMode::Create {
             return self.inner.put_opts(location, payload, opts).await;
         }
@@ -132,7 +150,7 @@ impl ObjectStore for ConfinedStore {
         location: &Path,
         opts: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        self.check(location).await?;
+        self.prepare(location).await?;
         self.inner.put_multipart_opts(location, opts).await
     }
 
@@ -185,7 +203,7 @@ impl ObjectStore for ConfinedStore {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         self.check(from).await?;
-        self.check(to).await?;
+        self.prepare(to).await?;
         self.inner.copy_opts(from, to, options).await
     }
 }

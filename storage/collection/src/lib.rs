@@ -22,6 +22,7 @@ mod cloud;
 mod confined_store;
 mod copy;
 mod deadline;
+mod directory_access;
 mod directory_listing;
 mod entries;
 mod error;

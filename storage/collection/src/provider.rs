@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::cloud;
 use crate::confined_store::ConfinedStore;
+use crate::directory_access::create_directory;
 use crate::options::StoreOptions;
 use crate::rate_limits::{LimitedStore, StoreRateLimits};
 use crate::uri::{CollectionUri, Scheme};
@@ -130,7 +131,7 @@ impl SystemStores {
     }
 
     fn open_directory(&self, path: &str) -> Result<Arc<dyn ObjectStore>, Fault> {
-        match self.env.disk.create_shared_dir_all(path) {
+        match std::path::absolute(path).and_then(|path| create_directory(&path)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 let message = format!("{path} is a file, and a collection is a directory");
                 return Err(Fault::precondition(message).hint(

@@ -27,6 +27,7 @@ use holdfast_postgres_layer::large_object_chunks::Chunks;
 use holdfast_postgres_log::key::Key;
 use holdfast_postgres_log::scratch_dirs::ScratchDirs;
 use holdfast_postgres_restore::read_chunks;
+use holdfast_postgres_restore::select::secrets::is_for_others;
 use holdfast_postgres_restore::select::{SelectedDatabase, Selection};
 use holdfast_postgres_schema::globals::Globals;
 use holdfast_postgres_schema::pg_dump::text;
@@ -167,7 +168,7 @@ impl PostgresExporter {
                 .blob(newest.layer, &newest.catalog.globals)
                 .await?,
         )?;
-        if database.mask.is_some() {
+        if is_for_others(&self.restore) {
             globals.remove_secrets();
         }
         let restriction = Restriction::new(&self.env, &contents.archive.dump_version);

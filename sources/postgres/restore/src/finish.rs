@@ -5,6 +5,7 @@ mod attachments;
 pub mod comparison;
 pub mod database;
 pub(crate) mod duplicates;
+mod excess_rights;
 pub(crate) mod indexes;
 pub mod matviews;
 mod own_sql;

@@ -24,6 +24,7 @@ use tokio::sync::OnceCell;
 
 use crate::TargetFacts;
 use crate::select::SelectedDatabase;
+use crate::select::secrets::is_for_others;
 
 pub(crate) use globals::change_owner;
 
@@ -105,7 +106,7 @@ impl SourceServer {
         if let Some(latest) = databases.iter().rev().max_by_key(time_of) {
             source.globals = read_globals(restore, latest, layer_reader).await?;
         }
-        if restore.job_options.mask.is_some() {
+        if is_for_others(restore) {
             source.globals.remove_secrets();
         }
         let mut signs = BTreeSet::new();

@@ -9,10 +9,11 @@ mod end_times;
 mod log;
 mod log_gaps;
 mod lost_rows;
-pub(crate) mod mask;
+mod mask;
 mod point;
 mod revised_tables;
 mod sample;
+pub mod secrets;
 pub mod sequence_values;
 pub mod short_lived_partitions;
 mod sizes;
@@ -271,6 +272,9 @@ impl Selection {
             scratch_dirs,
         ))
         .await?;
+        if secrets::is_for_others(restore) {
+            databases.iter_mut().for_each(secrets::remove_settings);
+        }
         Box::pin(narrow_to_sample(restore, &mut databases, layer_reader)).await?;
         Box::pin(stages::split(restore, &mut databases, layer_reader)).await?;
         Ok(Self {

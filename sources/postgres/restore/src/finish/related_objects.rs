@@ -19,6 +19,7 @@ use holdfast_types::{Fault, MAX_NOTE_BYTES, NEXT_STEP, NoteKind, TableName, Targ
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::attachments::Attachment;
+use super::excess_rights;
 use crate::plan::definitions::DatabaseSchema;
 use crate::plan::patterns::KINDS;
 use crate::select::SelectedDatabase;
@@ -208,6 +209,7 @@ pub(super) async fn publish_tables(
     for row in query_rows(&session, CONTEXT, there).await? {
         related.schemas.remove(&row.text(0));
     }
+    excess_rights::revoke(tables, restore).await?;
     let are_as_they_were = tables.publish_into(&related.schemas).await?;
     for attachment in &related.attachments {
         attachment.attach(&session, &restore.notes).await?;
@@ -339,7 +341,9 @@ async fn next_steps(
     );
     // A swap would take the table out of its family, or its children's rows out of it.
     let is_in_family = !query_rows(session, CONTEXT, &sql).await?.is_empty();
-    if table.schema == table.to_schema && !is_in_family && !has_condition {
+    let compared = excess_rights::compare(session, &[(&table.to_schema, table)]).await?;
+    let lacks_policies = compared.iter().any(|excess| excess.lacks_policies);
+    if table.schema == table.to_schema && !is_in_family && !has_condition && !lacks_policies {
         let sequences = carry_sequences(session, &living, &restored).await?;
         steps.push(format!(
             "to swap it in for {old} (the old table keeps all later changes, and foreign keys and views \

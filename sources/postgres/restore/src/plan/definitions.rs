@@ -11,7 +11,7 @@ use holdfast_types::{Fault, RestoreOptions};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::place_database;
-use crate::select::mask::remove_secrets;
+use crate::select::secrets;
 use crate::select::{SelectedDatabase, TargetDatabase};
 use crate::{
     Finding, RestoreServer, TargetFacts, join_names, keep_rights, limit_rights, spare_missing_roles,
@@ -220,8 +220,8 @@ pub fn select_definitions(
 ) -> Result<(Archive, Vec<Finding>), Fault> {
     made.remove(&database.without.entries);
     let mut differences = Vec::new();
-    if database.mask.is_some() {
-        differences.extend(remove_secrets(&mut made));
+    if database.mask.is_some() || database.customer.is_some() {
+        differences.extend(secrets::remove_definitions(&mut made));
     }
     if options.skip_missing_foreign_keys
         && let TargetDatabase::New(Some(chosen)) = &database.into

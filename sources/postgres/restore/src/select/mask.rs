@@ -1,12 +1,13 @@
-//! Makes a restore a masked copy: it plans the masks of the rows, and removes the secrets that are not in rows.
+//! Makes a restore a masked copy: it plans the masks of the rows.
 
 use holdfast_postgres_mask::{MaskPlan, MaskRules, MaskedTables};
-use holdfast_postgres_schema::{Archive, Kind};
+use holdfast_postgres_schema::Archive;
 use holdfast_source::{LayerReader, LoggedRestore};
 use holdfast_types::{Fault, count_of};
 use std::sync::Arc;
 
 use super::SelectedDatabase;
+use super::secrets::LEFT_OUT;
 use crate::Finding;
 use crate::plan::{join_names, list_in_notes};
 
@@ -72,43 +73,9 @@ pub(super) async fn plan_masks(
         plan.unlisted.iter().cloned(),
     ));
     let large_objects = catalog.large_objects.count;
-    let mut omitted: Vec<_> = (large_objects > 0)
-        .then(|| count_of(large_objects, "large object"))
-        .into_iter()
-        .collect();
-    let mut settings = Vec::new();
-    for layer in &mut database.state.layers {
-        settings = layer.catalog.facts.remove_custom_settings();
-    }
-    omitted.extend(
-        settings
-            .iter()
-            .map(|name| format!("setting {}", name.escape_debug())),
-    );
-    findings.extend(list_in_notes(
-        "left out of a masked copy",
-        omitted.into_iter(),
-    ));
+    let omitted = (large_objects > 0).then(|| count_of(large_objects, "large object"));
+    findings.extend(list_in_notes(LEFT_OUT, omitted.into_iter()));
     database.findings.extend(findings);
     database.mask = Some(Arc::new(plan));
     Ok(())
-}
-
-/// Removes the definitions that hold passwords, or that would reach other servers.
-pub(crate) fn remove_secrets(archive: &mut Archive) -> Vec<Finding> {
-    let mut omitted = Vec::new();
-    let mut removed = Vec::new();
-    for entry in &mut archive.entries {
-        if entry.kind() == Kind::Subscription || entry.label == "USER MAPPING" {
-            omitted.push(entry.display_name());
-            removed.push(entry.id);
-        } else if entry.label == "DATABASE PROPERTIES" {
-            removed.push(entry.id);
-        } else if entry.remove_secret_options() {
-            omitted.push(format!("the options of {}", entry.display_name()));
-        }
-    }
-    let gone = archive.with_dependents(removed.into_iter().collect());
-    archive.remove(&gone);
-    list_in_notes("left out of a masked copy", omitted.into_iter())
 }

@@ -8,6 +8,7 @@ use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{ExclusionPatterns, Fault, Globals, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::secrets::is_for_others;
 use super::{LayerCatalog, SelectedDatabase, TargetDatabase};
 use crate::Finding;
 use crate::plan::name_table;
@@ -62,8 +63,7 @@ impl SkippedObjects {
             .backup_patterns
             .clone_from(&left_out.exclude.table_data);
         let mut extensions = newest.catalog.facts.extensions.iter();
-        without.skips_cron = (restore.job_options.purpose().is_test()
-            || restore.job_options.mask.is_some())
+        without.skips_cron = (restore.job_options.purpose().is_test() || is_for_others(restore))
             && *into == TargetDatabase::New(None)
             && extensions.any(|extension| extension.name == PG_CRON);
         if !is_excluding && left_out.dependents.is_empty() && !without.skips_cron {
@@ -222,7 +222,8 @@ impl SkippedObjects {
             finding.shortfall = finding.shortfall.or_else(|| cause.clone());
             finding
         });
-        let how = "a restore test or a masked copy leaves it out, with its jobs and whatever depends on it";
+        let how =
+            "a test or a copy for others leaves it out, with its jobs and whatever depends on it";
         let cron = self
             .skips_cron
             .then(|| Finding::changed(format!("extension {PG_CRON}"), how));
