@@ -2,7 +2,7 @@
 //
 //   node docs/images/make.mjs PROGRAM SERVER [DIRECTORY]
 //
-// SERVER is the address of an empty PostgreSQL server with `wal_level = logical`, such as
+// SERVER is the address of an empty PostgreSQL server that `protect` accepts, such as
 // postgres://postgres@127.0.0.1:5432. It keeps the database `shop` and its slot, so discard it
 // afterwards. `cargo xtask servers` installs the browser and its driver.
 

@@ -31,7 +31,7 @@ for number in $(seq "$servers"); do
   install -d -o nobody "data$number"
   runuser -u nobody -- initdb --no-sync --username=postgres --auth=trust -D "data$number" >/dev/null
   runuser -u nobody -- pg_ctl -D "data$number" -l "data$number/log" -w start >/dev/null \
-    -o "-p $port -k '' -c wal_level=logical -c max_replication_slots=100 -c fsync=off"
+    -o "-p $port -k '' -c wal_level=logical -c max_slot_wal_keep_size=16GB -c max_replication_slots=100 -c fsync=off"
   {
     echo 'CREATE TABLE notes (id serial PRIMARY KEY);'
     seq --format 'CREATE DATABASE tenant%g STRATEGY file_copy;' 29

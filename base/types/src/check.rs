@@ -64,13 +64,15 @@ pub enum Need {
     Backup,
     /// Incrementals and continuous protection.
     Log,
+    /// A limit on the WAL that a slot keeps while Holdfast does not run. Only the check of a schedule reports it.
+    SlotLimit,
     /// Restore tests on the member itself.
     RestoreTest,
     /// Following a table in the log, instead of scanning it.
     FollowedTable,
     /// Restores and undos on the member itself. Only the check of a schedule reports it.
     Restore,
-    /// The server's safety while Holdfast does not run. Only the check of a schedule reports it.
+    /// The server's safety from the slots of others. Only the check of a schedule reports it.
     Safety,
 }
 

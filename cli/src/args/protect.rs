@@ -52,6 +52,9 @@ pub struct ProtectArgs {
     /// Accept a collection whose backups have other keys or contents, or are not encrypted
     #[arg(long)]
     pub ignore_existing_backups: bool,
+    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps
+    #[arg(long, value_name = "NAME")]
+    pub accept: Vec<String>,
     /// Only check, and show the plan
     #[arg(long)]
     pub dry_run: bool,

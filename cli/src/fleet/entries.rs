@@ -88,6 +88,7 @@ pub(super) struct ScheduleEntry {
     pub(super) on_execution_failure: Option<String>,
     pub(super) on_previous_running: Option<String>,
     pub(super) ignore_existing_backups: Option<bool>,
+    pub(super) accept: Option<Vec<String>>,
     pub(super) copy: Option<CopyEntry>,
     /// The options of each backup, by their names in SQL.
     pub(super) options: Option<toml::Table>,

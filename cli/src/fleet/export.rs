@@ -331,6 +331,7 @@ fn describe_schedule(
             &OnPrevious::default().to_string(),
         ),
         ignore_existing_backups: None,
+        accept: None,
         // The cluster knows the files only by their contents, which are among the options.
         refresh: None,
         copy: full

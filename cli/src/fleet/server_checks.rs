@@ -1,10 +1,10 @@
 //! Runs the checks of `protect` for a declared schedule, before the cluster has its server or its store.
 
-use holdfast_client::setup::{ExistingBackups, Review, test_store};
+use holdfast_client::setup::{ExistingBackups, Review, UNLIMITED_WAL, test_store};
 use holdfast_client::{ControlApi, v1};
 use holdfast_proto::wire_to_fault;
 use holdfast_types::Fault;
-use holdfast_types::check::Lack;
+use holdfast_types::check::{Lack, Need};
 
 use super::declaration::Declaration;
 use super::declared_schedule::DeclaredSchedule;
@@ -61,6 +61,15 @@ pub(super) async fn review_server(
         .review_proposed(api, Some(server.clone()))
         .await?;
     let mut missing: Vec<String> = review.missing.iter().map(describe_lack).collect();
+    if review
+        .missing
+        .iter()
+        .any(|lack| lack.need == Need::SlotLimit)
+    {
+        missing.push(format!(
+            "to go on without that limit, write accept = [\"{UNLIMITED_WAL}\"]"
+        ));
+    }
     for name in &protection.databases {
         if missing.is_empty()
             && server.kind == "postgres"

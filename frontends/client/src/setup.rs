@@ -23,6 +23,8 @@ pub const RECOVERY_POINT: &str = "10s";
 pub const KEEP: &str = "14d";
 /// The default cadence of restore tests.
 pub const RESTORE_TEST: &str = "@weekly";
+/// The name that accepts a server whose slots may keep any amount of WAL.
+pub const UNLIMITED_WAL: &str = "unlimited-wal";
 /// Beyond that age, a full of each of this many months stays.
 const KEEP_MONTHLY: u32 = 6;
 /// The bytes with which a store is tested.
@@ -50,6 +52,8 @@ pub struct Protection {
     /// The MiB of rows that a restore test may load, or 0 for all rows. `None` derives the limit
     /// from the size of the databases.
     pub restore_test_limit_mib: Option<u32>,
+    /// The names of the accepted shortfalls.
+    pub accept: Vec<String>,
 }
 
 /// What a protection means for a source's servers.
@@ -103,6 +107,7 @@ impl Protection {
             restore_test: Some(RESTORE_TEST.to_owned()),
             restore_test_into: None,
             restore_test_limit_mib: None,
+            accept: Vec::new(),
         }
     }
 
@@ -259,6 +264,7 @@ impl Protection {
                             ..lack
                         });
                     }
+                    Need::SlotLimit if !self.needs_slot_limit() => review.advice.push(lack),
                     Need::Restore | Need::Safety => review.advice.push(lack),
                     _ if is_known => {}
                     _ => review.missing.push(lack),
@@ -284,6 +290,10 @@ impl Protection {
             .costs
             .extend(bills.into_iter().flat_map(ServerBill::describe));
         Ok(review)
+    }
+
+    fn needs_slot_limit(&self) -> bool {
+        self.recovery_point.is_some() && self.accept.iter().all(|name| name != UNLIMITED_WAL)
     }
 
     fn covers(&self, database: &str) -> bool {

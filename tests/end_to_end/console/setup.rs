@@ -55,6 +55,9 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
             && !refused.html.contains(PASSWORD),
         "{refused:?}"
     );
+    let unlimited = "ALTER SYSTEM SET max_slot_wal_keep_size = -1";
+    server.psql("postgres", unlimited);
+    server.psql("postgres", "SELECT pg_reload_conf()");
     let check = ann.act("/setup", &fields("backup")).await;
     let missing = ann.read(&check).await;
     for text in ["pg_read_all_data", "REPLICATION;", "CREATEDB;"] {
@@ -74,6 +77,11 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
         servers.contains("Nothing is missing") && servers.contains("public.orders"),
         "{servers}"
     );
+    assert!(ann.read(&check).await.contains("Accept unlimited WAL"));
+    let accepted = ann.read(&format!("{check}?accept=unlimited-wal")).await;
+    assert!(accepted.contains("Nothing is missing"), "{accepted}");
+    let store = "/setup/shop/store?accept=unlimited-wal";
+    assert!(accepted.contains(store), "{accepted}");
 
     let elsewhere = tempfile::tempdir().expect("a directory");
     let outside = ann
@@ -90,9 +98,8 @@ async fn a_server_is_set_up_and_changed_without_a_secret_coming_back() {
         "{outside:?}"
     );
     let into = node.collection("shop");
-    let schedule = ann
-        .act("/setup/shop/store", &[("store", "uri"), ("uri", &into)])
-        .await;
+    let schedule = ann.act(store, &[("store", "uri"), ("uri", &into)]).await;
+    assert!(ann.read(&schedule).await.contains("The last 10s"));
     let passphrase = between(
         &ann.read(&schedule).await,
         "name=\"passphrase\" value=\"",

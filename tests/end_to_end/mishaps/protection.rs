@@ -20,7 +20,9 @@ fn follow(shop: &ShopServer, address: &str) -> Process {
 
 #[tokio::test]
 async fn the_plan_is_for_the_whole_life_of_the_schedule() {
-    let options = Options::default().set("max_replication_slots", "2");
+    let options = Options::default()
+        .set("max_replication_slots", "2")
+        .set("max_slot_wal_keep_size", "-1");
     let shop = ShopServer::with(options, "CREATE ROLE app; CREATE TABLE orders (id int PRIMARY KEY);
         ALTER TABLE orders OWNER TO app; CREATE ROLE backup LOGIN REPLICATION CREATEDB IN ROLE pg_read_all_data");
     let line = format!(
@@ -28,7 +30,12 @@ async fn the_plan_is_for_the_whole_life_of_the_schedule() {
         shop.server.port(),
         free_port()
     );
-    assert_ends(&shop.types(&line), 4, "max_replication_slots = 3;");
+    let refusal = shop.types(&line);
+    assert_ends(&refusal, 4, "max_replication_slots = 3;");
+    assert_ends(&refusal, 4, "ALTER SYSTEM SET max_slot_wal_keep_size");
+    assert_ends(&refusal, 4, "does not meet 2 requirements");
+    let accepted = shop.types(&format!("{line} --accept unlimited-wal"));
+    assert_ends(&accepted, 4, "does not meet 1 requirement");
     let plan = shop.types(&format!("{line} --recovery-point none"));
     assert_ends(&plan, 0, "GRANT \"app\" TO \"backup\";");
     assert_ends(&plan, 0, "ALTER SYSTEM SET max_slot_wal_keep_size");

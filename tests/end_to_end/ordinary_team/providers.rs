@@ -44,7 +44,12 @@ fn come_back(provider: Provider, targets: &[Provider]) {
     let collection = home.path("backups");
     let machine = Machine::new(&home, &collection);
     let tools = format!("--pg-tools {}", server.binaries().display());
-    let options = format!("--name shop --recovery-point 1s --no-encryption {tools}");
+    let mut options = format!("--name shop --recovery-point 1s --no-encryption {tools}");
+    if matches!(provider, Provider::Azure | Provider::Neon) {
+        let unlimited = machine.protect_at(&server.dsn(&database), &options);
+        machine.expect(&unlimited, 4, "--accept unlimited-wal");
+        options += " --accept unlimited-wal";
+    }
     let protect = machine.protect_at(&server.dsn(&database), &options);
     machine.expect(&protect, 0, "shop is protected");
 

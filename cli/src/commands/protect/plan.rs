@@ -100,6 +100,7 @@ fn read_protection(arguments: &ProtectArgs, name: &str) -> Result<Protection, Fa
         .restore_test_into
         .clone_from(&arguments.prove_into);
     protection.restore_test_limit_mib = arguments.prove_limit_mib;
+    protection.accept.clone_from(&arguments.accept);
     protection.request("").options.unwrap_or_default().read()?;
     if let Some(cadence) = protection
         .restore_test

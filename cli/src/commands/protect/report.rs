@@ -142,6 +142,10 @@ pub(super) fn report_missing(context: &Context, missing: &[Lack]) -> Fault {
             Need::Log,
             "--recovery-point none takes only daily full backups",
         ),
+        (
+            Need::SlotLimit,
+            "--accept unlimited-wal goes on without a limit",
+        ),
         (Need::RestoreTest, "--prove never tests nothing"),
     ] {
         if missing.iter().any(|lack| lack.need == need) {

@@ -18,7 +18,10 @@ impl Declaration {
         entry: ScheduleEntry,
         secrets: &mut SecretReader<'_>,
     ) -> Result<DeclaredSchedule, Fault> {
-        let protection = self.choose_protection(&entry)?;
+        let protection = Protection {
+            accept: entry.accept.clone().unwrap_or_default(),
+            ..self.choose_protection(&entry)?
+        };
         let encryption = read_keys(&entry, secrets).await?;
         let (into, more_into) = self.read_collection(entry.into, "into")?;
         let usual = protection.request(&into);

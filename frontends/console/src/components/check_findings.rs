@@ -26,7 +26,7 @@ pub(crate) fn render_missing(missing: &[Lack]) -> Markup {
                 Need::Log | Need::FollowedTable => (Tone::Warn, "Changes cannot be followed"),
                 Need::RestoreTest => (Tone::Warn, "Restores cannot be tested here"),
                 Need::Restore => (Tone::Warn, "This role cannot restore everything"),
-                Need::Safety => (Tone::Warn, "The server's disk is at risk"),
+                Need::SlotLimit | Need::Safety => (Tone::Warn, "The server's disk is at risk"),
             };
             (ui::callout(tone, title, html! { p { (describe(lack)) } (render_remedy(lack)) }))
         }

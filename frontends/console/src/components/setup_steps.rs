@@ -20,18 +20,24 @@ pub(crate) fn path(source: &str, step: &str) -> String {
 /// The parameter that names a chosen database. Without it, all are chosen.
 pub(crate) const DATABASE: &str = "database";
 
+/// The parameter that names an accepted shortfall.
+pub(crate) const ACCEPT: &str = "accept";
+
 /// Returns the default protection of the databases that the request chooses.
 pub(crate) fn read_protection(cx: &Context, source: &str) -> Protection {
     Protection {
         databases: cx.params(DATABASE).into_iter().map(str::to_owned).collect(),
+        accept: cx.params(ACCEPT).into_iter().map(str::to_owned).collect(),
         ..Protection::of(source)
     }
 }
 
 /// Returns the address of a step, with the choices of the earlier ones.
 pub(crate) fn link(cx: &Context, source: &str, step: &str, more: &[(&str, &str)]) -> String {
-    let databases = cx.params(DATABASE).into_iter().map(|name| (DATABASE, name));
-    let parameters: Vec<_> = more.iter().copied().chain(databases).collect();
+    let mut parameters = more.to_vec();
+    for choice in [DATABASE, ACCEPT] {
+        parameters.extend(cx.params(choice).into_iter().map(|value| (choice, value)));
+    }
     ui::href(&path(source, step), &parameters)
 }
 

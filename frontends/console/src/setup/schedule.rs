@@ -28,7 +28,7 @@ async fn propose(cx: &Context, source: &str) -> Result<Protection, Fault> {
     let mut protection = read_protection(cx, source);
     let missing = protection.review(cx.api.as_ref()).await?.missing;
     let lacks = |need| missing.iter().any(|lack| lack.need == need);
-    if lacks(Need::Log) {
+    if lacks(Need::Log) || lacks(Need::SlotLimit) {
         protection.recovery_point = None;
     }
     if lacks(Need::RestoreTest) {

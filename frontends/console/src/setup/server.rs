@@ -1,14 +1,14 @@
 //! The first two steps: a server's address, and its check.
 
 use axum::extract::Path;
-use holdfast_client::setup::Protection;
+use holdfast_client::setup::{Protection, UNLIMITED_WAL};
 use holdfast_client::v1;
 use holdfast_types::check::{DatabaseSize, Need};
 use holdfast_types::{ByteCount, Fault};
 use maud::{Markup, html};
 
 use crate::components::check_findings::{render_missing, render_weak_tables};
-use crate::components::setup_steps::{DATABASE, link, path, read_protection, render_step};
+use crate::components::setup_steps::{ACCEPT, DATABASE, link, path, read_protection, render_step};
 use crate::context::Context;
 use crate::reply::{self, Reply};
 use crate::ui::{self, Tone};
@@ -119,8 +119,12 @@ pub(super) async fn add(cx: Context) -> Reply {
 }
 
 pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
-    let whole = Protection::of(&name).review(cx.api.as_ref()).await?;
     let protection = read_protection(&cx, &name);
+    let unnarrowed = Protection {
+        databases: Vec::new(),
+        ..protection.clone()
+    };
+    let whole = unnarrowed.review(cx.api.as_ref()).await?;
     let review = if protection.databases.is_empty() {
         whole.clone()
     } else {
@@ -143,6 +147,7 @@ pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
                 } @else {
                     a.button.primary href=(link(&cx, &name, "check", &[])) { "Check again" }
                     @if !lacks(Need::Backup) { a.button href=(link(&cx, &name, "store", &[])) { "Go on without these" } }
+                    @if lacks(Need::SlotLimit) { a.button href=(link(&cx, &name, "check", &[(ACCEPT, UNLIMITED_WAL)])) { "Accept unlimited WAL" } }
                 }
             }
         }

@@ -164,13 +164,13 @@ fn advise_on_slot_limit(provider: Provider) -> Lack {
         Some(remedy) => {
             let what =
                 format!("max_slot_wal_keep_size: {risk}; choose a limit below the free space");
-            lack(Need::Safety, what, remedy)
+            lack(Need::SlotLimit, what, remedy)
         }
         None => {
             let name = provider.profile().name;
             let what = format!("replication slots: {risk}, and {name} lets you set no limit");
             let remedy = format!("watch the server's storage with an alert at {name}");
-            lack(Need::Safety, what, remedy)
+            lack(Need::SlotLimit, what, remedy)
         }
     }
 }

@@ -104,6 +104,7 @@ impl Options {
             ("unix_socket_directories", directory.to_owned()),
             ("wal_level", "logical".to_owned()),
             ("max_replication_slots", "60".to_owned()),
+            ("max_slot_wal_keep_size", "64GB".to_owned()),
             ("max_wal_senders", "20".to_owned()),
             ("max_connections", "200".to_owned()),
             ("max_prepared_transactions", "10".to_owned()),

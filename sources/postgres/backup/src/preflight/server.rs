@@ -218,6 +218,8 @@ pub(super) async fn connections(
 fn limits(row: &Row, provider: Provider, findings: &mut Vec<Finding>) {
     let keep: i64 = row.get("slot_keep_size");
     match keep {
+        // Its default fits its smallest disks.
+        0..SMALL_KEEP_MB if provider == Provider::Supabase => {}
         0..SMALL_KEEP_MB => findings.push(Finding {
             remedy: provider.limit_slots(),
             ..Finding::new(

@@ -39,7 +39,9 @@ impl Provider {
             Self::Own => "16GB",
             // Cloud SQL takes no lower limit.
             Self::Google => "102400",
-            Self::Amazon | Self::PlanetScale | Self::Supabase => "16384",
+            // This is its default. A free project has a disk of 2 GB.
+            Self::Supabase => "512",
+            Self::Amazon | Self::PlanetScale => "16384",
         };
         Some(self.set("max_slot_wal_keep_size", limit, Takes::Reload))
     }
