@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The checks install the packages of Debian 12.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Two tests mount a file system.
       options: --privileged --init
     steps:
@@ -25,7 +25,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
       - run: rustup component add clippy rustfmt
       - run: .ci/run

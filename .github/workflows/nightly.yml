@@ -30,7 +30,7 @@ jobs:
           - hunt --minutes 20
     container:
       # The checks install the packages of Debian 12.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Some tests mount a file system.
       options: --privileged --init
     steps:
@@ -41,7 +41,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
       # The hunt installs other releases of PostgreSQL with it.
       - uses: mamba-org/setup-micromamba@v3
         with:

@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 180
     container:
       # The checks install the packages of Debian 12.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The fresh systems are containers of their own.
       options: --privileged --init
     steps:

@@ -14,7 +14,7 @@ concurrency: site
 jobs:
   build:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - run: cargo install --locked mdbook@0.5.2

@@ -51,7 +51,6 @@ use exit::Exit;
 use output::Output;
 
 /// Runs the command that this process was started with.
-#[must_use]
 pub fn run() -> ExitCode {
     run_command(async |context, command| Box::pin(commands::run(context, command)).await)
 }

@@ -36,7 +36,7 @@ impl JobIds {
         let step = |last: u64| floor.max(last + 1);
         let last = self
             .last
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
                 Some(step(last))
             });
         let own = step(last.unwrap_or_else(|last| last));

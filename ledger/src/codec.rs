@@ -10,7 +10,6 @@
 use std::cell::Cell;
 
 use holdfast_types::Fault;
-use postcard::ser_flavors::Size;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -78,13 +77,14 @@ pub(crate) fn encode_tagged<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Appends a positional value without a version. Returns `None` if an added field has a value.
-pub(crate) fn positional<T: Serialize>(value: &T, bytes: Vec<u8>) -> Option<Vec<u8>> {
-    postcard::to_extend(value, bytes).ok()
+pub(crate) fn positional<T: Serialize>(value: &T, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
+    postcard::to_extend(value, &mut bytes).ok()?;
+    Some(bytes)
 }
 
 /// Whether [`positional`] would succeed. It allocates nothing.
 pub(crate) fn is_positional<T: Serialize>(value: &T) -> bool {
-    postcard::serialize_with_flavor(value, Size::default()).is_ok()
+    postcard::serialized_size(value).is_ok()
 }
 
 /// Decodes a record of any version. `what` names it in errors.

@@ -149,7 +149,7 @@ impl RaftConfig {
             // safe because such a follower does not vote until it has caught up, and never follows
             // a deposed leader. See `identity` and `newcomer`.
             allow_log_reversion: Some(true),
-            backoff: "50ms 100ms 200ms ..500ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms ..500ms".to_owned()),
             ..openraft::Config::default()
         };
         config.validate().map_err(|error| {

@@ -10,6 +10,7 @@ use holdfast_env::Env;
 use holdfast_types::{ErrorCode, Fault, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::raft::WriteOption;
 use openraft::{Raft, ReadPolicy};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -156,7 +157,11 @@ impl Core {
         }
         let count = batch.len();
         let commands = batch.into_iter().map(CommandBytes);
-        let mut answers = match self.raft.client_write_many(commands).await {
+        let mut answers = match self
+            .raft
+            .client_write_many(commands, WriteOption::default())
+            .await
+        {
             Ok(answers) => answers,
             Err(fatal) => return ProposalOutcome::NotTaken(self.fatal(&fatal)),
         };

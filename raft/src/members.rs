@@ -81,9 +81,7 @@ impl Core {
                 // `NotAllowed` means a lost race against another call, or against a leader that
                 // contacted this node meanwhile.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-                Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                    Err(Fault::invalid(error.to_string()))
-                }
+                Err(RaftError::APIError(error)) => Err(Fault::invalid(error.to_string())),
                 Err(RaftError::Fatal(fatal)) => Err(self.fatal(&fatal)),
             }
         })

@@ -9,7 +9,7 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RPCTypes};
@@ -26,7 +26,7 @@ use crate::leadership::Participation;
 use crate::peers::{CallError, PeerCall, PeerChannelKind, PeerConnections, call_error};
 use crate::snapshot::SnapshotFile;
 use crate::type_config::{TypeConfig, Vote};
-use crate::wire::{self, SnapshotAnnouncement, WIRE_VERSION};
+use crate::wire::{self, AppendReply, SnapshotAnnouncement, WIRE_VERSION};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
@@ -154,21 +154,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let timeout = match self.kind {
             PeerChannelKind::Log => self.network.append_timeout,
             PeerChannelKind::Control | PeerChannelKind::Forward | PeerChannelKind::Snapshot => {
                 option.soft_ttl()
             }
         };
-        self.call(
-            self.kind,
-            PeerCall::Append,
-            RPCTypes::AppendEntries,
-            &request,
-            timeout,
-        )
-        .await
+        let action = RPCTypes::AppendEntries;
+        let reply: AppendReply = self
+            .call(self.kind, PeerCall::Append, action, &request, timeout)
+            .await?;
+        reply
+            .into_result(&request)
+            .map_err(|fault| RPCError::Network(NetworkError::new(&fault)))
     }
 
     async fn vote(

@@ -17,7 +17,7 @@ const HEADER_LENGTH: usize = 1 + CHECKSUM_LENGTH;
 /// Encodes a value as the record of a key.
 pub(crate) fn encode<T: Serialize>(key: &[u8], value: &T) -> io::Result<Vec<u8>> {
     let mut record = vec![0; HEADER_LENGTH];
-    record = postcard::to_extend(value, record).map_err(io::Error::other)?;
+    postcard::to_extend(value, &mut record).map_err(io::Error::other)?;
     record[0] = RECORD_VERSION;
     let checksum = checksum(key, RECORD_VERSION, &record[HEADER_LENGTH..]);
     record[1..HEADER_LENGTH].copy_from_slice(&checksum);

@@ -167,7 +167,7 @@ impl RaftService {
             .await?;
         let answer = self.core.raft.append_entries(request).await;
         let answer = answer.map_err(|error| self.engine_fault(error))?;
-        self.answer(cluster, message.from, &answer)
+        self.answer(cluster, message.from, &wire::AppendReply::from(answer))
     }
 
     async fn ask_vote(

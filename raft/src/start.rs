@@ -119,7 +119,7 @@ async fn start_engine(
     let seed = env.entropy.next_u64();
     Runtime::scope(seed, raft)
         .await
-        .map_err(|fatal| start_fault(config, &fatal))
+        .map_err(|error| start_fault(config, &error))
 }
 
 /// The open log and snapshots of a data directory.
@@ -176,9 +176,9 @@ async fn restore(
         .map_err(|fault| fault.context(format!("raft snapshot {name}")))
 }
 
-fn start_fault(config: &RaftConfig, fatal: &openraft::errors::Fatal<TypeConfig>) -> Fault {
+fn start_fault(config: &RaftConfig, error: &dyn std::error::Error) -> Fault {
     Fault::corrupted(format!(
-        "raft of node {} cannot start from {}: {fatal}",
+        "raft of node {} cannot start from {}: {error}",
         config.node, config.data_dir
     ))
     .hint("replace this node with a new one that has an empty data directory and a new id")

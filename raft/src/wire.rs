@@ -3,13 +3,56 @@
 use bytes::Bytes;
 use holdfast_proto::v1;
 use holdfast_types::{ClusterId, Digest, Fault};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::type_config::{SnapshotMeta, Vote};
+use crate::type_config::{LogId, SnapshotMeta, TypeConfig, Vote};
 
-/// The wire version. Payloads are openraft's own types, encoded with postcard.
+/// The wire version. Most payloads are openraft's own types, encoded with postcard.
 pub(crate) const WIRE_VERSION: u32 = 1;
+
+/// A follower's answer to an append. openraft leaves its encoding to the transport.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AppendReply {
+    /// The follower has all entries of the request.
+    Success,
+    /// The follower has the entries up to this one.
+    Reached(Option<LogId>),
+    /// The follower lacks the entry that precedes those of the request.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendReply {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendReply {
+    /// Completes the answer from its request.
+    pub(crate) fn into_result(
+        self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResult<TypeConfig>, Fault> {
+        Ok(match (self, request.prev_log_id) {
+            (Self::Success, _) => Ok(request.last_log_id()),
+            (Self::Reached(log_id), _) => Ok(log_id),
+            (Self::Conflict, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+            (Self::Conflict, None) => {
+                return Err(Fault::invalid(
+                    "a follower has rejected the start of the log",
+                ));
+            }
+            (Self::HigherVote(vote), _) => Err(AppendError::HigherVote(vote)),
+        })
+    }
+}
 
 /// The header that precedes a snapshot's bytes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,7 +143,7 @@ impl NodeReport {
 
 /// Encodes a payload.
 pub(crate) fn encode<T: Serialize>(payload: &T) -> Result<Bytes, Fault> {
-    postcard::to_allocvec(payload)
+    postcard::to_vec(payload)
         .map(Bytes::from)
         .map_err(|error| Fault::internal(format!("cannot encode a raft message: {error}")))
 }

@@ -15,6 +15,10 @@ mod shop_server;
 mod small_disk;
 mod waiting;
 
+// The manifest needs these for their features.
+use holdfast_keys as _;
+use proptest as _;
+
 pub use binary::{holdfast_binary, prepare_command, search_path, workspace_path};
 pub use cluster::{Cluster, Shape, is_over, whole_database};
 pub use data::{Accounts, Writers, create_database, databases};

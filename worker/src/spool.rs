@@ -70,7 +70,7 @@ impl Spool {
     ) -> Result<SpoolEntry, Fault> {
         let size = (bytes.len() as u64).max(MIN_SPOOL_ENTRY_BYTES);
         let add = |used: u64| used.checked_add(size).filter(|sum| *sum <= self.limit);
-        if self.used.fetch_update(SeqCst, SeqCst, add).is_err() {
+        if self.used.try_update(SeqCst, SeqCst, add).is_err() {
             return Err(Fault::new(ErrorCode::StorageFull, "the spool is full"));
         }
         match self.write(file, bytes) {

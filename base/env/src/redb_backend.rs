@@ -1,7 +1,7 @@
 //! Adapts a [`BlockFile`] to redb, so that redb runs on any [`crate::Disk`], real or simulated.
 
 use parking_lot::RwLock;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -36,27 +36,27 @@ impl fmt::Debug for RedbFile {
 }
 
 impl StorageBackend for RedbFile {
-    fn len(&self) -> io::Result<u64> {
-        self.file()?.len()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file()?.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file()?.read_exact_at(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.file()?.read_exact_at(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file()?.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.file()?.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file()?.sync()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file()?.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file()?.write_all_at(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.file()?.write_all_at(offset, data)?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         *self.0.write() = None;
         Ok(())
     }

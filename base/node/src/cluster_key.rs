@@ -174,7 +174,8 @@ impl ClusterKey {
     pub(crate) fn authority_seed(&self) -> Zeroizing<[u8; 32]> {
         let keys = self.keys();
         let mut seed = Zeroizing::new([0; 32]);
-        for (half, purpose) in seed.chunks_exact_mut(16).zip(AUTHORITY_PURPOSES) {
+        let (halves, _) = seed.as_chunks_mut::<16>();
+        for (half, purpose) in halves.iter_mut().zip(AUTHORITY_PURPOSES) {
             half.copy_from_slice(&Zeroizing::new(keys.file.current().mark(purpose)));
         }
         seed

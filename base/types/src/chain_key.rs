@@ -36,7 +36,7 @@ impl FromStr for KeyId {
             return Err(malformed());
         }
         let mut id = [0; 16];
-        for (byte, digits) in id.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
+        for (byte, digits) in id.iter_mut().zip(text.as_bytes().as_chunks::<2>().0) {
             let digits = std::str::from_utf8(digits).map_err(|_| malformed())?;
             *byte = u8::from_str_radix(digits, 16).map_err(|_| malformed())?;
         }

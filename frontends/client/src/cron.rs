@@ -1,8 +1,8 @@
 //! The cadence of a schedule: five-field cron in a time zone, and keywords for common cases.
 
-use chrono::{DateTime, Utc};
 use croner::parser::{CronParser, Seconds, Year};
 use holdfast_types::{Cadence, Fault, Millis, Timestamp};
+use jiff::tz::TimeZone;
 use std::fmt;
 
 use crate::zone::{Zone, moved};
@@ -109,8 +109,14 @@ impl Cron {
             .seconds(Seconds::Disallowed)
             .year(Year::Disallowed)
             .build();
+        // Stored cadences may have a stray comma.
+        let tidy = |field: &str| {
+            let entries = field.split(',').filter(|entry| !entry.is_empty());
+            entries.collect::<Vec<_>>().join(",")
+        };
+        let fields: Vec<String> = fields.split_whitespace().map(tidy).collect();
         let pattern = parser
-            .parse(fields)
+            .parse(&fields.join(" "))
             .map_err(|error| refuse(error.to_string()))?;
         let cron = Self {
             text: text.to_owned(),
@@ -158,10 +164,10 @@ impl Cron {
 
     /// Returns the next time that matches, on a clock that never changes.
     fn next_shown(&self, time: Timestamp) -> Option<Timestamp> {
-        let time: DateTime<Utc> =
-            DateTime::from_timestamp_micros(i64::try_from(time.as_micros()).ok()?)?;
+        let time = jiff::Timestamp::from_microsecond(i64::try_from(time.as_micros()).ok()?).ok()?;
+        let time = time.to_zoned_datetime(TimeZone::UTC);
         let next = self.pattern.find_next_occurrence(&time, false).ok()?;
-        let micros = u64::try_from(next.timestamp_micros()).ok()?;
+        let micros = u64::try_from(next.timestamp().as_microsecond()).ok()?;
         Some(Timestamp::from_micros(micros))
     }
 
@@ -240,6 +246,12 @@ mod tests {
         let cron = Cron::read(cron).unwrap_or_else(|fault| panic!("{cron}: {fault}"));
         let next = cron.next_after(time(after)).expect("it comes");
         next.to_string()
+    }
+
+    #[test]
+    fn a_stray_comma_is_ignored() {
+        let after = "2027-01-01T00:10:00Z";
+        assert_eq!(next("0,30, * * * *", after), next("0,30 * * * *", after));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use axum::routing::{get, post};
 use holdfast_types::Fault;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::layout::choose_section;
@@ -48,7 +48,7 @@ async fn show_plan(cx: Context, Path(name): Path<String>) -> Reply {
 }
 
 /// Puts a step above the fields for keys, which may be what an error asks for.
-fn frame(cx: &Context, source: &str, content: Result<Markup, Fault>) -> Response {
+fn frame(cx: &Context, source: &str, content: Result<Html, Fault>) -> Response {
     let status = content.as_ref().err().map(reply::status_of);
     let subtitle =
         html! { "What happened in " (ui::source_link(source)) ", from its backups alone" };

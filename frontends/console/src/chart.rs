@@ -6,7 +6,7 @@
 mod period;
 mod scale;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) use self::period::Period;
 use self::scale::Scale;
@@ -69,7 +69,7 @@ pub(crate) struct BarChart<'a> {
 }
 
 impl BarChart<'_> {
-    pub(crate) fn render(&self, cx: &Context) -> Markup {
+    pub(crate) fn render(&self, cx: &Context) -> Html {
         let most = self.bars.iter().map(Bar::total).max().unwrap_or_default();
         let scale = Scale::fit(self.unit, most);
         let has_links = self.bars.iter().any(|bar| bar.link.is_some());
@@ -91,7 +91,7 @@ impl BarChart<'_> {
         }
     }
 
-    fn render_bar(&self, bar: &Bar, scale: Scale) -> Markup {
+    fn render_bar(&self, bar: &Bar, scale: Scale) -> Html {
         let column = BarPlace::of(bar.period, self.period);
         let content = html! {
             title { (bar.title) }
@@ -128,7 +128,7 @@ impl BarPlace {
     }
 
     /// Draws a rectangle. `top` and `height` are pixels.
-    pub(crate) fn render(&self, class: &str, top: f64, height: f64) -> Markup {
+    pub(crate) fn render(&self, class: &str, top: f64, height: f64) -> Html {
         html! {
             rect class=(class) x=(format!("{:.2}%", self.left)) width=(format!("{:.2}%", self.width))
                 y=(format!("{top:.1}")) height=(format!("{height:.1}")) {}
@@ -160,7 +160,7 @@ fn stack(segments: &[BarPart], scale: Scale) -> Vec<SegmentBox> {
 }
 
 /// An entry of a chart's legend.
-pub(crate) fn render_key(class: &str, label: &str) -> Markup {
+pub(crate) fn render_key(class: &str, label: &str) -> Html {
     html! { span class={ "key " (class) } { (label) } }
 }
 

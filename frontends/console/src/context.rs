@@ -6,7 +6,7 @@ use holdfast_client::{ControlApi, Zone, v1};
 use holdfast_env::Env;
 use holdfast_types::{Fault, Role, Timestamp};
 use http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::sync::Arc;
 
 use crate::reply::{self, PageError};
@@ -82,7 +82,7 @@ impl Context {
     }
 
     /// Returns the hidden field that every `POST` form needs.
-    pub(crate) fn csrf(&self) -> Markup {
+    pub(crate) fn csrf(&self) -> Html {
         self.browser.csrf()
     }
 
@@ -105,7 +105,7 @@ impl Context {
     }
 
     /// Shows a time in the reader's zone.
-    pub(crate) fn time(&self, time: impl MaybeTime) -> Markup {
+    pub(crate) fn time(&self, time: impl MaybeTime) -> Html {
         self.show(time, |time| {
             let is_this_year = self.zone.format(time, "%Y") == self.zone.format(self.now, "%Y");
             if is_this_year {
@@ -117,12 +117,12 @@ impl Context {
     }
 
     /// Shows how far a time is from now: `3 min ago`, `in 2 h`.
-    pub(crate) fn relative(&self, time: impl MaybeTime) -> Markup {
+    pub(crate) fn relative(&self, time: impl MaybeTime) -> Html {
         self.show(time, |time| distance(time, self.now))
     }
 
     /// Shows when something is due, which is now if that time has passed.
-    pub(crate) fn due(&self, time: impl MaybeTime) -> Markup {
+    pub(crate) fn due(&self, time: impl MaybeTime) -> Html {
         self.show(time, |time| {
             if time <= self.now {
                 "due now".to_owned()
@@ -132,7 +132,7 @@ impl Context {
         })
     }
 
-    fn show(&self, time: impl MaybeTime, text: impl Fn(Timestamp) -> String) -> Markup {
+    fn show(&self, time: impl MaybeTime, text: impl Fn(Timestamp) -> String) -> Html {
         let Some(time) = time.timestamp() else {
             return nothing();
         };

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use holdfast_types::{ErrorCode, Fault, Role};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::context::Context;
 use crate::session::Cookie;
@@ -49,7 +49,7 @@ impl NavigationEntry {
     }
 }
 
-fn document(title: &str, body: &Markup) -> Markup {
+fn document(title: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -70,7 +70,7 @@ fn document(title: &str, body: &Markup) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! {
         a.brand href="/" {
             img src=(assets::path("icon.svg")) alt="" width="22" height="22"; "Holdfast"
@@ -79,19 +79,19 @@ fn brand() -> Markup {
 }
 
 /// A page for a visitor who has not been let in.
-pub(crate) fn bare_page(title: &str, content: &Markup) -> Markup {
+pub(crate) fn bare_page(title: &str, content: &Html) -> Html {
     let body = html! { main.bare.stack { (brand()) h1 { (title) } (content) } };
     document(title, &body)
 }
 
 impl Context {
     /// Puts the content of a page into the console's frame.
-    pub(crate) fn page(&self, section: NavigationEntry, title: &str, content: Markup) -> Response {
+    pub(crate) fn page(&self, section: NavigationEntry, title: &str, content: Html) -> Response {
         reply::html(page(self, Some(section), title, &content))
     }
 }
 
-fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &Markup) -> Markup {
+fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &Html) -> Html {
     let body = html! {
         a.skip href="#main" { "Skip to content" }
         header.sidebar {
@@ -122,7 +122,7 @@ fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &M
     document(title, &body)
 }
 
-fn open_warning() -> Markup {
+fn open_warning() -> Html {
     let advice = html! {
         "Everybody who reaches a coordinator can copy and remove backups. See "
         code { "holdfast status --security" } "."
@@ -134,7 +134,7 @@ fn open_warning() -> Markup {
     )
 }
 
-fn footer(cx: &Context) -> Markup {
+fn footer(cx: &Context) -> Html {
     let is_utc = !cx.browser.cookie(Cookie::Utc).is_empty();
     html! {
         footer.account id="account" {
@@ -159,7 +159,7 @@ fn footer(cx: &Context) -> Markup {
 }
 
 /// The page that takes the place of one that failed.
-pub(crate) fn error_page(cx: &Context, fault: &Fault) -> Markup {
+pub(crate) fn error_page(cx: &Context, fault: &Fault) -> Html {
     let title = match fault.code {
         ErrorCode::NotFound => "Not found",
         ErrorCode::PermissionDenied => "Not allowed",

@@ -7,7 +7,7 @@ use axum::routing::get;
 use futures::future::join_all;
 use holdfast_client::{Health, SourceState, SourceStatus, v1};
 use holdfast_types::{JobState, Millis, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::empty_states::no_sources;
 use crate::components::history::SourcePast;
@@ -85,7 +85,7 @@ async fn render_histories(
     health: &Health,
     sources: &[SourceStatus],
     jobs: &[v1::Job],
-) -> Markup {
+) -> Html {
     let backed_up = sources
         .iter()
         .filter(|source| source.protected_until.is_some());
@@ -100,7 +100,7 @@ async fn render_histories(
 }
 
 /// Shows the size of a source's backups and log, which is unknown without `jobs`.
-fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> Markup {
+fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> Html {
     if source.protection.is_empty() {
         return ui::nothing();
     }
@@ -112,7 +112,7 @@ fn render_size(cx: &Context, source: &v1::Source, jobs: Option<&[v1::Job]>) -> M
 }
 
 /// The state of all sources in one line.
-fn summary(sources: &[SourceStatus], is_complete: bool) -> Markup {
+fn summary(sources: &[SourceStatus], is_complete: bool) -> Html {
     let protected = sources
         .iter()
         .filter(|source| source.state == SourceState::Protected);
@@ -137,7 +137,7 @@ fn sources(
     health: &Health,
     sources: &[SourceStatus],
     jobs: Option<&[v1::Job]>,
-) -> Markup {
+) -> Html {
     let columns = [
         "Source",
         "State",
@@ -178,7 +178,7 @@ fn sources(
     ui::table("Sources", &columns, rows)
 }
 
-fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Markup {
+fn running(cx: &Context, all: &[v1::Job], sources: &[SourceStatus]) -> Html {
     let mut jobs: Vec<&v1::Job> = all.iter().filter(|job| !job.has_ended()).collect();
     if sources.len() > PAGE_SOURCES {
         // Each source has a follower, and the list of sources already says how that is doing.

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use holdfast_types::{ErrorCode, Fault};
 use http::{HeaderValue, StatusCode, header};
-use maud::Markup;
+use maud::Html;
 
 /// The result of a page or an action.
 pub(crate) type Reply = Result<Response, PageError>;
@@ -45,7 +45,7 @@ pub(crate) fn refused(mut response: Response, fault: &Fault) -> Response {
     response
 }
 
-pub(crate) fn html(document: Markup) -> Response {
+pub(crate) fn html(document: Html) -> Response {
     let mut response = Response::new(Body::from(show_direction_marks(document.into_string())));
     let kind = HeaderValue::from_static("text/html; charset=utf-8");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);

@@ -9,7 +9,7 @@ use holdfast_env::{Entropy, Identity};
 use holdfast_types::{Digest, Hasher, Secret};
 use http::request::Parts;
 use http::{HeaderValue, Method, Uri, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::params::Params;
@@ -161,7 +161,7 @@ impl Browser {
     }
 
     /// Returns the hidden field that every `POST` form needs.
-    pub(crate) fn csrf(&self) -> Markup {
+    pub(crate) fn csrf(&self) -> Html {
         let key = self.form_key().unwrap_or(&self.new_visitor);
         let token = format!("{}.{}", self.nonce, signature(key, &self.nonce));
         html! { input type="hidden" name=(FORM_TOKEN) value=(token); }

@@ -9,7 +9,7 @@ pub(crate) mod remedy;
 pub(crate) mod values;
 
 pub(crate) use blocks::{
-    callout, card, empty, facts, fault, heading, list, live, report, table, tabs,
+    callout, card, empty, facts, fault, heading, is_empty, list, live, report, table, tabs,
 };
 pub(crate) use forms::{
     ActionButton, checkbox, command, copyable, equivalent, field, folded_equivalent, hidden, input,

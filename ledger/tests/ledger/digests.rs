@@ -25,8 +25,9 @@ fn assert_hashed_as(world: &mut World, action: Action, released: &str, hint: &st
     assert!(fault.hint.is_some(), "{fault}");
     let outcome = Outcome::Batch(vec![Outcome::Refused(released)]);
     let (position, command) = world.log.last().expect("a command");
-    let bytes = postcard::to_extend(&(position, command, outcome), before.0.to_vec());
-    let expected = Digest::of(&bytes.expect("positional"));
+    let mut bytes = before.0.to_vec();
+    postcard::to_extend(&(position, command, outcome), &mut bytes).expect("positional");
+    let expected = Digest::of(&bytes);
     assert_eq!(world.ledger.chain_digest(), expected, "{fault}");
 }
 

@@ -322,9 +322,7 @@ impl<'t> GroupCommit<'t> {
         let prefix = layout::row_prefix(relation, key);
         // Versions are stored newest first, so those after `since` precede this key.
         let end = layout::with_position(prefix.clone(), since);
-        let mut range = self
-            .rows
-            .range::<&[u8]>(prefix.as_slice()..end.as_slice())?;
+        let mut range = self.rows.range(prefix.as_slice()..end.as_slice())?;
         Ok(range.next().transpose()?.is_some())
     }
 

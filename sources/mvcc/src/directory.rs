@@ -161,8 +161,8 @@ fn save_records<K: Ord, V: Serialize + PartialEq>(
     }
     for (key, record) in new {
         if old.get(key) != Some(record) {
-            let bytes = postcard::to_extend(record, vec![RECORD_VERSION])
-                .map_err(|_| corrupted("record in memory"))?;
+            let mut bytes = vec![RECORD_VERSION];
+            postcard::to_extend(record, &mut bytes).map_err(|_| corrupted("record in memory"))?;
             table.insert(id(key), bytes.as_slice())?;
         }
     }
@@ -199,11 +199,11 @@ mod tests {
             restored_by: Some(JobId(7)),
             definition: vec![0xd0, 0xd1],
         };
-        let bytes = postcard::to_stdvec(&database).expect("encodes");
+        let bytes = postcard::to_vec(&database).expect("encodes");
         assert_eq!(bytes, b"\x03app\x05\x03\x01\xac\x02\x03\x02\x00");
         let read: DatabaseRecord = postcard::from_bytes(&bytes).expect("decodes");
         assert_eq!(read, database);
-        let bytes = postcard::to_stdvec(&relation).expect("encodes");
+        let bytes = postcard::to_vec(&relation).expect("encodes");
         assert_eq!(
             bytes,
             b"\x03app\x01t\x05\x03\x00\x01\x07\x01\x07\x02\xd0\xd1"

@@ -176,7 +176,7 @@ impl<'t> Sweep<'t> {
         while self.budget > 0 {
             let oldest = self
                 .runs
-                .range::<&[u8]>(start.as_slice()..end.as_slice())?
+                .range(start.as_slice()..end.as_slice())?
                 .next()
                 .transpose()?
                 .map(|(key, value)| IndexRun::decode(key.value(), value.value()));
@@ -198,7 +198,7 @@ impl<'t> Sweep<'t> {
         let mut entries = Vec::new();
         for entry in self
             .changes
-            .range::<&[u8]>(start.as_slice()..end.as_slice())?
+            .range(start.as_slice()..end.as_slice())?
             .take(self.budget)
         {
             entries.push(entry?.0.value().to_vec());
@@ -228,7 +228,7 @@ impl<'t> Sweep<'t> {
         let end = layout::after_prefix(&prefix);
         let start = layout::with_position(prefix, self.threshold);
         let mut garbage = Vec::new();
-        let versions = self.rows.range::<&[u8]>(start.as_slice()..end.as_slice())?;
+        let versions = self.rows.range(start.as_slice()..end.as_slice())?;
         for (index, entry) in versions.enumerate() {
             let (row_key, stored) = entry?;
             let value = layout::stored_value(stored.value())?;
@@ -253,7 +253,7 @@ fn remove_range<V: redb::Value + 'static>(
     budget: &mut usize,
 ) -> StepResult<()> {
     let mut keys = Vec::new();
-    for entry in table.range::<&[u8]>(start..end)?.take(*budget) {
+    for entry in table.range(start..end)?.take(*budget) {
         keys.push(entry?.0.value().to_vec());
     }
     *budget -= keys.len();

@@ -33,7 +33,7 @@ pub(crate) fn overlapping_runs(
     let start = layout::run_key(relation, Hlc::ZERO);
     let middle = layout::run_key(relation, after.next());
     let end = layout::run_key(relation, upto.next());
-    let mut before = runs.range::<&[u8]>(start.as_slice()..middle.as_slice())?;
+    let mut before = runs.range(start.as_slice()..middle.as_slice())?;
     if let Some(entry) = before.next_back() {
         let (key, value) = entry?;
         let run = decode(key.value(), value.value())?;
@@ -42,7 +42,7 @@ pub(crate) fn overlapping_runs(
         }
     }
     if middle < end {
-        for entry in runs.range::<&[u8]>(middle.as_slice()..end.as_slice())? {
+        for entry in runs.range(middle.as_slice()..end.as_slice())? {
             let (key, value) = entry?;
             found.push(decode(key.value(), value.value())?);
         }
@@ -130,7 +130,7 @@ impl<'t, T: ReadableTable<Raw, u64>> ChangeMerge<'t, T> {
             if start < end {
                 for entry in self
                     .changes
-                    .range::<&[u8]>(start.as_slice()..end.as_slice())?
+                    .range(start.as_slice()..end.as_slice())?
                     .take(self.read_ahead)
                 {
                     let (key, bytes) = entry?;

@@ -5,7 +5,7 @@ use futures::StreamExt;
 use futures::stream;
 use holdfast_source::{Row, RowStream, successor};
 use holdfast_types::{Fault, Hlc, KeyRange, Position, RelationId, TableName, Window};
-use redb::ReadTransaction;
+use redb::{ReadTransaction, ReadableTable};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

@@ -93,7 +93,7 @@ pub(crate) fn walk(
     let mut cursor = Cursor::default();
     let mut scanned = 0;
     'seek: while lower < end {
-        for entry in rows.range::<&[u8]>(lower.as_slice()..end.as_slice())? {
+        for entry in rows.range(lower.as_slice()..end.as_slice())? {
             let (row_key, stored) = entry?;
             let (prefix, stored_at) =
                 layout::split_row_key(row_key.value()).ok_or_else(|| corrupted("row key"))?;

@@ -178,7 +178,7 @@ impl Writer {
         }
         let start = layout::run_key(relation, Hlc::ZERO);
         let end = layout::relation_end(relation);
-        let mut range = runs.range::<&[u8]>(start.as_slice()..end.as_slice())?;
+        let mut range = runs.range(start.as_slice()..end.as_slice())?;
         match range.next_back() {
             None => Ok(None),
             Some(entry) => {

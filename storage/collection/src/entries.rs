@@ -39,7 +39,6 @@ struct OpenPart {
 impl CollectionStore {
     /// Streams all entries of a layer's file list in order, in batches of bounded size. The stream
     /// ends after its first error. The list is complete if the stream ends without one.
-    #[must_use]
     pub fn entries(&self, layer: &Layer) -> BoxStream<'static, Result<Vec<ManifestEntry>, Fault>> {
         self.placements().note(&layer.manifest);
         let progress = EntryCursor {

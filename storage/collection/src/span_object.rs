@@ -79,7 +79,6 @@ impl SpanObject {
 
     /// Streams the row versions of a key range in order, in non-empty batches of about one block
     /// each. The stream ends after its first error.
-    #[must_use]
     pub fn read(&self, range: KeyRange) -> BoxStream<'static, Result<Vec<Entry>, Fault>> {
         self.read_as(range, |index, block, stored, range| {
             let mut entries = index.decode(block, stored)?;
@@ -89,7 +88,6 @@ impl SpanObject {
     }
 
     /// Like [`SpanObject::read`], but streams only the values. See [`SpanIndex::decode_values`].
-    #[must_use]
     pub fn read_values(
         &self,
         range: KeyRange,

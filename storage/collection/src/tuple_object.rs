@@ -67,7 +67,6 @@ impl CollectionStore {
 impl TupleObject {
     /// Streams the rows of each block. Only one run of neighbouring blocks is in memory. The
     /// stream ends after its first error.
-    #[must_use]
     pub fn read(&self) -> BoxStream<'static, Result<TupleRows, Fault>> {
         self.read_runs(group_blocks(self.index.blocks()))
     }

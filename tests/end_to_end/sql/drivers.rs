@@ -46,7 +46,7 @@ valid true
 #[test]
 #[ignore = "long"]
 fn a_python_driver_runs_statements() {
-    let environment = installed("psycopg-3.3.9", |environment| {
+    let environment = installed("psycopg-3.3.11", |environment| {
         run(
             Command::new("python3")
                 .args(["-m", "venv", "--clear"])
@@ -79,7 +79,7 @@ fn a_node_driver_runs_statements() {
                 .args(["ci", "--silent", "--no-audit", "--no-fund"])
                 .arg("--ignore-scripts")
                 .current_dir(environment),
-            "npm ci (install Node.js 20 or newer)",
+            "npm ci (install Node.js 26 or newer)",
         );
     });
     let place = SqlNode::with_everything();
@@ -104,12 +104,7 @@ fn source(file: &str) -> PathBuf {
 
 /// Returns a driver's directory, installing the driver on first use.
 fn installed(name: &str, install: impl FnOnce(&Path)) -> PathBuf {
-    let test = std::env::current_exe().expect("the path of this test");
-    let target = test
-        .ancestors()
-        .nth(3)
-        .expect("target/<profile>/deps/<test>");
-    let environment = target.join("drivers").join(name);
+    let environment = workspace_path("target/drivers").join(name);
     let made = environment.join("made");
     if !made.exists() {
         install(&environment);

@@ -94,7 +94,7 @@ pub(crate) fn install(root: &Path) -> Result<()> {
         return Err("the tests get PostgreSQL 17.4 with micromamba: install it".into());
     }
     install_seaweed(root)?;
-    install_node(root)?;
+    check_node(root)?;
     // Azure Blob Storage.
     install_from_npm(root, "azurite")?;
     // Drives Chromium, and checks pages for accessibility.
@@ -206,18 +206,15 @@ fn install_seaweed(root: &Path) -> Result<()> {
     make_current(root, "seaweed", PIN)
 }
 
-/// Installs Node.js and npm, unless they are on the path.
-fn install_node(root: &Path) -> Result<()> {
-    if !succeeds(root, "npm --version") {
-        install_packages(root, &[("Node.js", "/usr/bin/npm", "npm")])?;
-    }
+/// Checks the machine's Node.js. Debian's own is too old.
+fn check_node(root: &Path) -> Result<()> {
     if succeeds(
         root,
-        "node -e process.exit(+(parseInt(process.versions.node)<20))",
+        "node -e process.exit(+(parseInt(process.versions.node)<26))",
     ) {
         Ok(())
     } else {
-        Err("the tests need Node.js 20 or newer: install it".into())
+        Err("the tests need Node.js 26 or newer: install it".into())
     }
 }
 

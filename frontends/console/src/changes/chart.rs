@@ -2,7 +2,7 @@
 
 use holdfast_client::v1::ChangeBucket;
 use holdfast_types::{Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::chart::{Bar, BarChart, BarPart, Period, Unit, render_key};
 use crate::context::Context;
@@ -58,7 +58,7 @@ pub(super) fn render(
     period: Period,
     buckets: &[ChangeBucket],
     link: impl Fn(&ChangeBucket) -> String,
-) -> Markup {
+) -> Html {
     let bars = buckets.iter().filter_map(|bucket| {
         let from = bucket.since.parse().ok()?;
         let to = bucket.until.parse().ok()?;

@@ -3,7 +3,7 @@
 use holdfast_client::v1;
 use holdfast_types::changes::ChangeKind;
 use holdfast_types::{Fault, Millis, Role, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::chart;
 use super::notices::{render_notes, render_waiting};
@@ -91,7 +91,7 @@ impl ListedPeriod {
 
     /// Draws the chart with its own axis. Unless the address names a start, the chart begins near
     /// the first change.
-    async fn render_chart(&self, cx: &Context, source: &str) -> Markup {
+    async fn render_chart(&self, cx: &Context, source: &str) -> Html {
         if self.answer.kept_until.is_empty() {
             return ui::empty(
                 "No changes of this time were kept",
@@ -124,7 +124,7 @@ impl ListedPeriod {
     }
 }
 
-fn render_bars(cx: &Context, source: &str, period: Period, buckets: &[v1::ChangeBucket]) -> Markup {
+fn render_bars(cx: &Context, source: &str, period: Period, buckets: &[v1::ChangeBucket]) -> Html {
     chart::render(cx, period, buckets, |bucket| {
         link(
             cx,
@@ -143,7 +143,7 @@ fn link(cx: &Context, source: &str, fields: &[(&str, &str)]) -> String {
 }
 
 /// Draws the bars above a source's timeline, whose axis they use.
-pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup, Fault> {
+pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Html, Fault> {
     let ListedPeriod { period, answer, .. } = ListedPeriod::ask(cx, source, 1).await?;
     Ok(html! {
         @if !answer.continuation.is_empty() {
@@ -156,7 +156,7 @@ pub(super) async fn render_activity(cx: &Context, source: &str) -> Result<Markup
     })
 }
 
-pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
+pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
     let listing = ListedPeriod::ask(cx, source, TRANSACTIONS).await?;
     let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let answer = &listing.answer;
@@ -209,7 +209,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
 }
 
 /// Offers the undos that are of no single line of the list.
-fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Markup {
+fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Html {
     let undo = path_of(source, "undo");
     let [since, until] = &[listing.period.from, listing.period.to].map(|time| time.to_string());
     let mut fields = Vec::from(FILTERS.map(|name| (name, cx.param(name))));
@@ -281,7 +281,7 @@ fn render_wider_undos(cx: &Context, source: &str, listing: &ListedPeriod) -> Mar
     }
 }
 
-fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Markup {
+fn render_row(cx: &Context, source: &str, transaction: &v1::Transaction) -> Html {
     let just_before = |time: Timestamp| Timestamp::from_micros(time.as_micros().saturating_sub(1));
     let before = transaction
         .since

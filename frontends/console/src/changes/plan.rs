@@ -8,7 +8,7 @@ use holdfast_client::changes::{
 use holdfast_client::v1;
 use holdfast_types::undo::OnConflict;
 use holdfast_types::{Digest, Fault, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::notices::{render_notes, render_waiting};
 use super::scope::SourceChanges;
@@ -143,7 +143,7 @@ pub(super) async fn apply(cx: Context, Path(name): Path<String>) -> Reply {
     Ok(cx.redirect(&format!("/jobs/{}", submitted.job), "The undo has started"))
 }
 
-pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> {
+pub(super) async fn render(cx: &Context, source: &str) -> Result<Html, Fault> {
     let changes = SourceChanges::find(cx, source).await?;
     let mut request = read_request(cx, source, &changes);
     let mut scope: Vec<_> = fields(cx, &SCOPE).collect();
@@ -266,7 +266,7 @@ pub(super) async fn render(cx: &Context, source: &str) -> Result<Markup, Fault> 
     })
 }
 
-fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Markup {
+fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Html {
     let rows = html! {
         @for transaction in chosen { tr { td { (cx.time(&transaction.time)) } td { (transaction.id) } td { (render_changes(transaction)) } } }
     };
@@ -277,7 +277,7 @@ fn render_chosen(cx: &Context, chosen: &[v1::Transaction]) -> Markup {
     )
 }
 
-fn render_paths(paths: &[v1::TablePath]) -> Markup {
+fn render_paths(paths: &[v1::TablePath]) -> Html {
     let rows = html! {
         @for table in paths {
             tr { td.wrap { (table.table) } td.wrap.grow { @if table.path.is_empty() { span.muted { "No path" } } @else { (table.path) } } }
@@ -289,11 +289,11 @@ fn render_paths(paths: &[v1::TablePath]) -> Markup {
     )
 }
 
-fn render_value(value: Option<&String>) -> Markup {
+fn render_value(value: Option<&String>) -> Html {
     html! { @if let Some(text) = value { (text) } @else { em { "null" } } }
 }
 
-fn render_table(table: &v1::TableUndo) -> Markup {
+fn render_table(table: &v1::TableUndo) -> Html {
     let counts = [
         (table.put_back, Tone::Ok, "to put back"),
         (table.set_back, Tone::Busy, "to set back"),
@@ -324,7 +324,7 @@ fn render_table(table: &v1::TableUndo) -> Markup {
     }
 }
 
-fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Markup {
+fn render_conflicts(plan: &v1::UndoPlan, total: u64) -> Html {
     let rows = html! {
         @for conflict in &plan.conflicts {
             tr {

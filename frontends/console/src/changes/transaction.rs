@@ -1,7 +1,7 @@
 //! Shows what one transaction has changed.
 
 use holdfast_client::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::{self, Tone};
 
@@ -9,7 +9,7 @@ use crate::ui::{self, Tone};
 const MAX_TABLES: usize = 6;
 
 /// Lists what a transaction has changed, the most first.
-pub(super) fn render_changes(transaction: &v1::Transaction) -> Markup {
+pub(super) fn render_changes(transaction: &v1::Transaction) -> Html {
     let mut tables: Vec<_> = transaction.tables.iter().collect();
     tables.sort_by_key(|table| {
         std::cmp::Reverse((

@@ -2,7 +2,7 @@
 
 use holdfast_client::Zone;
 use holdfast_types::{AsOf, Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 
@@ -75,7 +75,7 @@ impl Period {
     }
 
     /// Draws a vertical line at each label of the axis.
-    pub(crate) fn render_grid(self, zone: &Zone) -> Markup {
+    pub(crate) fn render_grid(self, zone: &Zone) -> Html {
         html! {
             @for (time, _) in self.labels(zone) {
                 line.grid x1=(self.x(time)) x2=(self.x(time)) y2="100%" {}
@@ -84,7 +84,7 @@ impl Period {
     }
 
     /// Draws the axis, which stands below the charts of this period.
-    pub(crate) fn render_axis(self, cx: &Context) -> Markup {
+    pub(crate) fn render_axis(self, cx: &Context) -> Html {
         html! {
             svg.axis aria-hidden="true" {
                 @for (time, label) in self.labels(&cx.zone) { text x=(self.x(time)) y="12" { (label) } }

@@ -1,12 +1,12 @@
 //! The controls that the pages of users and of tokens share.
 
 use holdfast_types::{Fault, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui;
 
-pub(crate) fn tabs(current: &str) -> Markup {
+pub(crate) fn tabs(current: &str) -> Html {
     html! {
         nav.tabs aria-label="Users and tokens" {
             @for (path, label) in [("/users", "Users"), ("/tokens", "Tokens")] {
@@ -17,7 +17,7 @@ pub(crate) fn tabs(current: &str) -> Markup {
 }
 
 /// The menus for a role and its scope. Only admins need them.
-pub(crate) async fn role_controls(cx: &Context) -> Result<Markup, Fault> {
+pub(crate) async fn role_controls(cx: &Context) -> Result<Html, Fault> {
     if !cx.is_admin() {
         return Ok(html! {});
     }

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Health, Problem};
 use holdfast_types::Millis;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui::{self, ActionButton};
@@ -10,11 +10,11 @@ use crate::ui::{self, ActionButton};
 /// The time that the form proposes.
 const WEEK: Millis = Millis(7 * 24 * 3600 * 1000);
 
-fn hidden_fields(cx: &Context) -> Markup {
+fn hidden_fields(cx: &Context) -> Html {
     html! { input type="hidden" name="next" value=(cx.browser.return_path()); }
 }
 
-pub(crate) fn render_action(cx: &Context, problem: &Problem) -> Markup {
+pub(crate) fn render_action(cx: &Context, problem: &Problem) -> Html {
     let date = html! { input type="date" name="until" value=(cx.zone.format(cx.now.plus(WEEK), "%Y-%m-%d")) required; };
     let action = ActionButton {
         label: "Acknowledge",
@@ -28,7 +28,7 @@ pub(crate) fn render_action(cx: &Context, problem: &Problem) -> Markup {
 }
 
 /// Lists the warnings that are acknowledged.
-pub(crate) fn render_list(cx: &Context, health: &Health) -> Markup {
+pub(crate) fn render_list(cx: &Context, health: &Health) -> Html {
     let rows = html! {
         @for (problem, until) in health.acknowledged(cx.now) {
             tr {
@@ -46,5 +46,5 @@ pub(crate) fn render_list(cx: &Context, health: &Health) -> Markup {
         }
     };
     let columns = ["Warning", "Until|num", "Actions|unseen"];
-    html! { @if !rows.0.is_empty() { (ui::card("Acknowledged", ui::table("Acknowledged warnings", &columns, rows))) } }
+    html! { @if !ui::is_empty(&rows) { (ui::card("Acknowledged", ui::table("Acknowledged warnings", &columns, rows))) } }
 }

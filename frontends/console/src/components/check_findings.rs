@@ -1,11 +1,11 @@
 //! Shows what a server's check has found missing, with the statements that supply it.
 
 use holdfast_types::check::{Lack, Need};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::{self, Tone};
 
-fn render_remedy(lack: &Lack) -> Markup {
+fn render_remedy(lack: &Lack) -> Html {
     html! { @if let Some(remedy) = &lack.remedy { (ui::copyable(&[("Fix", remedy)])) } }
 }
 
@@ -18,7 +18,7 @@ fn describe(lack: &Lack) -> String {
 }
 
 /// Shows each missing right or setting, with the statement that supplies it.
-pub(crate) fn render_missing(missing: &[Lack]) -> Markup {
+pub(crate) fn render_missing(missing: &[Lack]) -> Html {
     html! {
         @for lack in missing {
             @let (tone, title) = match lack.need {
@@ -34,7 +34,7 @@ pub(crate) fn render_missing(missing: &[Lack]) -> Markup {
 }
 
 /// Shows the tables that weaken a server's protection.
-pub(crate) fn render_weak_tables(tables: &[Lack]) -> Markup {
+pub(crate) fn render_weak_tables(tables: &[Lack]) -> Html {
     html! {
         @if !tables.is_empty() {
             div {

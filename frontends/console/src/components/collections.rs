@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::Role;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui;
@@ -12,7 +12,7 @@ pub(crate) fn may_list(cx: &Context, source: &str) -> bool {
 }
 
 /// Names a collection, as a link if the caller may look into backups of the source.
-pub(crate) fn link(cx: &Context, source: &str, uri: &str) -> Markup {
+pub(crate) fn link(cx: &Context, source: &str, uri: &str) -> Html {
     html! {
     @if !uri.is_empty() && may_list(cx, source) {
         a href=(ui::href("/collections/chains", &[("uri", uri)])) { (ui::collection_name(uri)) } } @else { (ui::collection_name(uri)) } }

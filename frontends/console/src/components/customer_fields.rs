@@ -1,7 +1,7 @@
 //! The fields that name one customer, in the forms of an undo and of a restore.
 
 use holdfast_client::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui;
@@ -18,7 +18,7 @@ pub(crate) fn read_customer(cx: &Context) -> Option<v1::Customer> {
     v1::Customer::of(read_lines("for"), read_lines("links"))
 }
 
-pub(crate) fn render_row_field(cx: &Context, is_required: bool) -> Markup {
+pub(crate) fn render_row_field(cx: &Context, is_required: bool) -> Html {
     ui::field(
         "The customer's row",
         "Its table and key",
@@ -28,7 +28,7 @@ pub(crate) fn render_row_field(cx: &Context, is_required: bool) -> Markup {
     )
 }
 
-pub(crate) fn render_links_field(cx: &Context) -> Markup {
+pub(crate) fn render_links_field(cx: &Context) -> Html {
     let help =
         "One on each line: audits.subject=users adds a link, and comments.author_id= stops one";
     ui::field(

@@ -1,12 +1,12 @@
 //! What a page shows in place of an empty list.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui;
 
 /// The empty state of a list of sources.
-pub(crate) fn no_sources(cx: &Context) -> Markup {
+pub(crate) fn no_sources(cx: &Context) -> Html {
     if !cx.is_admin() {
         let advice =
             html! { "Ask an admin of the cluster to add one, or to give you a role on one." };

@@ -4,13 +4,13 @@ use holdfast_client::changes::is_undo;
 use holdfast_client::standbys::is_promotion;
 use holdfast_client::v1;
 use holdfast_types::{JobKind, JobPurpose, JobState, Millis, Timestamp, name_server};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::standby_lag::describe_lag;
 use crate::context::Context;
 use crate::ui::{self, Tone};
 
-pub(crate) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1::Job>) -> Markup {
+pub(crate) fn table<'a>(cx: &Context, jobs: impl ExactSizeIterator<Item = &'a v1::Job>) -> Html {
     if jobs.len() == 0 {
         return ui::empty(
             "No jobs",
@@ -104,7 +104,7 @@ pub(crate) fn remark(job: &v1::Job) -> String {
     remark.unwrap_or(job.pause_reason.clone())
 }
 
-pub(crate) fn state(job: &v1::Job) -> Markup {
+pub(crate) fn state(job: &v1::Job) -> Html {
     let name = job.state.as_str();
     let (tone, label) = match job.state() {
         Some(JobState::Succeeded) if job.problems.is_empty() => (Tone::Ok, name),
@@ -120,7 +120,7 @@ pub(crate) fn state(job: &v1::Job) -> Markup {
     ui::status(tone, &ui::sentence(&label.replace('-', " ")))
 }
 
-pub(crate) fn progress(job: &v1::Job) -> Markup {
+pub(crate) fn progress(job: &v1::Job) -> Html {
     // Neither an open standby nor a follow job has an end to progress towards.
     if let Some(lag) = job.standby.as_ref().and_then(describe_lag) {
         return html! { span.nowrap { (lag) " behind" } };

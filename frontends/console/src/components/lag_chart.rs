@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::{Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::chart::{Bar, BarChart, BarPart, Period, Unit};
@@ -13,7 +13,7 @@ const MIN_BARS: u64 = 30;
 const MAX_BARS: u64 = 96;
 
 /// Draws nothing before the first sample.
-pub(crate) fn render_lag(cx: &Context, minutes: &[v1::LagMinute]) -> Markup {
+pub(crate) fn render_lag(cx: &Context, minutes: &[v1::LagMinute]) -> Html {
     let read =
         |sample: &v1::LagMinute| Some((sample.minute.parse::<Timestamp>().ok()?, sample.lag_ms));
     let samples: Vec<(Timestamp, u64)> = minutes.iter().filter_map(read).collect();

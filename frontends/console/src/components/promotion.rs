@@ -4,7 +4,7 @@ use holdfast_client::standbys::has_vanished;
 use holdfast_client::v1;
 use holdfast_types::Role;
 use holdfast_types::standby::OLD_OPEN;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::standby_options;
 use crate::context::Context;
@@ -13,7 +13,7 @@ use crate::ui::{self, ActionButton};
 const EFFECT: &str = "It opens for the application, and stops following the backups. If the old server answers, its \
     database is closed first. This cannot be undone.";
 
-pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Markup {
+pub(super) fn render_action(cx: &Context, job: &v1::Job, standby: &v1::Standby) -> Html {
     if !cx.may(Role::Promoter, &job.source) || has_vanished(standby) {
         return html! {};
     }

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::{Millis, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schedules::{in_words, may_change};
 use crate::context::Context;
@@ -17,7 +17,7 @@ const CADENCES: [(&str, &str); 4] = [
 ];
 
 /// The fields `test` and `scratch`, with the current cadence and scratch source.
-pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Markup {
+pub(crate) fn controls(cx: &Context, sources: &[v1::Source], test: &str, scratch: &str) -> Html {
     let is_custom = !test.is_empty() && CADENCES.iter().all(|(value, _)| *value != test);
     let mut cadences = CADENCES.to_vec();
     if is_custom {
@@ -48,7 +48,7 @@ pub(crate) fn chosen(cx: &Context) -> (String, String) {
 }
 
 /// The card on the page of a pair, whose full schedule has the test.
-pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
+pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Html {
     let content = html! {
         @if let Some(test) = &full.restore_test { (facts(cx, test)) }
         @else { p.pad.muted { "None. Only a test shows that these backups can be restored." } }
@@ -57,7 +57,7 @@ pub(crate) fn card(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) ->
     ui::card("Restore test", content)
 }
 
-fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
+fn facts(cx: &Context, test: &v1::RestoreTest) -> Html {
     let state = match &test.last {
         Some(last) if !last.passed => ui::status(Tone::Bad, "Failed"),
         _ if !test.overdue_since.is_empty() => ui::status(Tone::Bad, "Overdue"),
@@ -98,7 +98,7 @@ fn facts(cx: &Context, test: &v1::RestoreTest) -> Markup {
 }
 
 /// The button that runs the test. It leads to `next`, or else to the schedule.
-pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Markup {
+pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Html {
     let is_idle = full
         .restore_test
         .as_ref()
@@ -118,7 +118,7 @@ pub(crate) fn run_action(cx: &Context, full: &v1::Schedule, next: &str) -> Marku
     action.render(cx)
 }
 
-fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Markup {
+fn change_action(cx: &Context, full: &v1::Schedule, sources: &[v1::Source]) -> Html {
     if !may_change(cx, full) || !cx.may(Role::Restorer, &full.source) {
         return html! {};
     }

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Cron, v1};
 use holdfast_types::{Role, ScheduledLayer};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui::ActionButton;
@@ -23,7 +23,7 @@ pub(crate) fn describe_target(target: Option<&v1::Target>) -> String {
 }
 
 /// The button that runs a schedule now, if the caller may and the schedule can.
-pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Markup {
+pub(crate) fn run_action(cx: &Context, schedule: &v1::Schedule) -> Html {
     if !schedule.is_active() || !cx.may(Role::Operator, &schedule.source) {
         return html! {};
     }

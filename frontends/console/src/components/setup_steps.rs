@@ -2,7 +2,7 @@
 
 use holdfast_client::setup::Protection;
 use holdfast_types::{ErrorCode, Fault};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -42,12 +42,7 @@ pub(crate) fn link(cx: &Context, source: &str, step: &str, more: &[(&str, &str)]
 }
 
 /// Puts a step's content below the list of steps.
-pub(crate) fn render_step(
-    cx: &Context,
-    step: &str,
-    error: Option<&Fault>,
-    content: Markup,
-) -> Reply {
+pub(crate) fn render_step(cx: &Context, step: &str, error: Option<&Fault>, content: Html) -> Reply {
     if !cx.is_admin() {
         let fault = Fault::new(
             ErrorCode::PermissionDenied,

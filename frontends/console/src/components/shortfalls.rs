@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::Fault;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 use crate::context::Context;
@@ -15,7 +15,7 @@ pub(crate) fn read_accepted(cx: &Context) -> Vec<String> {
 }
 
 /// Renders a box for each name that a refusal has, or that the form has accepted already.
-pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Markup {
+pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Html {
     let accepted = read_accepted(cx);
     let named = refusal.and_then(Fault::split_shortfalls);
     let named = named.map_or(&[][..], |(_, names)| names);
@@ -24,12 +24,12 @@ pub(crate) fn render_boxes(cx: &Context, refusal: Option<&Fault>) -> Markup {
 }
 
 /// Renders a box for each name of a plan's shortfalls. The form cannot be sent until all are ticked.
-pub(crate) fn render_required_boxes(shortfalls: &[v1::Shortfall]) -> Markup {
+pub(crate) fn render_required_boxes(shortfalls: &[v1::Shortfall]) -> Html {
     let names: BTreeSet<&String> = shortfalls.iter().flat_map(|own| &own.names).collect();
     html! { @for name in names { (render_box(name, false, true)) } }
 }
 
-fn render_box(name: &str, is_checked: bool, is_required: bool) -> Markup {
+fn render_box(name: &str, is_checked: bool, is_required: bool) -> Html {
     html! {
         label.check {
             input type="checkbox" name="accept" value=(name) checked[is_checked] required[is_required];

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use holdfast_client::{Health, SourceStatus, schedule_to_run, v1};
 use holdfast_types::{Fault, Role, SourceKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::schedules::run_action;
 use super::{setup_steps, standbys, status};
@@ -26,7 +26,7 @@ pub(crate) fn render_page(
     cx: &Context,
     (health, source): (&Health, &v1::Source),
     tab: &str,
-    content: Markup,
+    content: Html,
 ) -> Response {
     let name = source.name.as_str();
     let found = health.by_source(cx.now);
@@ -51,7 +51,7 @@ pub(crate) fn render_page(
     )
 }
 
-fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
+fn subtitle(source: &v1::Source, own: &SourceStatus) -> Html {
     html! {
         (status::state(own))
         span.parts {
@@ -62,7 +62,7 @@ fn subtitle(source: &v1::Source, own: &SourceStatus) -> Markup {
     }
 }
 
-fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
+fn actions(cx: &Context, health: &Health, name: &str) -> Html {
     let own = health
         .schedules
         .iter()
@@ -86,7 +86,7 @@ fn actions(cx: &Context, health: &Health, name: &str) -> Markup {
     }
 }
 
-fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
+fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Html {
     // The script reads the backups again when this changes. The log changes too often for that.
     let newest: Vec<&str> = source.protection.iter().map(|part| &*part.until).collect();
     let facts = ui::facts([
@@ -102,7 +102,7 @@ fn figures(cx: &Context, source: &v1::Source, own: &SourceStatus) -> Markup {
 }
 
 /// Shows when each database's backups were last found equal to its server.
-fn comparisons(cx: &Context, source: &v1::Source) -> Markup {
+fn comparisons(cx: &Context, source: &v1::Source) -> Html {
     let all: Vec<_> = source
         .protection
         .iter()

@@ -1,6 +1,6 @@
 //! The options in the forms that add and promote a standby.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::ui;
@@ -21,7 +21,7 @@ pub(crate) fn read_switches(cx: &Context) -> [bool; 3] {
 }
 
 /// Shows the fields that are rarely needed. `switches` are in the order of [`SWITCHES`].
-pub(crate) fn render_options(switches: [bool; 3]) -> Markup {
+pub(crate) fn render_options(switches: [bool; 3]) -> Html {
     let key_help = "Only if the backups are encrypted, and you are no admin of their source.";
     html! {
         div.fields {

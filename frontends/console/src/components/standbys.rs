@@ -3,7 +3,7 @@
 use holdfast_client::standbys::{has_vanished, list_standbys};
 use holdfast_client::{Health, describe_standby_problem, v1};
 use holdfast_types::{JobState, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::standby_lag::{describe_lag, show_seconds};
 use super::{jobs, promotion};
@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::ui::{self, Tone};
 
 /// Shows the standbys that are of a source or on it, or else all. Shows nothing if there are none.
-pub(crate) fn render_card(cx: &Context, health: &Health, source: Option<&v1::Source>) -> Markup {
+pub(crate) fn render_card(cx: &Context, health: &Health, source: Option<&v1::Source>) -> Html {
     let mut standbys = list_standbys(health.jobs.as_deref().unwrap_or_default());
     if let Some(source) = source {
         standbys
@@ -38,7 +38,7 @@ pub(crate) fn render_table(
     standbys: &[(&v1::Job, &v1::Standby)],
     sources: &[v1::Source],
     offers_promotion: bool,
-) -> Markup {
+) -> Html {
     let columns = [
         "Standby",
         "On",

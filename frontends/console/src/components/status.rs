@@ -2,7 +2,7 @@
 
 use holdfast_client::{Level, Problem, RestoreTestState, SourceState, SourceStatus, v1};
 use holdfast_types::{Role, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::acknowledgements;
 use crate::context::Context;
@@ -17,7 +17,7 @@ pub(crate) fn tone(state: SourceState) -> Tone {
     }
 }
 
-pub(crate) fn state(source: &SourceStatus) -> Markup {
+pub(crate) fn state(source: &SourceStatus) -> Html {
     let label = match source.state {
         SourceState::AtRisk => "At risk",
         SourceState::NoBackup => "No backup",
@@ -30,12 +30,12 @@ pub(crate) fn state(source: &SourceStatus) -> Markup {
 }
 
 /// Names the backed-up parts, unless the whole source is backed up.
-pub(crate) fn render_parts(source: &SourceStatus) -> Markup {
+pub(crate) fn render_parts(source: &SourceStatus) -> Html {
     html! { @if !source.parts.is_empty() { span.parts { "only " (some_of(&source.parts)) } } }
 }
 
 /// The changes that neither a backup nor the collected log has.
-pub(crate) fn exposure(source: &SourceStatus) -> Markup {
+pub(crate) fn exposure(source: &SourceStatus) -> Html {
     html! {
         @if let Some(length) = source.exposure { "last " (ui::duration(length)) }
         @else if source.is_scratch() { "nothing" }
@@ -46,7 +46,7 @@ pub(crate) fn exposure(source: &SourceStatus) -> Markup {
     }
 }
 
-pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Markup {
+pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Html {
     let (tone, label, time) = match source.restore_test {
         None => return html! { span.muted { "Not set up" } },
         Some(RestoreTestState::Failed(time)) => (Tone::Bad, "Failed", Some(time)),
@@ -61,7 +61,7 @@ pub(crate) fn restore_test(cx: &Context, source: &SourceStatus) -> Markup {
 }
 
 /// Shows since when every database's backups are known to equal the server.
-pub(crate) fn comparison(cx: &Context, source: &v1::Source) -> Markup {
+pub(crate) fn comparison(cx: &Context, source: &v1::Source) -> Html {
     let all = source.protection.iter().flat_map(|part| &part.comparisons);
     let oldest = all
         .map(|comparison| comparison.equal_at.parse::<Timestamp>().ok())
@@ -78,7 +78,7 @@ pub(crate) fn comparison(cx: &Context, source: &v1::Source) -> Markup {
 }
 
 /// Explains why a source is not protected, if the cause lies with the source.
-pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
+pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Html> {
     let name = source.name.as_str();
     let Some((problem, others)) = source.problems.split_first() else {
         return (source.state == SourceState::Unscheduled).then(|| {
@@ -105,7 +105,7 @@ pub(crate) fn advice(cx: &Context, source: &SourceStatus) -> Option<Markup> {
 }
 
 /// A problem with its remedy.
-pub(crate) fn callout(cx: &Context, problem: &Problem) -> Markup {
+pub(crate) fn callout(cx: &Context, problem: &Problem) -> Html {
     let tone = match problem.level {
         Level::Critical => Tone::Bad,
         Level::Warning => Tone::Warn,

@@ -1,7 +1,7 @@
 //! The chart of a source's stored bytes.
 
 use holdfast_types::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::history::{Interval, SourcePast};
 use crate::chart::{Bar, BarChart, BarPart, Unit, render_key};
@@ -22,7 +22,7 @@ pub(crate) fn name_day(start: Timestamp) -> String {
 }
 
 /// Draws the stored bytes with their legend, and without the time axis.
-pub(crate) fn render_stored(cx: &Context, history: &SourcePast) -> Markup {
+pub(crate) fn render_stored(cx: &Context, history: &SourcePast) -> Html {
     let bars = history.intervals.iter().map(|interval| {
         let size = interval.stored;
         let segments = [("backups", size.backups), ("log", size.log)];

@@ -1,6 +1,6 @@
 //! The card that shows how a source has grown, and when its backups and restore tests ran.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::chart::BarPlace;
 use crate::components::history::{Interval, RunKind, SourcePast};
@@ -20,7 +20,7 @@ const ROWS: [(RunKind, &str); 3] = [
 const ROW_HEIGHT: f64 = 18.0;
 const MARK_HEIGHT: f64 = 10.0;
 
-pub(super) fn render(cx: &Context, source: &str, history: &SourcePast) -> Markup {
+pub(super) fn render(cx: &Context, source: &str, history: &SourcePast) -> Html {
     html! {
         section.card id={ "history-" (source) } {
             div.step-title {
@@ -49,7 +49,7 @@ fn has_failure(history: &SourcePast, interval: &Interval, kind: RunKind) -> bool
 }
 
 /// Marks each interval that has a run of one kind. A failure is red, and taller.
-fn render_row(cx: &Context, history: &SourcePast, kind: RunKind, label: &str) -> Markup {
+fn render_row(cx: &Context, history: &SourcePast, kind: RunKind, label: &str) -> Html {
     let top = (ROW_HEIGHT - MARK_HEIGHT) / 2.0;
     html! {
         svg.bars height=(ROW_HEIGHT) role="img" aria-label={ (label) " over time" } {

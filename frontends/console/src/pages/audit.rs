@@ -1,7 +1,7 @@
 //! The audit log.
 
 use holdfast_client::{read_audit_log, v1};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -98,7 +98,7 @@ pub(super) async fn list(cx: Context) -> Reply {
     Ok(cx.page(NavigationEntry::Audit, "Audit log", content))
 }
 
-fn row(cx: &Context, entry: &v1::AuditEntry) -> Markup {
+fn row(cx: &Context, entry: &v1::AuditEntry) -> Html {
     let tone = match entry.result.as_str() {
         "ok" => Tone::Neutral,
         "failed" => Tone::Warn,

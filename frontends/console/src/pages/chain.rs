@@ -2,7 +2,7 @@
 
 use holdfast_client::{Verification, quote_text, v1};
 use holdfast_types::{Fault, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::backup_access::keys;
 use crate::context::Context;
@@ -40,7 +40,7 @@ async fn find_keys(
     Ok((keys, is_typed))
 }
 
-fn key_fields() -> Markup {
+fn key_fields() -> Html {
     html! {
         div.fields {
             (ui::field("Passphrase", "", ui::secret("passphrase", "")))
@@ -185,7 +185,7 @@ pub(super) async fn verify(cx: Context) -> Reply {
 }
 
 /// Renders the button that verifies all chains of a collection.
-pub(super) async fn render_verify_all(cx: &Context, uri: &str) -> Result<Markup, Fault> {
+pub(super) async fn render_verify_all(cx: &Context, uri: &str) -> Result<Html, Fault> {
     let (_, is_typed) = find_keys(cx, uri, "").await?;
     let verify = ActionButton {
         label: "Verify all",

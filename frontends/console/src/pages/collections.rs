@@ -2,7 +2,7 @@
 
 use holdfast_client::{quote_text, v1};
 use holdfast_types::{Role, ScheduledLayer};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::chain::render_verify_all;
@@ -119,7 +119,7 @@ pub(super) async fn chains(cx: Context) -> Reply {
     Ok(cx.page(NavigationEntry::Collections, "Chains", content))
 }
 
-fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Markup {
+fn chain_row(cx: &Context, uri: &str, chain: &v1::Chain) -> Html {
     let sizes = chain
         .backups
         .iter()

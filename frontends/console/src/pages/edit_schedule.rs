@@ -4,7 +4,7 @@
 use axum::extract::Path;
 use holdfast_client::{describe_delay, v1};
 use holdfast_types::{ErrorCode, Fault};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 use crate::components::schedules::may_change;
@@ -180,7 +180,7 @@ async fn render(cx: &Context, id: &str, error: Option<&Fault>) -> Reply {
     Ok(cx.page(NavigationEntry::Schedules, &title, content))
 }
 
-fn controls(values: &Values, full: &v1::Schedule) -> Markup {
+fn controls(values: &Values, full: &v1::Schedule) -> Html {
     let value = |name: &str| values.get(name).map_or("", String::as_str);
     let field = |label: &str, help: &str, name: &str, placeholder: &str| {
         ui::field(label, help, ui::input(name, value(name), placeholder))

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::v1;
 use holdfast_types::{AsOf, ControlVerb, EventOutcome, JobEvent, JobKind, JobState, Millis, Role};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::components::{collections, jobs};
 use crate::context::Context;
@@ -77,7 +77,7 @@ fn may_control(cx: &Context, job: &v1::Job) -> bool {
     cx.may(Role::Operator, &job.source) || (may_own && cx.owns(&job.owner))
 }
 
-fn actions(cx: &Context, job: &v1::Job) -> Markup {
+fn actions(cx: &Context, job: &v1::Job) -> Html {
     if !may_control(cx, job) {
         return html! {};
     }
@@ -102,7 +102,7 @@ fn actions(cx: &Context, job: &v1::Job) -> Markup {
     }
 }
 
-fn lines(texts: impl IntoIterator<Item = impl Render>, is_cut: bool) -> Markup {
+fn lines(texts: impl IntoIterator<Item = impl ToHtml>, is_cut: bool) -> Html {
     html! {
         ul.lines {
             @for text in texts { li { (text) } }
@@ -111,7 +111,7 @@ fn lines(texts: impl IntoIterator<Item = impl Render>, is_cut: bool) -> Markup {
     }
 }
 
-fn alerts(cx: &Context, job: &v1::Job) -> Markup {
+fn alerts(cx: &Context, job: &v1::Job) -> Html {
     html! {
         @if let Some(error) = &job.error { (ui::report(Tone::Bad, &error.message, ui::hint(&error.hint))) }
         @if !job.problems.is_empty() {
@@ -137,7 +137,7 @@ fn alerts(cx: &Context, job: &v1::Job) -> Markup {
     }
 }
 
-fn figures(cx: &Context, job: &v1::Job) -> Markup {
+fn figures(cx: &Context, job: &v1::Job) -> Html {
     if job.kind() == Some(JobKind::Follow) {
         return ui::facts([
             (
@@ -179,7 +179,7 @@ fn figures(cx: &Context, job: &v1::Job) -> Markup {
 }
 
 /// Shows how far a follow job protects each database, and the objects that its log cannot restore.
-fn followed(cx: &Context, job: &v1::Job) -> Markup {
+fn followed(cx: &Context, job: &v1::Job) -> Html {
     let databases = html! {
         @for database in &job.followed {
             tr {
@@ -214,13 +214,13 @@ fn followed(cx: &Context, job: &v1::Job) -> Markup {
     ];
     html! {
         @if !job.followed.is_empty() { div.card { (ui::table("Databases", &columns, databases)) } }
-        @if !gaps.0.is_empty() {
+        @if !ui::is_empty(&gaps) {
             div.card { (ui::table("Gaps", &["Object with a gap", "Reason", until], gaps)) }
         }
     }
 }
 
-fn results(job: &v1::Job) -> Markup {
+fn results(job: &v1::Job) -> Html {
     let steps: Vec<&str> = job.next_steps().collect();
     let notes: Vec<&str> = job.plain_notes().collect();
     let unlisted = job.restored_total.saturating_sub(job.restored.len() as u64);
@@ -270,7 +270,7 @@ fn split_step(step: &str) -> Option<(&str, &str)> {
     Some((purpose, &rest[2..]))
 }
 
-fn next_step(step: &str) -> Markup {
+fn next_step(step: &str) -> Html {
     match split_step(step) {
         Some((purpose, sql)) => {
             html! { p { (ui::sentence(purpose)) ":" } (ui::equivalent(sql, "")) }
@@ -279,7 +279,7 @@ fn next_step(step: &str) -> Markup {
     }
 }
 
-fn members(job: &v1::Job) -> Markup {
+fn members(job: &v1::Job) -> Html {
     let is_done = job.is_in(JobState::Succeeded);
     let member_rows = html! {
         @for member in &job.members {
@@ -310,18 +310,18 @@ fn members(job: &v1::Job) -> Markup {
         @if !job.members.is_empty() && job.kind() != Some(JobKind::Follow) {
             div.card { (ui::table("Servers", &member_columns, member_rows)) }
         }
-        @if !task_rows.0.is_empty() { div.card { (ui::table("Tasks", &task_columns, task_rows)) } }
+        @if !ui::is_empty(&task_rows) { div.card { (ui::table("Tasks", &task_columns, task_rows)) } }
     }
 }
 
-fn task_step(step: &v1::TaskStep) -> Markup {
+fn task_step(step: &v1::TaskStep) -> Html {
     html! {
         small { (step.phase) @if step.total > 0 { ": " (step.done) " of " (step.total) } }
         @for current in &step.now { small { (current) } }
     }
 }
 
-fn details(cx: &Context, job: &v1::Job, sources: &[v1::Source]) -> Markup {
+fn details(cx: &Context, job: &v1::Job, sources: &[v1::Source]) -> Html {
     let time = |time: &str| html! { @if !time.is_empty() { (cx.time(time)) } };
     let as_of = match job.data_as_of().parse::<AsOf>() {
         Ok(AsOf::Exact(position)) => cx.time(position.wall),

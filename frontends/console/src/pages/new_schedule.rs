@@ -4,7 +4,7 @@ mod storage_estimate;
 
 use holdfast_client::{Cron, quote_name, quote_text, v1};
 use holdfast_types::{ErrorCode, Fault, Role};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::backup_access::without_secrets;
 use crate::components::restore_tests;
@@ -250,12 +250,7 @@ async fn stores(cx: &Context) -> Result<Vec<String>, Fault> {
     Ok(stores)
 }
 
-fn controls(
-    cx: &Context,
-    sources: &[v1::Source],
-    source: &v1::Source,
-    stores: &[String],
-) -> Markup {
+fn controls(cx: &Context, sources: &[v1::Source], source: &v1::Source, stores: &[String]) -> Html {
     let names = sources.iter().map(|source| source.name.as_str());
     let names = names
         .filter(|name| cx.may(Role::Operator, name))
@@ -347,7 +342,7 @@ fn cadences(request: &v1::CreateScheduleRequest) -> Result<(Cron, Option<Cron>),
     })
 }
 
-async fn preview(cx: &Context, source: &v1::Source) -> Markup {
+async fn preview(cx: &Context, source: &v1::Source) -> Html {
     let request = request(cx, &source.name);
     let plan = match cadences(&request) {
         Ok((full, incremental)) => {
@@ -370,7 +365,7 @@ fn runs(
     request: &v1::CreateScheduleRequest,
     full: &Cron,
     incremental: Option<&Cron>,
-) -> Markup {
+) -> Html {
     let first = (!request.first_run.is_empty()).then_some(cx.now);
     let fulls = first.into_iter().chain(full.occurrences(cx.now));
     let mut runs: Vec<_> = fulls

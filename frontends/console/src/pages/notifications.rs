@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::{quote_name, v1};
 use holdfast_types::{ChannelKind, Fault};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 use crate::layout::NavigationEntry;
@@ -70,7 +70,7 @@ fn request(cx: &Context) -> v1::PutChannelRequest {
     }
 }
 
-fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
+fn add(cx: &Context, sources: &[v1::Source]) -> Html {
     let kinds = ChannelKind::ALL.into_iter().chain([ChannelKind::Heartbeat]);
     let kinds = kinds.map(|kind| (kind.as_str(), kind.as_str()));
     let sources = sources
@@ -115,7 +115,7 @@ fn add(cx: &Context, sources: &[v1::Source]) -> Markup {
     action.render(cx)
 }
 
-fn channels(cx: &Context, channels: &[v1::NotificationChannel]) -> Markup {
+fn channels(cx: &Context, channels: &[v1::NotificationChannel]) -> Html {
     if channels.is_empty() {
         return ui::empty(
             "No channels",
@@ -156,7 +156,7 @@ fn is_heartbeat(channel: &v1::NotificationChannel) -> bool {
     channel.kind == ChannelKind::Heartbeat.as_str()
 }
 
-fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
+fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Html {
     html! {
         @if !channel.failing_since.is_empty() {
             (ui::status(Tone::Bad, "Failing"))
@@ -173,7 +173,7 @@ fn delivery(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
     }
 }
 
-fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
+fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Html {
     let name = channel.name.as_str();
     let action = |verb: &str, effect| {
         let action = ActionButton {
@@ -202,7 +202,7 @@ fn actions(cx: &Context, channel: &v1::NotificationChannel) -> Markup {
     }
 }
 
-fn notifications(cx: &Context, notifications: &[v1::Notification]) -> Markup {
+fn notifications(cx: &Context, notifications: &[v1::Notification]) -> Html {
     if notifications.is_empty() {
         return ui::empty(
             "No notifications",

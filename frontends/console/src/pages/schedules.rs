@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::{describe_copy, describe_retention, has_recovery_point, v1};
 use holdfast_types::{Role, ScheduledLayer, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::schedules::{describe_target, in_words, may_change, run_action};
 use crate::components::{collections, jobs, restore_tests};
@@ -95,7 +95,7 @@ pub(super) async fn list(cx: Context) -> Reply {
 }
 
 /// The row of one schedule, or of a pair whose incremental schedule comes first.
-fn row(cx: &Context, pair: &[&v1::Schedule]) -> Markup {
+fn row(cx: &Context, pair: &[&v1::Schedule]) -> Html {
     let severity = |schedule: &&&v1::Schedule| {
         ["active", "waiting", "paused", "failing", "overdue"]
             .iter()
@@ -207,12 +207,12 @@ fn condition(schedule: &v1::Schedule) -> (Tone, &'static str) {
     }
 }
 
-fn state(schedule: &v1::Schedule) -> Markup {
+fn state(schedule: &v1::Schedule) -> Html {
     let (tone, label) = condition(schedule);
     ui::status(tone, &ui::sentence(label))
 }
 
-fn last_run(cx: &Context, schedule: &v1::Schedule) -> Markup {
+fn last_run(cx: &Context, schedule: &v1::Schedule) -> Html {
     html! {
         @if schedule.last_job == 0 { (ui::nothing()) }
         @else { a href={ "/jobs/" (schedule.last_job) } { (cx.relative(&schedule.last_due)) } }
@@ -220,7 +220,7 @@ fn last_run(cx: &Context, schedule: &v1::Schedule) -> Markup {
 }
 
 /// The card of one schedule of a pair.
-fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
+fn cadence(cx: &Context, schedule: &v1::Schedule) -> Html {
     let title = format!(
         "{} backups",
         ui::sentence(&schedule.backup_type.to_lowercase())
@@ -253,7 +253,7 @@ fn cadence(cx: &Context, schedule: &v1::Schedule) -> Markup {
     ui::card(&title, content)
 }
 
-fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
+fn settings(cx: &Context, full: &v1::Schedule) -> Html {
     let retention = ui::sentence(&describe_retention(
         &full.keep,
         full.keep_fulls,
@@ -325,7 +325,7 @@ fn settings(cx: &Context, full: &v1::Schedule) -> Markup {
     ])
 }
 
-fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Markup {
+fn state_actions(cx: &Context, schedule: &v1::Schedule) -> Html {
     let action = |verb: &str, effect: &str| {
         let action = ActionButton {
             label: &ui::sentence(verb),

@@ -2,7 +2,7 @@
 
 use holdfast_client::{describe_role, quote_name, v1};
 use holdfast_types::{Age, Fault};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::access;
 use crate::context::Context;
@@ -88,7 +88,7 @@ fn rights(token: &v1::Token) -> String {
     }
 }
 
-fn revoke_action(cx: &Context, name: &str) -> Markup {
+fn revoke_action(cx: &Context, name: &str) -> Html {
     let action = ActionButton {
         label: "Revoke",
         title: "Revoke the token",

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::{describe_role, quote_name, v1};
 use holdfast_types::Role;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::access::{role_controls, tabs};
 use crate::context::Context;
@@ -105,13 +105,13 @@ pub(super) async fn change(cx: Context, Path(verb): Path<String>) -> Reply {
     Ok(cx.redirect("/users", &notice))
 }
 
-fn password_field() -> Markup {
+fn password_field() -> Html {
     let input =
         html! { input type="password" name="password" autocomplete="new-password" required; };
     ui::field("Password", "", input)
 }
 
-fn add(cx: &Context) -> Markup {
+fn add(cx: &Context) -> Html {
     let action = ActionButton {
         label: "Add user",
         title: "Add the user",
@@ -127,7 +127,7 @@ fn add(cx: &Context) -> Markup {
     action.render(cx)
 }
 
-fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
+fn actions(cx: &Context, user: &str, role_controls: &Html) -> Html {
     let path = |verb| ui::href(&format!("/users/{verb}"), &[("user", user)]);
     let name = quote_name(user);
     let grant = ActionButton {
@@ -160,7 +160,7 @@ fn actions(cx: &Context, user: &str, role_controls: &Markup) -> Markup {
     html! { (grant.render(cx)) (password.render(cx)) (drop.render(cx)) }
 }
 
-fn revoke(cx: &Context, grant: &v1::UserGrant) -> Markup {
+fn revoke(cx: &Context, grant: &v1::UserGrant) -> Html {
     if !cx.is_admin() {
         return html! {};
     }

@@ -1,7 +1,7 @@
 //! The processes of the cluster: workers and coordinators.
 
 use holdfast_client::{Health, v1};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 use crate::context::Context;
@@ -109,14 +109,14 @@ fn coordinator_state(coordinator: &v1::Coordinator) -> (Tone, &'static str) {
     }
 }
 
-fn state(cx: &Context, tone: Tone, label: &str, since: &str) -> Markup {
+fn state(cx: &Context, tone: Tone, label: &str, since: &str) -> Html {
     html! {
         (ui::status(tone, &ui::sentence(label)))
         @if !since.is_empty() { small { "since " (cx.time(since)) } }
     }
 }
 
-fn coordinators(cx: &Context, status: &v1::ClusterStatusResponse) -> Markup {
+fn coordinators(cx: &Context, status: &v1::ClusterStatusResponse) -> Html {
     let rows = html! {
         @for coordinator in &status.coordinators {
             @let (tone, label) = coordinator_state(coordinator);

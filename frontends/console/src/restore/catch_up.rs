@@ -4,7 +4,7 @@ use axum::extract::Path;
 use holdfast_client::v1;
 use holdfast_client::v1::submit_backup_request::Layer;
 use holdfast_types::{Fault, JobKind, JobState, ScheduledLayer};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::backups::SourceBackups;
 use crate::backup_access::{first_and_others, keys};
@@ -108,7 +108,7 @@ pub(super) async fn progress(cx: Context, Path(name): Path<String>) -> Reply {
 }
 
 /// The region while the backup is under way. The script asks for it again with `query`.
-fn waiting(source: &str, query: &str, detail: Markup) -> Markup {
+fn waiting(source: &str, query: &str, detail: Html) -> Html {
     let title = "Backing up. The restore goes on when it is done.";
     html! {
         div id="backup" aria-busy="true"

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::v1;
 use holdfast_types::{AsOf, ErrorCode, Fault, JobKind, JobState, Role, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 use super::backups::{SourceBackups, track_key, typed_stores};
@@ -158,7 +158,7 @@ fn plan_fields(
     backups: &SourceBackups,
     track: &Track,
     found: &TimelineInstant,
-) -> Markup {
+) -> Html {
     let mut chains = track.chains.iter().map(|chain| &chain.listed);
     let is_overtaken = |other: &Track| other.stores == track.stores && other.end() > track.end();
     html! {
@@ -179,7 +179,7 @@ fn explanation(
     time: Timestamp,
     found: &TimelineInstant,
     missing: &BTreeSet<RestorableObject>,
-) -> Markup {
+) -> Html {
     let object = RestorableObject::parse(cx.raw_param("object"));
     let name = object.as_ref().map_or("", RestorableObject::name);
     let at = cx.time(found.instant().wall);
@@ -212,7 +212,7 @@ fn explanation(
 }
 
 /// Warns about a chain that is of another source, or damaged.
-fn warnings(source: &str, chain: &v1::ShowBackupResponse) -> Markup {
+fn warnings(source: &str, chain: &v1::ShowBackupResponse) -> Html {
     let held = chain.layers.first().map(|layer| &layer.source);
     html! {
         @if let Some(held) = held.filter(|held| *held != source) {
@@ -226,7 +226,7 @@ fn warnings(source: &str, chain: &v1::ShowBackupResponse) -> Markup {
     }
 }
 
-fn not_backed_up(cx: &Context, source: &str, time: Timestamp, newest: &Markup) -> Markup {
+fn not_backed_up(cx: &Context, source: &str, time: Timestamp, newest: &Html) -> Html {
     let detail = html! {
         "The newest backup ends at " (newest) ". One more incremental makes " (cx.time(time))
         " restorable."
@@ -239,7 +239,7 @@ fn not_backed_up(cx: &Context, source: &str, time: Timestamp, newest: &Markup) -
 }
 
 /// The regions of a source without a backup, or whose collections cannot be listed.
-fn nothing_listed(cx: &Context, backups: &SourceBackups) -> Markup {
+fn nothing_listed(cx: &Context, backups: &SourceBackups) -> Html {
     let name = backups.source.name.as_str();
     // A schedule's collection does not exist before its first backup.
     let is_expected = backups.source.collections.is_empty() && typed_stores(cx).is_none();

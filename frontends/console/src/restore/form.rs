@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::{Role, SourceKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::contents::LAST_BACKUP;
 use super::request::SWITCHES;
@@ -27,8 +27,8 @@ pub(crate) fn render_form(
     cx: &Context,
     source: &v1::Source,
     sources: &[v1::Source],
-    activity: &Markup,
-) -> Markup {
+    activity: &Html,
+) -> Html {
     let name = source.name.as_str();
     if !cx.may(Role::Restorer, name) && !cx.may(Role::Operator, name) {
         let advice = html! { "Ask an admin for the role restorer or operator on " (name) "." };
@@ -62,13 +62,13 @@ pub(crate) fn render_form(
     }
 }
 
-fn when(cx: &Context, source: &v1::Source, stores: &str, activity: &Markup) -> Markup {
+fn when(cx: &Context, source: &v1::Source, stores: &str, activity: &Html) -> Html {
     let has_log = source.protection.iter().any(|part| part.log.is_some());
     html! {
         section.card {
             div.step-title {
                 h2 { span.step aria-hidden="true" { "1" } "Choose a time" }
-                @if !activity.0.is_empty() { (change_links::render_link(&source.name)) }
+                @if !ui::is_empty(activity) { (change_links::render_link(&source.name)) }
                 div.segments role="radiogroup" aria-label="Period shown" {
                     @for (value, label, _) in RANGES {
                         label {
@@ -102,7 +102,7 @@ fn when(cx: &Context, source: &v1::Source, stores: &str, activity: &Markup) -> M
 }
 
 /// The fields for secrets that the cluster does not have, or does not lend to the caller.
-fn access(stores: &str) -> Markup {
+fn access(stores: &str) -> Html {
     let uris = "Only if the cluster does not know the collection or its credentials. One store on \
                 each line, the default store first.";
     html! {
@@ -126,7 +126,7 @@ fn access(stores: &str) -> Markup {
     }
 }
 
-fn what(cx: &Context, source: &v1::Source) -> Markup {
+fn what(cx: &Context, source: &v1::Source) -> Html {
     let members = source
         .members
         .iter()
@@ -149,7 +149,7 @@ fn what(cx: &Context, source: &v1::Source) -> Markup {
     }
 }
 
-fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Markup {
+fn how(cx: &Context, source: &v1::Source, sources: &[v1::Source]) -> Html {
     let fits =
         |target: &&v1::Source| target.kind == source.kind && cx.may(Role::Restorer, &target.name);
     let others = sources

@@ -1,7 +1,7 @@
 //! The list from which the reader chooses an object. Lost objects are at its top.
 
 use holdfast_client::v1;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -136,7 +136,7 @@ pub(super) async fn lacking(
 }
 
 /// Takes the place of the list while the backup cannot be read. It keeps the reader's choice.
-pub(super) fn unavailable(cx: &Context) -> Markup {
+pub(super) fn unavailable(cx: &Context) -> Html {
     html! {
         div id="objects" {
             (hidden("object", cx.raw_param("object")))
@@ -151,7 +151,7 @@ pub(super) fn list(
     entries: &[ObjectEntry<'_>],
     check: &ServerCheck,
     unread: usize,
-) -> Markup {
+) -> Html {
     let chosen = RestorableObject::parse(cx.raw_param("object"));
     // The script searches a complete list by itself.
     let is_partial = entries.len() > MAX_ROWS;
@@ -197,7 +197,7 @@ pub(super) fn list(
     }
 }
 
-fn row(cx: &Context, entry: &ObjectEntry<'_>, chosen: Option<&RestorableObject>) -> Markup {
+fn row(cx: &Context, entry: &ObjectEntry<'_>, chosen: Option<&RestorableObject>) -> Html {
     let object = entry.object;
     let (kind, (prefix, name)) = match object {
         RestorableObject::Source => ("source", ("", object.name())),

@@ -6,7 +6,7 @@ use holdfast_types::check::CheckFinding;
 use holdfast_types::{
     AsOf, Fault, Shortfall, Timestamp, check_shortfalls, name_server, with_ending,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::form::has_definitions;
@@ -218,7 +218,7 @@ fn summary(
     new_name: &str,
     request: &v1::SubmitRestoreRequest,
     checked: Option<Timestamp>,
-) -> Markup {
+) -> Html {
     let is_newest = request.as_of.parse() == Ok(AsOf::Latest);
     let at = checked.or(parse_instant(&request.as_of).map(|at| at.wall));
     html! {
@@ -236,7 +236,7 @@ fn summary(
     }
 }
 
-fn findings(run: &DryRun) -> Markup {
+fn findings(run: &DryRun) -> Html {
     let (tone, title) = match (run.refused.len(), run.different.len()) {
         (0, _) if !run.shortfalls.is_empty() => (
             Tone::Bad,
@@ -280,7 +280,7 @@ fn findings(run: &DryRun) -> Markup {
     }
 }
 
-fn finding_row(finding: &PlanFinding, level: &str) -> Markup {
+fn finding_row(finding: &PlanFinding, level: &str) -> Html {
     html! {
         li {
             @if !level.is_empty() { span class={ "tag " (level) } { (level) } " " }

@@ -2,7 +2,7 @@
 
 use holdfast_client::v1;
 use holdfast_types::{Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::backups::track_key;
 use super::log::ObjectGap;
@@ -64,7 +64,7 @@ fn thin(period: Period, mut times: Vec<Timestamp>) -> Vec<Timestamp> {
 }
 
 /// A bar from one time to another, if any of it is in the period.
-fn render_bar(period: Period, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Markup {
+fn render_bar(period: Period, class: &str, from: Timestamp, to: Timestamp, title: &str) -> Html {
     let width = period.percent(to) - period.percent(from);
     let height = if class == PARTIAL { 7 } else { 26 };
     html! {
@@ -83,7 +83,7 @@ pub(super) fn draw(
     selected: &Track,
     cursor: Timestamp,
     period: Period,
-) -> Markup {
+) -> Html {
     html! {
         div.timeline id="timeline" data-from=(period.from.as_micros()) data-to=(period.to.as_micros())
             data-time-zone=(cx.zone_name) {
@@ -137,7 +137,7 @@ fn partial_periods(gaps: Vec<ObjectGap>) -> Vec<(Timestamp, Timestamp, String)> 
     titled.collect()
 }
 
-fn row(cx: &Context, track: &Track, cursor: Option<Timestamp>, period: Period) -> Markup {
+fn row(cx: &Context, track: &Track, cursor: Option<Timestamp>, period: Period) -> Html {
     let key = track_key(track);
     let store = track
         .stores
@@ -219,7 +219,7 @@ fn class_of(reason: GapReason) -> &'static str {
 }
 
 /// Says below a chain when it expires, if there is room before the next one.
-fn caption(cx: &Context, chain: &TrackChain, next: Option<&TrackChain>, period: Period) -> Markup {
+fn caption(cx: &Context, chain: &TrackChain, next: Option<&TrackChain>, period: Period) -> Html {
     let end = next.map_or(Timestamp::MAX, |next| next.start);
     let width = period.percent(chain.reach().min(end)) - period.percent(chain.start) - 1.0;
     html! {
@@ -246,7 +246,7 @@ pub(super) fn table(
     track: &Track,
     failed: &[v1::Job],
     log_bytes: impl Fn(&str) -> u64,
-) -> Markup {
+) -> Html {
     let gaps = track.gaps();
     let partial = track.object_gaps();
     let chains = track.chains.iter().map(|chain| {
@@ -256,7 +256,7 @@ pub(super) fn table(
         )
     });
     let of_gaps = gaps.iter().map(|gap| (gap.from, gap_row(cx, gap, failed)));
-    let mut rows: Vec<(Timestamp, Markup)> = chains.chain(of_gaps).collect();
+    let mut rows: Vec<(Timestamp, Html)> = chains.chain(of_gaps).collect();
     rows.extend(partial.iter().map(|gap| (gap.from, partial_row(cx, gap))));
     rows.sort_by_key(|(from, _)| *from);
     let body = html! { @for (_, row) in rows.iter().rev().take(MAX_ROWS) { (row) } };
@@ -283,7 +283,7 @@ pub(super) fn table(
     }
 }
 
-fn chain_row(cx: &Context, chain: &TrackChain, log_bytes: u64) -> Markup {
+fn chain_row(cx: &Context, chain: &TrackChain, log_bytes: u64) -> Html {
     html! {
         tr {
             td.nowrap { "Chain " span.mono.muted { (chain.listed.subdir) } }
@@ -299,7 +299,7 @@ fn chain_row(cx: &Context, chain: &TrackChain, log_bytes: u64) -> Markup {
     }
 }
 
-fn partial_row(cx: &Context, gap: &ObjectGap) -> Markup {
+fn partial_row(cx: &Context, gap: &ObjectGap) -> Html {
     html! {
         tr {
             td { (ui::status(ui::Tone::Warn, "Gap")) }
@@ -310,7 +310,7 @@ fn partial_row(cx: &Context, gap: &ObjectGap) -> Markup {
     }
 }
 
-fn gap_row(cx: &Context, gap: &TrackGap, failed: &[v1::Job]) -> Markup {
+fn gap_row(cx: &Context, gap: &TrackGap, failed: &[v1::Job]) -> Html {
     let is_inside = |time: Timestamp| gap.from < time && time <= gap.to;
     let cause = failed
         .iter()

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use holdfast_client::{find_schedules, v1};
 use holdfast_types::{Fault, JobState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::setup_steps::render_step;
 use crate::components::{jobs, restore_tests};
@@ -51,7 +51,7 @@ async fn fetch_job(cx: &Context, job: u64) -> Result<Option<v1::Job>, Fault> {
     }
 }
 
-fn render_job(job: &v1::Job) -> Markup {
+fn render_job(job: &v1::Job) -> Html {
     html! {
         div.pad.stack {
             p {

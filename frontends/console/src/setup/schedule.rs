@@ -5,7 +5,7 @@ use holdfast_client::setup::{Alarms, ExistingBackups, KEEP, Protection, make_pas
 use holdfast_client::v1;
 use holdfast_types::Fault;
 use holdfast_types::check::Need;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::setup_steps::{link, path, read_protection, render_step};
 use crate::context::Context;
@@ -89,7 +89,7 @@ async fn render(cx: &Context, source: &str, error: Option<&Fault>) -> Reply {
 }
 
 /// Renders the form with a new passphrase each time, so that no passphrase is shown twice.
-fn render_new_passphrase(cx: &Context, protection: &Protection) -> Markup {
+fn render_new_passphrase(cx: &Context, protection: &Protection) -> Html {
     let passphrase = make_passphrase(cx.env.entropy.as_ref());
     html! {
         input type="hidden" name="passphrase" value=(passphrase);
@@ -103,7 +103,7 @@ fn render_new_passphrase(cx: &Context, protection: &Protection) -> Markup {
     }
 }
 
-fn render_old_passphrase() -> Markup {
+fn render_old_passphrase() -> Html {
     let ages = [("", "As the collection says")].into_iter().chain(AGES);
     html! {
         div {

@@ -5,7 +5,7 @@ use holdfast_client::setup::{Protection, UNLIMITED_WAL};
 use holdfast_client::v1;
 use holdfast_types::check::{DatabaseSize, Need};
 use holdfast_types::{ByteCount, Fault};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::check_findings::{render_missing, render_weak_tables};
 use crate::components::setup_steps::{ACCEPT, DATABASE, link, path, read_protection, render_step};
@@ -156,7 +156,7 @@ pub(super) async fn check(cx: Context, Path(name): Path<String>) -> Reply {
 }
 
 /// Offers to protect only some of the databases.
-fn render_databases(source: &str, all: &[DatabaseSize], chosen: &[String]) -> Markup {
+fn render_databases(source: &str, all: &[DatabaseSize], chosen: &[String]) -> Html {
     html! {
         details.card.pad open[!chosen.is_empty()] {
             summary {

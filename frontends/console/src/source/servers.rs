@@ -5,7 +5,7 @@ use holdfast_client::setup::read_check;
 use holdfast_client::v1;
 use holdfast_types::check::{CheckLevel, Lack, MemberCheck, Need};
 use holdfast_types::{Fault, Role, SourceKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 use crate::components::check_findings::{render_missing, render_weak_tables};
@@ -38,7 +38,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     Ok(render_page(&cx, (&health, source), "Servers", content))
 }
 
-fn render_members(cx: &Context, source: &v1::Source) -> Markup {
+fn render_members(cx: &Context, source: &v1::Source) -> Html {
     let rows = html! {
         @for member in &source.members {
             tr {
@@ -61,7 +61,7 @@ fn render_members(cx: &Context, source: &v1::Source) -> Markup {
     )
 }
 
-fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Markup {
+fn change_action(cx: &Context, source: &v1::Source, member: &v1::Member) -> Html {
     let number = |name, value: Option<u64>, placeholder| {
         ui::input(
             name,
@@ -138,7 +138,7 @@ pub(super) async fn change(cx: Context, Path(name): Path<String>) -> Reply {
     ))
 }
 
-fn render_slots(holds: &[v1::Hold], source: &str) -> Markup {
+fn render_slots(holds: &[v1::Hold], source: &str) -> Html {
     let rows = html! {
         @for slot in holds.iter().filter(|hold| hold.source == source).flat_map(|hold| &hold.standings) {
             tr {
@@ -155,10 +155,10 @@ fn render_slots(holds: &[v1::Hold], source: &str) -> Markup {
         "Retained WAL|num",
         "Share of the budget|wide-only",
     ];
-    html! { @if !rows.0.is_empty() { (ui::card("Replication slots", ui::table("Replication slots", &columns, rows))) } }
+    html! { @if !ui::is_empty(&rows) { (ui::card("Replication slots", ui::table("Replication slots", &columns, rows))) } }
 }
 
-async fn render_checks(cx: &Context, source: &str) -> Markup {
+async fn render_checks(cx: &Context, source: &str) -> Html {
     let request = v1::CheckSourceRequest {
         name: source.to_owned(),
         ..v1::CheckSourceRequest::default()
@@ -183,7 +183,7 @@ async fn render_checks(cx: &Context, source: &str) -> Markup {
     }
 }
 
-fn render_check(check: &MemberCheck) -> Markup {
+fn render_check(check: &MemberCheck) -> Html {
     let (weak, missing): (Vec<Lack>, Vec<Lack>) = check
         .lacks
         .iter()

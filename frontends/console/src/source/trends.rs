@@ -1,7 +1,7 @@
 //! The charts of a source's history. They all cover the same period.
 
 use axum::extract::Path;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::chart::{Bar, BarChart, BarPart, Period, Unit};
 use crate::components::history::{RunKind, SourcePast, period_of};
@@ -35,7 +35,7 @@ pub(super) async fn show(cx: Context, Path(name): Path<String>) -> Reply {
     Ok(render_page(&cx, (&health, source), "Trends", content))
 }
 
-fn render_charts(cx: &Context, history: &SourcePast) -> Markup {
+fn render_charts(cx: &Context, history: &SourcePast) -> Html {
     html! {
         @if !history.minutes.is_empty() {
             (ui::card("Lag", render_lag(cx, &history.minutes)))
@@ -66,7 +66,7 @@ fn make_duration_bar(period: Period, time: &str, millis: u64) -> Bar {
     Bar::new(period, vec![segment], title)
 }
 
-fn render_lags(cx: &Context, history: &SourcePast) -> Markup {
+fn render_lags(cx: &Context, history: &SourcePast) -> Html {
     const TITLE: &str = "Most time at risk in a day";
     // The cluster keeps one figure for each day, and a single one makes no chart.
     if let [day] = history.days.as_slice() {
@@ -95,7 +95,7 @@ fn list_runs(cx: &Context, history: &SourcePast, kind: RunKind) -> Vec<Bar> {
     bars.collect()
 }
 
-fn render_durations(cx: &Context, title: &str, period: Period, bars: Vec<Bar>) -> Markup {
+fn render_durations(cx: &Context, title: &str, period: Period, bars: Vec<Bar>) -> Html {
     let Some(last) = bars.last().and_then(|bar| bar.segments.first().copied()) else {
         let advice = html! { "The first one will appear here." };
         return ui::card(title, ui::empty("Nothing yet", advice));

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use holdfast_client::v1;
 use holdfast_types::{Fault, Role, SourceKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeSet;
 
 use super::request;
@@ -106,7 +106,7 @@ fn list_databases(sources: &[v1::Source]) -> BTreeSet<&str> {
     names
 }
 
-fn render_form(cx: &Context, sources: &[v1::Source], destinations: &[&v1::Source]) -> Markup {
+fn render_form(cx: &Context, sources: &[v1::Source], destinations: &[&v1::Source]) -> Html {
     let mut collections = Vec::new();
     for source in sources {
         for collection in &source.collections {

@@ -1,12 +1,12 @@
 //! Form controls, and the statements that do the same as a form.
 
 use holdfast_types::Digest;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::Context;
 
 /// A labelled control, with an optional line of help.
-pub(crate) fn field(label: &str, help: &str, control: Markup) -> Markup {
+pub(crate) fn field(label: &str, help: &str, control: Html) -> Html {
     html! {
         label.field {
             span { (label) }
@@ -16,12 +16,12 @@ pub(crate) fn field(label: &str, help: &str, control: Markup) -> Markup {
     }
 }
 
-pub(crate) fn input(name: &str, value: &str, placeholder: &str) -> Markup {
+pub(crate) fn input(name: &str, value: &str, placeholder: &str) -> Html {
     html! { input name=(name) value=(value) placeholder=(placeholder) autocomplete="off" spellcheck="false"; }
 }
 
 /// A field for a secret. No page ever gives it a value.
-pub(crate) fn secret(name: &str, placeholder: &str) -> Markup {
+pub(crate) fn secret(name: &str, placeholder: &str) -> Html {
     html! { input type="password" name=(name) placeholder=(placeholder) autocomplete="new-password"; }
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn select<'a>(
     name: &str,
     current: &str,
     options: impl IntoIterator<Item = (&'a str, &'a str)>,
-) -> Markup {
+) -> Html {
     html! {
         select name=(name) {
             @for (value, label) in options {
@@ -40,7 +40,7 @@ pub(crate) fn select<'a>(
     }
 }
 
-pub(crate) fn checkbox(name: &str, label: &str, is_checked: bool) -> Markup {
+pub(crate) fn checkbox(name: &str, label: &str, is_checked: bool) -> Html {
     html! {
         label.check { input type="checkbox" name=(name) value="1" checked[is_checked]; (label) }
     }
@@ -54,17 +54,17 @@ pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 
 /// Shows the SQL statement and the command that do the same, each with a copy button. Either may be
 /// empty.
-pub(crate) fn equivalent(sql: &str, command: &str) -> Markup {
+pub(crate) fn equivalent(sql: &str, command: &str) -> Html {
     copyable(&[("SQL", sql), ("Shell", command)])
 }
 
 /// Like [`equivalent`], for those who ask for it.
-pub(crate) fn folded_equivalent(sql: &str, command: &str) -> Markup {
+pub(crate) fn folded_equivalent(sql: &str, command: &str) -> Html {
     html! { details.fold { summary { "Its number, in SQL and on the command line" } (equivalent(sql, command)) } }
 }
 
 /// Shows labelled texts, each with a copy button. Empty ones are left out.
-pub(crate) fn copyable(texts: &[(&str, &str)]) -> Markup {
+pub(crate) fn copyable(texts: &[(&str, &str)]) -> Html {
     html! {
         div.equivalent {
             @for (language, code) in texts {
@@ -99,13 +99,13 @@ pub(crate) struct ActionButton<'a> {
     /// `{field:secret}` as `:'secret'`. It leaves out a part in `[ ]` whose field is empty.
     pub(crate) template: &'a str,
     /// Further controls of the form.
-    pub(crate) fields: Markup,
+    pub(crate) fields: Html,
     /// Whether the change cannot be undone.
     pub(crate) is_destructive: bool,
 }
 
 impl ActionButton<'_> {
-    pub(crate) fn render(&self, cx: &Context) -> Markup {
+    pub(crate) fn render(&self, cx: &Context) -> Html {
         let digest = Digest::of(self.path.as_bytes()).to_string();
         let id = format!("action-{digest:.12}");
         // Without script, the statement shows the names of its fields.
@@ -137,6 +137,6 @@ impl ActionButton<'_> {
     }
 }
 
-pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }

@@ -1,6 +1,6 @@
 //! Addresses within the console.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 use super::values::nothing;
@@ -20,7 +20,7 @@ pub(crate) fn segment(name: &str) -> String {
     escaped.replace('+', "%20")
 }
 
-pub(crate) fn source_link(name: &str) -> Markup {
+pub(crate) fn source_link(name: &str) -> Html {
     html! {
         @if name.is_empty() { (nothing()) }
         @else { a href={ "/sources/" (segment(name)) } { (name) } }
@@ -28,7 +28,7 @@ pub(crate) fn source_link(name: &str) -> Markup {
 }
 
 /// Links to a job. 0 stands for none.
-pub(crate) fn job_link(job: u64) -> Markup {
+pub(crate) fn job_link(job: u64) -> Html {
     html! {
         @if job == 0 { (nothing()) } @else { a href={ "/jobs/" (job) } { "see the job" } }
     }

@@ -1,6 +1,6 @@
 //! Searching, filtering and paging. The state of a list is its address, so it can be linked to.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::links::href;
 use super::values::{count, sentence};
@@ -39,7 +39,7 @@ impl<'a> Filter<'a> {
 }
 
 /// The search field and the menus above a list. The search text is the field `q`.
-pub(crate) fn filters(cx: &Context, label: &str, menus: &[Filter<'_>]) -> Markup {
+pub(crate) fn filters(cx: &Context, label: &str, menus: &[Filter<'_>]) -> Html {
     let is_narrowed = cx.flag("q") || menus.iter().any(|menu| cx.flag(menu.name));
     html! {
         form.filters role="search" method="get" action=(cx.browser.path()) data-instant {
@@ -79,12 +79,12 @@ pub(crate) fn matches(cx: &Context, fields: &[(&str, &str)], texts: &[&str]) -> 
 }
 
 /// Returns the rows of the requested page, and the links to its neighbours.
-pub(crate) fn paged<'a, T>(cx: &Context, rows: &'a [T]) -> (&'a [T], Markup) {
+pub(crate) fn paged<'a, T>(cx: &Context, rows: &'a [T]) -> (&'a [T], Html) {
     paged_by(cx, rows, PAGE_ROWS)
 }
 
 /// Like [`paged`], with another number of rows on a page.
-pub(crate) fn paged_by<'a, T>(cx: &Context, rows: &'a [T], page_rows: usize) -> (&'a [T], Markup) {
+pub(crate) fn paged_by<'a, T>(cx: &Context, rows: &'a [T], page_rows: usize) -> (&'a [T], Html) {
     let pages = rows.len().div_ceil(page_rows).max(1);
     let page = cx
         .param("page")

@@ -1,6 +1,6 @@
 //! Shows the cluster's messages, which are written for terminals and logs, to people.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::values::sentence;
 
@@ -18,12 +18,12 @@ fn has_id(text: &str) -> bool {
 }
 
 /// Shows the gist of a message, and folds the rest.
-pub(crate) fn message(text: &str) -> Markup {
+pub(crate) fn message(text: &str) -> Html {
     html! { (gist(text)) (details(text)) }
 }
 
 /// Shows one sentence, with what is in backticks as code.
-pub(crate) fn gist(text: &str) -> Markup {
+pub(crate) fn gist(text: &str) -> Html {
     let gist = sentence(&cut(&without_ids(text)));
     let has_code = gist.matches('`').count().is_multiple_of(2);
     html! {
@@ -34,7 +34,7 @@ pub(crate) fn gist(text: &str) -> Markup {
 }
 
 /// Folds the whole message, if its gist leaves something out.
-pub(crate) fn details(text: &str) -> Markup {
+pub(crate) fn details(text: &str) -> Html {
     html! { @if has_id(text) || text.len() > SHORT { details.fold { summary { "Details" } p.mono { (text) } } } }
 }
 

@@ -1,7 +1,7 @@
 //! Words the cluster's remedies for a page. They are written for a terminal, and name commands.
 
 use holdfast_types::{HintAction, HintCommand, HintPart, Timestamp, split_hint};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::links::{href, segment};
 use super::values::sentence;
@@ -68,7 +68,7 @@ impl<'a> PageLink<'a> {
     }
 
     /// `before` is the text of the remedy up to the command.
-    fn render(&self, before: &str) -> Markup {
+    fn render(&self, before: &str) -> Html {
         let has_verb = before.to_lowercase().ends_with("see ") || !self.rest.is_empty();
         let mut label = self.object.to_owned();
         if !has_verb {
@@ -88,7 +88,7 @@ fn is_name(word: &str) -> bool {
 
 /// Shows a remedy as a sentence. A command becomes a link if a page does the same, and else code
 /// that can be copied.
-pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Markup {
+pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Html) -> Html {
     let text = sentence(text);
     let mut before = String::new();
     let mut parts = Vec::new();
@@ -108,7 +108,7 @@ pub(crate) fn render(text: &str, show_time: impl Fn(Timestamp) -> Markup) -> Mar
     html! { span.remedy { @for part in parts { (part) } } }
 }
 
-fn render_command(command: HintCommand<'_>) -> Markup {
+fn render_command(command: HintCommand<'_>) -> Html {
     html! {
         span.command {
             code { (command.written.trim_matches('`')) }
@@ -118,7 +118,7 @@ fn render_command(command: HintCommand<'_>) -> Markup {
 }
 
 /// Shows the hint of an error.
-pub(crate) fn hint(text: &str) -> Markup {
+pub(crate) fn hint(text: &str) -> Html {
     render(text, |time| html! { (time) })
 }
 

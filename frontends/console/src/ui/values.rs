@@ -1,7 +1,7 @@
 //! Single values: states, sizes and durations.
 
 use holdfast_types::{ByteCount, Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// What a state means for the reader. Each tone has its own colour and its own shape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,12 +25,12 @@ impl Tone {
     }
 }
 
-pub(crate) fn status(tone: Tone, label: &str) -> Markup {
+pub(crate) fn status(tone: Tone, label: &str) -> Html {
     html! { span class={ "status " (tone.class()) } { (label) } }
 }
 
 /// A progress bar with its percentage. `label` names it for screen readers.
-pub(crate) fn meter(fraction: f64, label: &str) -> Markup {
+pub(crate) fn meter(fraction: f64, label: &str) -> Html {
     let percent = (fraction.clamp(0.0, 1.0) * 100.0).floor();
     html! {
         span.meter {
@@ -41,12 +41,12 @@ pub(crate) fn meter(fraction: f64, label: &str) -> Markup {
 }
 
 /// The placeholder for a missing value.
-pub(crate) fn nothing() -> Markup {
+pub(crate) fn nothing() -> Html {
     html! { span.muted { "–" } }
 }
 
 /// Shows a text, or the placeholder if it is empty.
-pub(crate) fn text(value: &str) -> Markup {
+pub(crate) fn text(value: &str) -> Html {
     html! { @if value.is_empty() { (nothing()) } @else { (value) } }
 }
 

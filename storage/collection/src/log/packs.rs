@@ -222,7 +222,6 @@ impl DatabaseLog {
 
     /// Reads segments in the given order, several at once, and from packs where that saves requests.
     /// The errors are those of [`Self::segment`].
-    #[must_use]
     pub fn segments(&self, ids: &[SegmentId]) -> BoxStream<'static, Result<Segment, Fault>> {
         let hours = ids.chunk_by(is_same_hour);
         let plans: Vec<_> = hours

@@ -247,16 +247,11 @@ pub(crate) fn install(name: &str, fill: impl FnOnce(&Path)) -> PathBuf {
     root
 }
 
-/// Returns `target/postgres`, located relative to the running program (`target/debug/…`) or test
-/// (`target/debug/deps/…`).
+/// Returns the workspace's `target/postgres`.
 pub(crate) fn cache_directory() -> PathBuf {
-    let binary = std::env::current_exe().expect("the test binary has a path");
-    let mut directories = binary.ancestors().skip(1);
-    let profile = directories.find(|path| !path.ends_with("deps"));
-    let target = profile.and_then(Path::parent);
-    target
-        .expect("the binary is in a build directory")
-        .join("postgres")
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3);
+    let workspace = workspace.expect("this crate is in tests/support");
+    workspace.join("target/postgres")
 }
 
 /// Downloads a package with its usual client, verifies it, and saves it as `package.file`.

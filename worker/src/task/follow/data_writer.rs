@@ -24,7 +24,7 @@ pub(super) struct DataWriter<'a> {
 pub(super) fn next_sequence(sequence: &AtomicU32) -> Result<u32, Halt> {
     let order = Ordering::Relaxed;
     let next = |number: u32| number.checked_add(1);
-    let number = sequence.fetch_update(order, order, next);
+    let number = sequence.try_update(order, order, next);
     number.map_err(|_| Halt::Stopped)
 }
 

@@ -82,7 +82,7 @@ impl SpanObjects {
         let next = |sequence: u32| sequence.checked_add(1);
         let all = Ordering::Relaxed;
         let none = Ordering::Relaxed;
-        let sequence = self.sequence.fetch_update(all, none, next).map_err(|_| {
+        let sequence = self.sequence.try_update(all, none, next).map_err(|_| {
             Fault::new(
                 ErrorCode::ResourceExhausted,
                 "a span has too many parts to number its objects",

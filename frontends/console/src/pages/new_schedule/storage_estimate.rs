@@ -2,7 +2,7 @@
 
 use holdfast_client::{Cron, v1};
 use holdfast_types::{Age, Millis, Timestamp};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 
 use crate::context::Context;
@@ -96,7 +96,7 @@ pub(super) async fn describe(
     request: &v1::CreateScheduleRequest,
     full: &Cron,
     has_incrementals: bool,
-) -> Markup {
+) -> Html {
     let chains = past_chains(cx, source, &request.target.clone().unwrap_or_default()).await;
     let Some((sizes, interval)) = LayerSizes::of(&chains).zip(interval_days(full, cx.now)) else {
         return html! {

@@ -1,15 +1,9 @@
 //! Runs pg_dump. This is the only module that starts a program, and the simulator never uses it.
 //!
 //! pg_dump keeps its locks until it has written everything, and turns off the server's timeouts. So it must end even if
-//! this process is frozen: it writes to a file in memory instead of a pipe, and has a process group of its own.
-#![expect(
-    clippy::disallowed_types,
-    reason = "a program's output is no file on a disk"
-)]
+//! this process is frozen: it writes to a nameless file instead of a pipe, and has a process group of its own.
 
 use holdfast_types::{ErrorCode, Fault};
-use rustix::fs::{MemfdFlags, memfd_create};
-use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Stdio;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -74,8 +68,10 @@ impl Program {
             };
             Fault::new(code, format!("cannot run {}: {error}", self.path))
         };
-        let output = memfd_create("output", MemfdFlags::CLOEXEC);
-        let output = File::from(output.map_err(|error| failed(error.into()))?);
+        let output = tempfile::tempfile().map_err(|error| {
+            Fault::unavailable(format!("cannot create a temporary file: {error}"))
+                .hint("check the worker's TMPDIR")
+        })?;
         let mut command = Command::new(&self.path);
         command.args(&self.arguments).env_clear();
         command.envs(INHERITED_VARIABLES.into_iter().filter_map(|name| {
