@@ -5,7 +5,7 @@ use holdfast_types::{Fault, Millis, Timestamp};
 use rcgen::string::{Ia5String, PrintableString};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, Issuer,
-    KeyIdMethod, KeyPair, PublicKeyData,
+    KeyIdMethod, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
@@ -66,7 +66,7 @@ impl OwnAuthority {
     ) -> Result<NewCertificate, Fault> {
         let pair = match key_file {
             Some(path) => read_key(env, path)?,
-            None => KeyPair::generate().map_err(cannot_issue)?,
+            None => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(cannot_issue)?,
         };
         // Clients choose their certificate by the authority's name, so each key has its own.
         let id: String = (fingerprint(&pair.subject_public_key_info()).chars())
@@ -147,7 +147,7 @@ impl OwnAuthority {
         }
         let until = now.plus(lifetime).min(self.expires_at);
         set_validity(&mut params, now.minus(BACKDATED), until);
-        let pair = KeyPair::generate().map_err(cannot_issue)?;
+        let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(cannot_issue)?;
         let issued = params.signed_by(&pair, &self.issuer);
         let issued = issued.map_err(cannot_issue)?;
         // Verifiers compare names byte by byte.

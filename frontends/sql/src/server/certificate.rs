@@ -274,7 +274,7 @@ mod tests {
         ] {
             let read = read_from(Some(&certificate), Some(&key)).await;
             let identity = read.expect("usable").identity().await;
-            assert_eq!(identity.end_point.map(|digest| digest.len()), Some(32));
+            assert_eq!(identity.end_point.map(|digest| digest.len()), Some(48));
         }
     }
 

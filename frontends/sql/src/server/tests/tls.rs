@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA384, digest};
 use futures::future::BoxFuture;
 use holdfast_env::Socket;
 use rcgen::{CertifiedKey, KeyPair};
@@ -87,7 +87,7 @@ impl TlsStream for EncryptedStream {
         let certificates = self.stream.get_ref().1.peer_certificates();
         let first = certificates.and_then(<[_]>::first).expect("a certificate");
         let bytes: &[u8] = if self.is_deceived { b"another" } else { first };
-        ChannelBinding::tls_server_end_point(digest(&SHA256, bytes).as_ref().to_vec())
+        ChannelBinding::tls_server_end_point(digest(&SHA384, bytes).as_ref().to_vec())
     }
 }
 
