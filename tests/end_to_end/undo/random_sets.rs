@@ -114,7 +114,7 @@ impl Workload {
                 .client
                 .query_one("SELECT pg_current_xact_id()::text", &[])
                 .await;
-            numbers.extend(Some(number.expect("a number").get(0)).filter(|_| is_bug));
+            numbers.extend(is_bug.then_some(number.expect("a number").get(0)));
             self.client.batch_execute("COMMIT").await.expect("a commit");
         }
         numbers

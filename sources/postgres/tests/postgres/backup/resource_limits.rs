@@ -224,7 +224,7 @@ async fn the_last_connections_are_the_applications() {
     let fault = fault.expect_err("no room");
     assert_eq!(fault.code, ErrorCode::Unavailable, "{fault}");
     assert!(fault.message.contains("application"), "{fault}");
-    applications.truncate(0);
+    applications.clear();
     let remaining =
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'holdfast-test'";
     eventually(server, "postgres", remaining, "0").await;

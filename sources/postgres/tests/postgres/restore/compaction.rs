@@ -62,6 +62,7 @@ async fn merge_all(server: &'static Server, source: PostgresMember, job: u64) {
     source.release(HoldId(7)).await.expect("released");
     let truth = (contents(server, &database), schema_of(server, &database));
     // The ranges of layers to merge. A merged layer can be merged again like any other.
+    #[expect(clippy::single_range_in_vec_init, reason = "each range is one merge")]
     for (number, merged) in [&[1..=4][..], &[1..=2], &[2..=3], &[3..=4], &[2..=3, 1..=2]]
         .into_iter()
         .enumerate()
