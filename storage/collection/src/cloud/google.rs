@@ -108,6 +108,8 @@ pub(super) fn open(
         builder = builder
             .with_bucket_name(uri.bucket())
             .with_client_options(context.client(settings.endpoint)?)
+            // Batches go through a second API, which no server of our tests has.
+            .with_disable_bulk_delete(true)
             .with_retry(retry());
         if let Some(endpoint) = settings.endpoint {
             builder = builder.with_base_url(endpoint);

@@ -142,8 +142,8 @@ async fn a_table_that_lost_its_key_can_be_updated_between_backups() {
 
 #[tokio::test]
 async fn the_budget_is_what_the_server_allows_or_a_usual_one() {
-    let strict = own(Options::default().set("max_slot_wal_keep_size", "1000MB"));
-    for (server, mebibytes) in [(strict, 900), (Server::of_test(), 64 << 10)] {
+    for (limit, mebibytes) in [("1000MB", 900), ("-1", 64 << 10)] {
+        let server = own(Options::default().set("max_slot_wal_keep_size", limit));
         let database = server.create_database("usual");
         server.psql(&database, TABLE);
         let job = Job::new(server, &database, 53);
