@@ -72,10 +72,10 @@ async fn a_standby_is_added_shown_and_promoted_by_those_who_may() {
         400
     );
 
-    commit(&node, &server, "DELETE FROM orders WHERE id > 3").await;
+    commit(&node, &server, "DELETE FROM orders WHERE id = 3").await;
     let promotion = admin.act(&promote, &[]).await;
     shows(&admin, &promotion, "status ok").await;
-    let written = "INSERT INTO audit.log VALUES (0); SELECT count(*) FROM orders";
+    let written = "INSERT INTO audit.log VALUES (0); SELECT count(*) FROM orders WHERE id < 5";
     assert_eq!(spare.psql("<b>copy", written), "3");
     assert!(server.try_psql("shop", "SELECT").is_err());
     shows(&admin, "/standbys", "No standbys").await;

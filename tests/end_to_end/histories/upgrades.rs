@@ -39,6 +39,7 @@ async fn a_schedule_follows_an_upgraded_server_by_itself() {
     );
     machine.expect("holdfast health", 8, "resumes by itself after the upgrade");
     assert_eq!(old.sql("SELECT count(*) FROM pg_replication_slots"), "0");
+    old.sql("ALTER SYSTEM RESET max_slot_wal_keep_size");
     old.server.stop();
     let options = install("18.6").initdb("--no-data-checksums");
     let new = Server::upgraded_from(&old.server, options);

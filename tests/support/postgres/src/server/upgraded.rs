@@ -1,5 +1,7 @@
 //! Moves a server's data to a newer major version with `pg_upgrade`.
 
+use std::fs;
+
 use super::Server;
 use crate::options::Options;
 
@@ -20,9 +22,13 @@ impl Server {
         command.arg("--old-datadir").arg(old.data());
         command.arg("--new-datadir").arg(new.data());
         let output = command.output().expect("pg_upgrade starts");
+        let runs = fs::read_dir(new.data().join("pg_upgrade_output.d"));
+        let logs = runs.into_iter().flatten().flatten();
+        let logs = logs.map(|run| run.path().join("log/pg_upgrade_server.log"));
+        let logs: String = logs.flat_map(fs::read_to_string).collect();
         assert!(
             output.status.success(),
-            "pg_upgrade failed: {}{}",
+            "pg_upgrade failed: {}{}{logs}",
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr)
         );
