@@ -271,7 +271,11 @@ impl UndoneChanges<'_> {
         {
             return Ok(());
         }
-        let is_certain = dropper == Dropper::Undone || self.has_copy_of(layout);
+        let is_certain = match dropper {
+            Dropper::Undone => true,
+            Dropper::Unknown => self.has_copy_of(layout),
+            Dropper::OtherMigration => false,
+        };
         let mut rows = None;
         if is_certain && live.get::<_, bool>("is_allowed") {
             rows = Box::pin(self.read_last_rows(layout, step, since)).await?;

@@ -33,6 +33,23 @@ async fn an_undo_is_whole_and_loses_no_last_copy() {
     a_young_table_comes_back_or_stops_the_undo(&deploy);
 }
 
+#[tokio::test]
+async fn a_table_that_another_migration_has_dropped_stays_dropped() {
+    let deploy = Deploy::begin(
+        "CREATE TABLE drafts (id int PRIMARY KEY, body text); CREATE TABLE pages (LIKE drafts INCLUDING ALL)",
+    )
+    .await;
+    deploy.freeze_follower();
+    // Either of the two may have dropped it.
+    deploy.commit("DROP TABLE drafts; INSERT INTO schema_migrations VALUES ('2')");
+    deploy.commit("ALTER TABLE posts ADD slug text; INSERT INTO schema_migrations VALUES ('3')");
+    let insertion = deploy.commit("INSERT INTO pages VALUES (1, 'new')");
+    deploy.add_point();
+    let undone = deploy.undo(&insertion, "--yes");
+    assert!([0, 4].contains(&undone.code), "{undone:?}");
+    assert_eq!(deploy.shop.sql("SELECT to_regclass('drafts')"), "");
+}
+
 /// Whether a complete point has the table depends on the follower's rhythm.
 fn a_young_table_comes_back_or_stops_the_undo(deploy: &Deploy) {
     let shop = &deploy.shop;

@@ -13,6 +13,9 @@ use crate::script::{Address, Event, Job, Reader, Script, Step};
 /// Follows a table's name in the shortfall of an undo that could repair only the other tables.
 pub(super) const NOT_UNDONE: &str = " is not undone: ";
 
+/// Ends the shortfall of an undo that knows a table without a key only at its complete points.
+pub(super) const SURPLUS_ROWS: &str = "that others had removed at about that time";
+
 struct Acceptance {
     reason: &'static str,
     /// The message has one of these.
@@ -27,6 +30,7 @@ const ACCEPTED: [Acceptance; 13] = [
             "not in the change log",
             "copied whole",
             "the log lacks its rows",
+            SURPLUS_ROWS,
             "… [cut:",
         ],
         applies: |check, group| check.needs_log && !check.is_logged(group),

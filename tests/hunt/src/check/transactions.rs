@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::accepted::{Circumstances, NOT_UNDONE};
+use super::accepted::{Circumstances, NOT_UNDONE, SURPLUS_ROWS};
 use super::{Checker, Reading};
 use crate::Result;
 use crate::coverage::Tally;
@@ -131,7 +131,9 @@ impl Checker<'_> {
             .filter_map(|shortfall| shortfall["what"].as_str());
         let doubts: Vec<String> = doubts.map(str::to_owned).collect();
         // A table that is not undone may keep rows of its group from coming back.
-        let refused = doubts.iter().filter(|doubt| doubt.contains(NOT_UNDONE));
+        let refused = doubts
+            .iter()
+            .filter(|doubt| doubt.contains(NOT_UNDONE) || doubt.contains(SURPLUS_ROWS));
         let doubtful_groups: BTreeSet<Group> = refused
             .flat_map(|doubt| Group::all_named_in(doubt))
             .collect();
