@@ -253,6 +253,8 @@ async fn jobs_go_on_while_every_process_is_replaced() {
     let is_upgrade = released.is_some();
     let before = released.unwrap_or_else(|| today.clone());
     let is_from_first_release = read_version(&before).contains("0.1.0");
+    let lacks_upgrade_pause =
+        (1..6).any(|minor| read_version(&before).contains(&format!("0.{minor}.0")));
     let rate = if is_upgrade {
         ARCHIVE_RATE
     } else {
@@ -281,7 +283,7 @@ async fn jobs_go_on_while_every_process_is_replaced() {
             assert_eq!(fault.code, ErrorCode::FailedPrecondition, "{fault}");
             assert!(fault.message.contains("earlier release"), "{fault}");
         }
-        if is_upgrade && index == 1 && !is_from_first_release {
+        if index == 1 && lacks_upgrade_pause && !is_from_first_release {
             system.assert_newest_command_is_refused().await;
         }
     }
