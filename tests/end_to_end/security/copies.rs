@@ -56,6 +56,53 @@ fn a_table_beside_the_live_one_gives_no_more_access() {
 }
 
 #[test]
+fn a_swap_is_offered_only_if_it_changes_nobodys_access() {
+    let shop = ShopServer::new(&format!(
+        "{USERS}; ALTER TABLE users ADD number serial; GRANT USAGE ON users_number_seq TO report;
+        ALTER TABLE users ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON users USING (id > 1);
+        RESET ROLE; CREATE ROLE admin LOGIN CREATEDB IN ROLE owner, web; GRANT ALL ON SCHEMA public TO web"
+    ));
+    shop.types("holdfast backup $SERVER/shop INTO ./c")
+        .assert_ok();
+    let server = shop.server.dsn_as("admin", "shop");
+    let restore = || {
+        let restored = shop.types(&format!("holdfast restore ./c --table users --to {server}"));
+        restored.assert_ok();
+        let text = restored.stdout + &restored.stderr;
+        let steps = text.lines().filter(|line| line.contains(" swap"));
+        let statements = steps.filter_map(|line| Some(line.rsplit_once(": ")?.1));
+        statements.collect::<String>()
+    };
+    let copy = "FROM pg_tables WHERE tablename ~ '^users_'";
+    for (change, way_back, owner) in [
+        ("ADD note text", "DROP note", "owner"),
+        (
+            "FORCE ROW LEVEL SECURITY",
+            "NO FORCE ROW LEVEL SECURITY",
+            "admin",
+        ),
+        ("OWNER TO web", "OWNER TO owner", "admin"),
+    ] {
+        shop.sql(&format!("ALTER TABLE users {change}"));
+        assert_eq!(restore(), "", "{change}");
+        assert_eq!(shop.sql(&format!("SELECT tableowner {copy}")), owner);
+        let name = shop.sql(&format!("SELECT tablename {copy}"));
+        shop.sql(&format!("DROP TABLE {name}; ALTER TABLE users {way_back}"));
+    }
+
+    shop.sql(
+        "GRANT INSERT, SELECT (id) ON users TO web; GRANT USAGE ON users_number_seq TO web;
+        REVOKE ALL ON users_number_seq FROM report",
+    );
+    let swap = restore();
+    assert!(swap.contains("RENAME TO users;"), "{swap}");
+    shop.sql(&swap);
+    shop.sql("SET ROLE web; INSERT INTO users VALUES (2) RETURNING id");
+    let is_given = "SELECT has_sequence_privilege('report', pg_get_serial_sequence('users', 'number'), 'USAGE')";
+    assert_eq!(shop.sql(is_given), "f");
+}
+
+#[test]
 fn a_copy_of_one_customer_has_no_secret_of_production() {
     let shop = ShopServer::new(&format!(
         "{USERS}; RESET ROLE; ALTER ROLE web PASSWORD 'a password'; ALTER ROLE web SET app.key = 'planted-role';

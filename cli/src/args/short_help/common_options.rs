@@ -3,10 +3,7 @@
 /// An option as it is typed, and what it does in a few words.
 pub(super) type CommonOption = (&'static str, &'static str);
 
-const AS_OF: CommonOption = (
-    "--as-of TIME",
-    "latest, or 06:00; default: the last backup's end",
-);
+const AS_OF: CommonOption = ("--as-of TIME", "such as 06:00; default: the newest state");
 const COPY_TO: CommonOption = (
     "--copy-to COLLECTION",
     "copy each backup into a second collection",

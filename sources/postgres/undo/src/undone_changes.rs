@@ -172,7 +172,7 @@ impl<'a> UndoneChanges<'a> {
                 "the collection has the changes of database {name} only from {first} to {last}"
             );
             return Err(
-                Fault::new(ErrorCode::NotCovered, message).hint("choose a period within that time")
+                Fault::new(ErrorCode::NotCovered, message).hint("choose a period within that time; changes before a move or a promotion need an end before it, with --until")
             );
         }
         Ok(())

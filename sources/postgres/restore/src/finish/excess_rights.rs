@@ -12,19 +12,21 @@ use crate::{StagedTable, TableRestore};
 
 const CONTEXT: &str = "cannot limit the privileges on the restored tables";
 
-/// What a copy gives beyond its live table.
-pub(super) struct ExcessRights {
+/// How a copy differs from its live table.
+pub(super) struct AccessDifference {
     live_table: String,
-    /// Whether the live table has row security that the copy lacks, so that every privilege is too much.
-    pub(super) lacks_policies: bool,
-    statements: Vec<String>,
+    /// The statements that take away what only the copy gives.
+    revocations: String,
+    /// The statements that give what only the live table gives. `None` if the copy could not take its place even then,
+    /// because it has another owner, or lacks a column or the row security.
+    pub(super) grants: Option<Vec<String>>,
 }
 
 /// Compares each table, which is now in the given schema, with the live table of its original name.
 pub(super) async fn compare(
     session: &Session,
     copies: &[(&String, &StagedTable)],
-) -> Result<Vec<ExcessRights>, Fault> {
+) -> Result<Vec<AccessDifference>, Fault> {
     let schemas: Vec<_> = copies.iter().map(|(schema, _)| schema).collect();
     let names: Vec<_> = copies.iter().map(|(_, table)| &table.to_name).collect();
     let live_schemas: Vec<_> = copies.iter().map(|(_, table)| &table.schema).collect();
@@ -33,10 +35,10 @@ pub(super) async fn compare(
     let rows = session
         .query(sql, &[&schemas, &names, &live_schemas, &live_names])
         .await?;
-    let compared = rows.iter().map(|row| ExcessRights {
+    let compared = rows.iter().map(|row| AccessDifference {
         live_table: row.get("live_table"),
-        lacks_policies: row.get("lacks_policies"),
-        statements: row.get("statements"),
+        revocations: row.get("revocations"),
+        grants: row.get("grants"),
     });
     Ok(compared.collect())
 }
@@ -53,14 +55,14 @@ pub(super) async fn revoke(tables: &TableRestore, restore: &LoggedRestore) -> Re
     }
     let session = tables.work_db.open().await?;
     let mut compared = compare(&session, &copies).await?;
-    compared.retain(|excess| !excess.statements.is_empty());
+    compared.retain(|excess| !excess.revocations.is_empty());
     for excess in &compared {
-        run(&session, CONTEXT, &excess.statements.concat()).await?;
+        run(&session, CONTEXT, &excess.revocations).await?;
     }
     if !compared.is_empty() {
         let names = join_names(compared.iter().map(|excess| &excess.live_table));
         restore.notes.add(format!(
-            "privileges are left out, because they would give more access than the live tables do: {names}"
+            "privileges or owners are left out, because they would give more access than the live tables do: {names}"
         ));
     }
     Ok(())

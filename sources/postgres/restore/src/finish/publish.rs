@@ -284,7 +284,7 @@ impl DatabaseRestore {
                 let remedy = "give the restoring role the right to set it, or set it for a role in all databases";
                 progress.problem(&format!("{what}: {statement}"), Some(remedy))?;
             } else {
-                progress.problem(&what, Some(statement))?;
+                progress.problem(&what, Some(&statement))?;
             }
         }
         Ok(())
@@ -470,17 +470,18 @@ pub async fn end_sessions(session: &Session, database: &str) -> Result<(), Fault
     Ok(())
 }
 
-/// Strips the value from a statement that sets a custom parameter, because applications store keys
+/// Hides the value in a statement that sets a custom parameter, because applications store keys
 /// in those.
-pub(crate) fn without_secrets(sql: &str) -> &str {
+pub(crate) fn without_secrets(sql: &str) -> String {
     match sql
         .split_once(" SET ")
         .and_then(|(_, rest)| rest.split_once(" TO "))
     {
         Some((name, value)) if name.contains("\".\"") => {
-            sql.strip_suffix(value).unwrap_or_default().trim_end()
+            let start = sql.strip_suffix(value).unwrap_or_default();
+            format!("{start}<its value, which may be secret>")
         }
-        _ => sql,
+        _ => sql.to_owned(),
     }
 }
 
@@ -493,7 +494,7 @@ mod tests {
         let own = "ALTER DATABASE \"d\" SET \"app\".\"key\" TO 's3cret TO x'";
         assert_eq!(
             without_secrets(own),
-            "ALTER DATABASE \"d\" SET \"app\".\"key\" TO"
+            "ALTER DATABASE \"d\" SET \"app\".\"key\" TO <its value, which may be secret>"
         );
         let common = "ALTER DATABASE \"d\" SET \"work_mem\" TO '8MB'";
         assert_eq!(without_secrets(common), common);

@@ -341,9 +341,15 @@ async fn next_steps(
     );
     // A swap would take the table out of its family, or its children's rows out of it.
     let is_in_family = !query_rows(session, CONTEXT, &sql).await?.is_empty();
-    let compared = excess_rights::compare(session, &[(&table.to_schema, table)]).await?;
-    let lacks_policies = compared.iter().any(|excess| excess.lacks_policies);
-    if table.schema == table.to_schema && !is_in_family && !has_condition && !lacks_policies {
+    let mut compared = excess_rights::compare(session, &[(&table.to_schema, table)]).await?;
+    if table.schema == table.to_schema
+        && !is_in_family
+        && !has_condition
+        && let Some(grants) = compared.pop().and_then(|difference| difference.grants)
+    {
+        for grant in grants {
+            steps.push(format!("before a swap, carry over a privilege: {grant}"));
+        }
         let sequences = carry_sequences(session, &living, &restored).await?;
         steps.push(format!(
             "to swap it in for {old} (the old table keeps all later changes, and foreign keys and views \
