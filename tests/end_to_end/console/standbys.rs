@@ -85,7 +85,7 @@ async fn a_standby_is_added_shown_and_promoted_by_those_who_may() {
 #[ignore = "long"]
 async fn a_delayed_standby_is_added_and_promoted_with_the_mouse() {
     let (node, server, spare) = shop_and_spare().await;
-    commit(&node, &server, "DELETE FROM orders WHERE id > 3").await;
+    commit(&node, &server, "DELETE FROM orders WHERE id = 3").await;
     play(&node, "addAndPromote", &json!({}));
     assert_eq!(rows(&spare, "orders"), rows(&server, "orders"));
 }
