@@ -76,7 +76,11 @@ async fn a_followed_chain_is_not_removed_and_a_follower_without_its_chain_starts
     let refused = shop.backups("remove", &["LATEST", "--yes"]);
     assert_ends(&refused, 4, "follows its log");
 
-    let lose_chains = |name: &str| fs::rename(&shop.first, shop.place.path(name)).expect("moved");
+    let lose_chains = |name: &str| {
+        fs::rename(&shop.first, shop.place.path(name)).expect("moved");
+        // Without it, the place is taken for a disk that is not mounted.
+        fs::create_dir_all(Path::new(&shop.first).join("metadata/index")).expect("created");
+    };
     let wait_for_new_chain = async || {
         eventually("a new chain is followed", || async {
             let manifest = find_files(&shop.first, "MANIFEST").pop()?;
