@@ -15,7 +15,7 @@ services:
       secrets: [passphrase]
       environment: [HOLDFAST_COORDINATOR=holdfast:7420, HOLDFAST_KEY_FILE=/var/lib/holdfast/cluster.key, PGPASSWORD=$POSTGRES_PASSWORD]
     # The first start creates the key, unless the variable names it.
-    entrypoint: env -u HOLDFAST_KEY_FILE holdfast start --config /etc/holdfast/holdfast.toml --secure
+    entrypoint: env -u HOLDFAST_KEY_FILE holdfast start --config /etc/holdfast/holdfast.toml
       --listen 0.0.0.0:7420 --advertise holdfast:7420 --http-addr 0.0.0.0:7480
     ports: ["127.0.0.1:7480:7480"]
     healthcheck: {test: "holdfast status --json | grep -q 'connected.: true'", interval: 10s, start_period: 1m}

@@ -185,11 +185,7 @@ pub enum Command {
     #[command(subcommand, alias = "certs", after_help = help::CERT)]
     Cert(CertCommand),
     /// Show the cluster, and up to when each source is protected
-    Status {
-        /// Instead, show clients that connect without credentials, and coordinators open to them
-        #[arg(long)]
-        security: bool,
-    },
+    Status,
     /// Show problems that need attention, and their remedies
     #[command(after_help = help::HEALTH)]
     Health(HealthArgs),
@@ -344,7 +340,7 @@ mod tests {
             "holdfast mvcc serve --data-dir d --key-file k --certs-dir c",
             "holdfast bench tls --size-mib 8 --spans 100 --rounds 1",
             "holdfast init --secure --key-file k --members 1=a:1",
-            "holdfast --key-file k status --security",
+            "holdfast start --single --data-dir d --secure=false",
             "holdfast job list --certs-dir c --user ann",
             "holdfast start --single --data-dir d --audit-log -",
             "holdfast token show ci",

@@ -32,7 +32,7 @@ mod sibling_programs;
 mod source;
 mod sql;
 mod standby;
-mod start;
+pub(crate) mod start;
 mod undo;
 mod unprotect;
 mod user;
@@ -51,8 +51,7 @@ pub(crate) async fn run(context: &Context, command: Command) -> Result<Exit, Fau
         Command::Config(command) => config::run(context, command),
         Command::Init(arguments) => cluster::init(context, arguments).await,
         Command::Cert(command) => cert::run(context, command),
-        Command::Status { security: false } => cluster::status(context).await,
-        Command::Status { security: true } => access::security(context).await,
+        Command::Status => cluster::status(context).await,
         Command::Login(arguments) => login::login(context, arguments).await,
         Command::Logout => login::logout(context).await,
         Command::Whoami => login::whoami(context).await,

@@ -303,6 +303,9 @@ fn read_value(
         (DeValue::Boolean(is_on), ArgAction::SetTrue) => {
             return Ok(is_on.then(|| format!("--{key}")).into_iter().collect());
         }
+        (DeValue::Boolean(is_on), _) if takes_bool(arg) => {
+            return Ok(vec![format!("--{key}={is_on}")]);
+        }
         (_, ArgAction::SetTrue) => return Err("write true or false".to_owned()),
         (DeValue::Array(values), ArgAction::Append) => values.iter().collect(),
         _ => vec![value],
@@ -322,6 +325,12 @@ fn read_value(
         Err(error) if !is_contradiction(&error) => Err(reason(&error)),
         _ => Ok(arguments),
     }
+}
+
+/// Returns whether a flag is written `--flag=true` or `--flag=false`.
+fn takes_bool(arg: &Arg) -> bool {
+    let names = arg.get_value_names().unwrap_or_default();
+    names.iter().any(|name| name.as_str() == "BOOL")
 }
 
 /// Returns whether clap's error concerns several arguments rather than the value of one.

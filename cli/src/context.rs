@@ -100,13 +100,6 @@ impl Context {
         }
     }
 
-    /// Whether the command presents anything that identifies it.
-    pub fn has_identity(&self) -> bool {
-        self.connector
-            .as_ref()
-            .is_ok_and(|connector| connector.has_identity)
-    }
-
     /// Asks a yes-or-no question. Without a terminal, the answer is no.
     pub async fn confirm(&self, question: String) -> bool {
         let answer = self.ask(format!("{question} [y/N]")).await;

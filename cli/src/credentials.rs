@@ -1,14 +1,15 @@
 //! Decides how a command proves who it is, and how it verifies the coordinators.
 //!
 //! Flags win over the environment, and the environment wins over the profile. Without any of them,
-//! a command connects without TLS and without credentials.
+//! a command presents the key of a process on this machine, if its user can read that.
 
 use holdfast_client::{ClientOptions, Credentials, GrpcClient, TOKEN_PREFIX};
-use holdfast_env::{Env, PlaintextPolicy, decode_text, is_loopback};
+use holdfast_env::{Env, decode_text, is_loopback};
 use holdfast_node::{Tls, TlsOptions, authority_of};
 use holdfast_types::{Fault, Secret};
 
 use crate::args::CredentialArgs;
+use crate::local_keys::net_with_local_keys;
 use crate::profile::Profile;
 use crate::roles::read_key;
 use crate::text_file::{read_file, read_line};
@@ -21,8 +22,6 @@ pub(crate) struct Connector {
     credentials: Option<Credentials>,
     /// Whether every connection verifies the coordinator's certificate.
     is_verified: bool,
-    /// Whether the command presents anything that identifies it.
-    pub(crate) has_identity: bool,
     /// The profile, if the command uses its coordinators or its token.
     pub(crate) profile: Option<Profile>,
 }
@@ -125,7 +124,6 @@ impl Connector {
             env: env.clone(),
             credentials: None,
             is_verified: false,
-            has_identity: false,
             profile: None,
         }
     }
@@ -145,7 +143,6 @@ impl Connector {
             None => Self::anonymous(env),
         };
         Ok(Self {
-            has_identity: credentials.is_some(),
             credentials,
             ..connector
         })
@@ -153,11 +150,8 @@ impl Connector {
 
     async fn over_tls(env: &Env, options: TlsOptions) -> Result<Self, Fault> {
         Ok(Self {
-            env: Tls::start(env, options)
-                .await?
-                .env(PlaintextPolicy::refused()),
+            env: Tls::start(env, options).await?.env(),
             is_verified: true,
-            has_identity: true,
             ..Self::anonymous(env)
         })
     }
@@ -188,21 +182,14 @@ impl Connector {
             };
             return Self::over_tls(env, options).await;
         }
-        // Scripts set this variable for `holdfast start`. It may name a file that is not there yet
-        // or that they cannot read, another cluster's key, or that of a cluster without TLS.
+        // Scripts set this variable for `holdfast start`, so its file may not be there yet.
         let key = match variable("HOLDFAST_KEY_FILE") {
             Some(path) => read_key(env, &path).await.ok(),
             None => None,
         };
         let mut authority = given.authority(env).await?;
         match (&key, &credentials, &authority) {
-            (Some(key), None, None) => {
-                let mut connector = Self::anonymous(env);
-                connector.env.net = Tls::of_key(env, key).lenient_net();
-                connector.has_identity = true;
-                return Ok(connector);
-            }
-            (Some(key), None, Some(_)) => {
+            (Some(key), None, _) => {
                 let options = TlsOptions {
                     key: Some(key.clone()),
                     ca_pem: authority,
@@ -227,7 +214,11 @@ impl Connector {
                 credentials = Some(Credentials::Token(profile.token.clone()));
             }
         }
-        let connector = Self::trusting(env, authority, credentials).await?;
+        let is_unnamed = authority.is_none() && credentials.is_none();
+        let mut connector = Self::trusting(env, authority, credentials).await?;
+        if is_unnamed {
+            connector.env.net = net_with_local_keys(env);
+        }
         Ok(Self {
             profile,
             ..connector

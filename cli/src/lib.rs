@@ -19,6 +19,7 @@ mod fleet;
 pub mod follow;
 mod keys;
 pub mod local_cluster;
+mod local_keys;
 mod loss_alarms;
 mod mask_draft;
 mod name_filter;

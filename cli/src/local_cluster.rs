@@ -101,6 +101,7 @@ impl Nodes {
                 key_file: key_file.clone(),
                 security: Security::default(),
                 stores: StoreOptions::default(),
+                confines_paths: false,
                 audit_sink: None,
                 alone: true,
                 for_good: true,

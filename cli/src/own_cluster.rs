@@ -20,15 +20,13 @@ use std::fs;
 use std::path::Path;
 
 use self::files::{
-    CONFIG, ENVIRONMENT, PASSWORD, PID, SERVICE, TEMPORARY, default_directory, path_in, read_config,
+    CONFIG, ENVIRONMENT, PID, SERVICE, TEMPORARY, default_directory, path_in, read_config,
 };
 use crate::args::{DEFAULT_COORDINATOR, ProtectArgs};
+use crate::commands::start::first_admin::{ADMIN, PASSWORD_FILE};
 use crate::context::Context;
 use crate::local_cluster::KEY_FILE;
 use crate::{roles, typed_line};
-
-/// The user of the console.
-const USER: &str = "admin";
 
 pub(crate) struct OwnCluster {
     directory: String,
@@ -166,7 +164,6 @@ impl OwnCluster {
         // These values are the same in JSON and in TOML.
         let settings = [
             ("single", json!(true)),
-            ("secure", json!(true)),
             ("listen", json!(self.listen)),
             ("http-addr", json!(self.console)),
             ("data-dir", json!("data")),
@@ -268,7 +265,6 @@ impl OwnCluster {
                 .await?;
         }
         self.run_process(&own).await?;
-        self.create_user(&own).await?;
         self.log_in(&own).await?;
         Ok(own)
     }
@@ -303,9 +299,9 @@ impl OwnCluster {
     /// Says how to reach the cluster, and how to make it a service.
     pub(crate) fn describe_use(&self) -> String {
         let mut text = format!(
-            "\nThe console is at http://{}/. Log in as {USER}, with the password in {}.",
+            "\nThe console is at http://{}/. Log in as {ADMIN}, with the password in {}.",
             self.console,
-            self.path(PASSWORD),
+            self.path(PASSWORD_FILE),
         );
         if self.find_profile().is_none() {
             text += &format!(

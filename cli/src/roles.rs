@@ -9,7 +9,7 @@ mod sources;
 
 pub use audit_log::audit_sink;
 pub use key_file::{make_key, read_key, warn_of_public_key};
-pub use security::{Security, keyed_net};
+pub use security::{Security, keyed_net, require_loopback};
 pub use signals::{interrupted, outlast_hangup, terminated};
 
 use holdfast_client::{ControlApi, Logins};
@@ -18,9 +18,9 @@ use holdfast_console::ConsoleServer;
 use holdfast_coordinator::{
     AuditSink, Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, LogSyncs, RaftConfig,
 };
-use holdfast_env::{Env, Net, is_loopback};
+use holdfast_env::{Env, Net};
 use holdfast_metrics::MetricsServer;
-use holdfast_mvcc::{MvccStore, ServeHandle, serve};
+use holdfast_mvcc::{Admission, MvccStore, ServeHandle, serve};
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_notify::NetworkTransport;
 use holdfast_sql::{SqlOptions, SqlServer};
@@ -31,12 +31,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::sources::Sources;
-use crate::output::Output;
 
 /// The minimum election timeout of a node that will never have peers.
 const SINGLE_NODE_ELECTION_TIMEOUT: Duration = Duration::from_millis(40);
-/// The time between two looks at a coordinator that is starting.
-const STATUS_AGAIN: Duration = Duration::from_millis(200);
 /// The free bytes below which such a node accepts no new work. It needs few, because its log is
 /// short.
 pub const RESERVE_ALONE: u64 = 8 << 20;
@@ -72,6 +69,8 @@ pub struct CoordinatorRole {
     pub security: Security,
     /// The restrictions on store access.
     pub stores: StoreOptions,
+    /// Whether requests may name only the local paths that the processes allow.
+    pub confines_paths: bool,
     /// Where it also writes its audit entries.
     pub audit_sink: Option<AuditSink>,
     /// Whether this is a single-node cluster, which initialises itself.
@@ -105,7 +104,7 @@ pub struct WorkerRole {
 pub struct MemberRole {
     pub directory: String,
     pub listen: String,
-    /// Without a key, the member has no TLS.
+    /// Without a key, the member has no TLS, and serves everybody.
     pub key_file: Option<String>,
     pub security: Security,
     /// How long history is kept. `None` uses the store's own setting.
@@ -129,33 +128,6 @@ impl RunningCoordinator {
     /// Returns whether this coordinator is the leader and accepts workers.
     pub fn is_leading(&self) -> bool {
         self.handle.is_leading()
-    }
-
-    /// Warns if other machines reach it without credentials.
-    pub fn warn_if_open(&self, output: Output) {
-        let address = &self.address;
-        if !is_loopback(address) {
-            self.warn_without_authentication(output, format!(
-                "everybody who reaches {address} can copy and remove backups: start with --secure, or see `holdfast status --security`"
-            ));
-        }
-    }
-
-    /// Warns unless authentication is required. The coordinator knows that only once it has read
-    /// its log, so the warning may come after the start.
-    fn warn_without_authentication(&self, output: Output, warning: String) {
-        let api = Arc::clone(&self.api);
-        tokio::spawn(async move {
-            let status = loop {
-                match api.cluster_status().await {
-                    Ok(status) if !status.starting => break status,
-                    _ => tokio::time::sleep(STATUS_AGAIN).await,
-                }
-            };
-            if !status.authentication_required {
-                output.warning(&warning);
-            }
-        });
     }
 
     /// Returns whether a server has yet to advance a chain's hold.
@@ -222,21 +194,18 @@ pub async fn start_coordinator(
         raft.log_syncs = LogSyncs::Once;
     }
     let mut config = CoordinatorConfig::new(raft, role.listen, key);
-    if !role.for_good {
-        config.plaintext = role.security.plaintext();
-    }
     config.allows_lone_followers = !role.for_good;
     config.is_short_lived = role.for_good;
     config.reflection = !role.for_good;
     config.secure = role.security.secure;
+    config.confines_paths = role.confines_paths;
     config.audit_sink = role.audit_sink;
     config.notification_transport = Some(Arc::new(NetworkTransport::new(env.clone())));
     if role.alone {
         config.bootstrap = Bootstrap::Init(Vec::new());
     }
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
-    let env = tls.env(config.plaintext.clone());
-    let handle = Coordinator::start(config, env, stores).await?;
+    let handle = Coordinator::start(config, tls.env(), stores).await?;
     Ok(RunningCoordinator {
         address: handle.address().to_owned(),
         api: Arc::new(handle.api()),
@@ -275,18 +244,12 @@ pub async fn start_console(
     env: &Env,
     listen: &str,
     coordinator: &RunningCoordinator,
-    output: Output,
 ) -> Result<ConsoleServer, Fault> {
     let env = Env {
         net: coordinator.tls.http_net(),
         ..env.clone()
     };
-    let console = ConsoleServer::start(listen, env, Arc::clone(&coordinator.logins)).await?;
-    if !is_loopback(console.address()) {
-        let warning = "the console serves only this machine until authentication is required: start with --secure";
-        coordinator.warn_without_authentication(output, warning.to_owned());
-    }
-    Ok(console)
+    ConsoleServer::start(listen, env, Arc::clone(&coordinator.logins)).await
 }
 
 /// Starts a worker.
@@ -314,10 +277,8 @@ pub async fn start_worker(env: &Env, role: WorkerRole) -> Result<RunningWorker, 
         config.pack_span = Duration::from_secs(seconds);
         config.idle_after = config.pack_span;
     }
-    config.plaintext = role.security.plaintext();
     let stores = Arc::new(SystemStores::with_options(env, role.stores));
-    let env = tls.env(config.plaintext.clone());
-    Worker::start(config, env, sources, stores).map(RunningWorker)
+    Worker::start(config, tls.env(), sources, stores).map(RunningWorker)
 }
 
 /// Returns a worker's default scratch directory. It is unique to the worker, and stays the same
@@ -338,16 +299,6 @@ impl RunningMember {
         self.0.address().to_owned()
     }
 
-    /// Warns if other machines reach it, for a member that serves clients without the key.
-    pub fn warn_if_exposed(&self, output: Output, flag: &str) {
-        let address = self.0.address();
-        if !is_loopback(address) {
-            output.warning(&format!(
-                "everybody who reaches {address} can read and change this member: start it with {flag}"
-            ));
-        }
-    }
-
     /// Shuts the member down gracefully.
     pub async fn shutdown(self) {
         self.0.shutdown().await;
@@ -356,12 +307,16 @@ impl RunningMember {
 
 /// Serves a member of the embedded store.
 pub async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, Fault> {
-    let plaintext = role.security.plaintext();
+    let admission = if role.key_file.is_some() && role.security.secure {
+        Admission::KeyHolders
+    } else {
+        Admission::Everybody
+    };
     let mut serving = env.clone();
     if let Some(path) = &role.key_file {
         let key = read_key(env, path).await?;
         let tls = role.security.tls(env, &key, &[&role.listen]).await?;
-        serving = tls.env(plaintext.clone());
+        serving = tls.env();
     }
     let store = MvccStore::open(
         env.clone(),
@@ -372,7 +327,7 @@ pub async fn start_member(env: &Env, role: MemberRole) -> Result<RunningMember, 
     if let Some(ttl) = role.time_to_live {
         store.set_time_to_live(ttl).await?;
     }
-    let served = serve(&serving, &role.listen, store, plaintext).await?;
+    let served = serve(&serving, &role.listen, store, admission).await?;
     Ok(RunningMember(served))
 }
 

@@ -3,6 +3,7 @@
 use holdfast_types::Fault;
 
 use crate::args::{NodeRole, StartArgs};
+use crate::roles::require_loopback;
 
 /// Validates the arguments before anything is started.
 pub(crate) fn check(arguments: &StartArgs) -> Result<(), Fault> {
@@ -21,11 +22,31 @@ pub(crate) fn check(arguments: &StartArgs) -> Result<(), Fault> {
         return Err(Fault::invalid("a worker has no audit log")
             .hint("give --audit-log to a process with a coordinator"));
     }
+    if !arguments.secure {
+        for address in list_addresses(arguments) {
+            require_loopback(address).map_err(|fault| {
+                fault.hint("leave `secure` on, which is the default, or listen on 127.0.0.1")
+            })?;
+        }
+    }
     if arguments.key_file.is_some() || arguments.single {
         Ok(())
     } else {
         Err(no_key())
     }
+}
+
+/// Returns every address at which the process is to be reached.
+fn list_addresses(arguments: &StartArgs) -> impl Iterator<Item = &String> {
+    let optional = [
+        &arguments.advertise,
+        &arguments.sql_addr,
+        &arguments.http_addr,
+        &arguments.metrics_addr,
+    ];
+    let members = arguments.mvcc.iter().map(|member| &member.listen);
+    let addresses = optional.into_iter().flatten().chain(members);
+    addresses.chain([&arguments.listen])
 }
 
 pub(crate) fn data_dir(arguments: &StartArgs) -> Result<String, Fault> {

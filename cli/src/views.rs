@@ -28,9 +28,7 @@ mod test_report;
 mod user;
 mod values;
 
-pub(crate) use access::{
-    allowed_stores_text, audit_text, caller_text, grants_text, security_text, tokens_text,
-};
+pub(crate) use access::{allowed_stores_text, audit_text, caller_text, grants_text, tokens_text};
 pub(crate) use backups::{ChainsView, ExpiryView, ShownChainView};
 pub(crate) use changes::{describe_reach, transactions_text, undo_plan_text, versions_text};
 pub(crate) use check::{CheckView, DryRunView};

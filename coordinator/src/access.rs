@@ -5,26 +5,23 @@
 //! against the ledger each time. While an admitted call runs, [`call`] adds the caller's name to
 //! ledger commands and to requests to the leader.
 
-mod anonymous_clients;
 mod answers;
 pub(crate) mod audit;
 mod audit_sink;
 pub(crate) mod call;
 mod calls;
 mod guard;
+pub(crate) mod last_admin;
 pub(crate) mod login;
 mod lookup;
 pub(crate) mod manage;
 mod pending_entries;
 mod prefix;
-mod refused_paths;
 mod request_rules;
 mod rights;
 mod rule;
 mod shares;
 pub(crate) mod state;
-pub(crate) mod status;
-pub(crate) mod switch;
 mod throttle;
 
 use std::sync::Arc;
@@ -36,16 +33,11 @@ pub(crate) use shares::HostShares;
 
 use crate::core::Core;
 
-/// Ties local paths to the switch, and starts the tasks that run until the coordinator closes.
+/// Confines local paths, and starts the tasks that run until the coordinator closes.
 pub(crate) fn start(core: &Arc<Core>) {
-    let weak = Arc::downgrade(core);
-    let is_required = move || {
-        weak.upgrade()
-            .is_some_and(|core| core.requires_authentication())
-    };
-    core.env.paths.confine_while(is_required);
+    let is_confined = core.config.confines_paths;
+    core.env.paths.confine_while(move || is_confined);
     let closing = || core.closing.clone();
-    tokio::spawn(closing().run_until_cancelled_owned(switch::follow(Arc::clone(core))));
     tokio::spawn(closing().run_until_cancelled_owned(audit::keep_flushing(Arc::clone(core))));
     tokio::spawn(closing().run_until_cancelled_owned(audit::feed_sink(Arc::clone(core))));
 }

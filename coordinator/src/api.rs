@@ -47,7 +47,6 @@ pub use control_limits::ControlLimits;
 pub use control_service::{ControlService, MAX_CONTROL_MESSAGE};
 pub use coordinator::Coordinator;
 pub use forwarding::PASSED_ON;
-pub(crate) use forwarding::ask_peer;
 pub(crate) use job_view::standstill;
 pub(crate) use job_waits::starved_text;
 pub(crate) use peers::{all_read, coordinator_keys, watch_peers};

@@ -201,11 +201,11 @@ async fn compare_user(core: &Core, request: v1::PutUserRequest) -> Result<v1::Co
         if request.no_password {
             return Ok(verifier.is_none());
         }
+        if verifier.is_some_and(|verifier| password_matches(password.expose(), &verifier)) {
+            return Ok(true);
+        }
         // The real call refuses a password that gives no verifier.
-        verifier_of(password.expose(), entropy.as_ref())?;
-        Ok::<_, Fault>(
-            verifier.is_some_and(|verifier| password_matches(password.expose(), &verifier)),
-        )
+        verifier_of(password.expose(), entropy.as_ref()).map(|_| false)
     };
     let is_same = core.env.blocking(comparing).await?;
     let mut comparison = v1::Comparison {

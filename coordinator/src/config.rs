@@ -1,6 +1,5 @@
 //! The configuration of a coordinator.
 
-use holdfast_env::PlaintextPolicy;
 use holdfast_ledger::{Command, Ledger, LogPosition, Outcome};
 use holdfast_node::ClusterKey;
 use holdfast_notify::Transport;
@@ -86,12 +85,10 @@ pub struct CoordinatorConfig {
     pub bootstrap: Bootstrap,
     /// The key that all processes of the cluster share.
     pub cluster_key: ClusterKey,
-    /// Whether coordinators and workers may connect without TLS. Share it with the environment's
-    /// network: the coordinator refuses plaintext as soon as every process has TLS.
-    pub plaintext: PlaintextPolicy,
-    /// Requires authentication and TLS from the start, whatever the ledger says, and turns the
-    /// setting `require_authentication` on.
+    /// Whether callers must log in. Otherwise everybody who reaches a port is an admin.
     pub secure: bool,
+    /// Whether requests may name only the local paths that each process's environment allows.
+    pub confines_paths: bool,
     /// Where the audit log is written besides the ledger.
     pub audit_sink: Option<AuditSink>,
     /// Delivers notifications. Without it, every delivery fails.
@@ -136,8 +133,8 @@ impl CoordinatorConfig {
             listen: listen.into(),
             bootstrap: Bootstrap::default(),
             cluster_key,
-            plaintext: PlaintextPolicy::refused(),
-            secure: false,
+            secure: true,
+            confines_paths: false,
             audit_sink: None,
             notification_transport: None,
             reflection: true,

@@ -52,7 +52,6 @@ mod notify;
 mod open_exports;
 mod pauses;
 mod peer_states;
-mod plaintext;
 pub mod plan;
 mod read_keys;
 mod replica;

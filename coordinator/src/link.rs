@@ -5,7 +5,6 @@ mod holder;
 mod session;
 mod task_outcome;
 
-use holdfast_env::Identity;
 use holdfast_proto::v1::worker_link_server::{WorkerLink, WorkerLinkServer};
 use holdfast_proto::{MAX_MESSAGE_SIZE, NodesOnly, Peer, fault_to_status, v1};
 use holdfast_types::{ErrorCode, Fault};
@@ -56,17 +55,9 @@ impl WorkerLink for WorkerLinkService {
         request: Request<Streaming<v1::WorkerMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let peer = Peer::of(&request);
-        let is_plaintext = *peer.identity.get() == Identity::Plaintext;
+        let checked = self.nodes.check(&peer);
+        checked.map_err(|fault| fault_to_status(&fault))?;
         let (outbox, inbox) = mpsc::channel(OUTBOX_CAPACITY);
-        match self.nodes.check(&peer) {
-            Ok(()) => {}
-            // A worker of release 0.1.0 shows its operator a dismissal, but no failed call.
-            Err(_) if is_plaintext => {
-                session::dismiss_plaintext(&outbox).await;
-                return Ok(Response::new(Box::pin(ReceiverStream::new(inbox))));
-            }
-            Err(fault) => return Err(fault_to_status(&fault)),
-        }
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
             fault_to_status(&Fault::new(
                 ErrorCode::ResourceExhausted,
@@ -79,13 +70,13 @@ impl WorkerLink for WorkerLinkService {
         // The response headers must be sent before the first message is read, because the worker
         // may wait for them.
         tokio::spawn(async move {
-            session::run(core, request.into_inner(), outbox, is_plaintext).await;
+            session::run(core, request.into_inner(), outbox).await;
             drop(place);
         });
-        let paths = self.core.env.paths.clone();
+        let confine_paths = self.core.config.confines_paths;
         let messages = ReceiverStream::new(inbox).map(move |message| {
             message.map(|message| v1::LeaderMessage {
-                confine_paths: paths.is_confined(),
+                confine_paths,
                 ..message
             })
         });

@@ -19,6 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
+use crate::access;
 use crate::access::HostShares;
 use crate::access::state::Access;
 use crate::actors::leader::Leader;
@@ -30,7 +31,6 @@ use crate::lag_history::{LagHistory, sample_lags};
 use crate::leader_term::CurrentTerm;
 use crate::link::{WorkerLinkService, not_leader};
 use crate::replica::Replica;
-use crate::{access, plaintext};
 
 /// The interval between the server's HTTP/2 pings, and the timeout for their response. A dead
 /// worker or client machine is detected within their sum. They are longer than the clients' own, so
@@ -68,8 +68,6 @@ impl Coordinator {
         env: Env,
         stores: Arc<dyn StoreProvider>,
     ) -> Result<CoordinatorHandle, Fault> {
-        plaintext::recall(&config, &env).await;
-        let required_before = access::switch::recall(&config, &env).await;
         let listener = env.net.listen(&config.listen).await.map_err(|error| {
             Fault::unavailable(format!("cannot listen on {}: {error}", config.listen))
                 .hint("is another process using the port?")
@@ -90,7 +88,7 @@ impl Coordinator {
             lags: LagHistory::default(),
             current_term: CurrentTerm::default(),
             peers: Opaque::default(),
-            access: Opaque::new(Access::new(&address, required_before)),
+            access: Opaque::new(Access::new()),
             closing: CancellationToken::new(),
             keys: KeyService::new(env.clone()),
             config,
@@ -103,7 +101,6 @@ impl Coordinator {
         let leader = Leader::start(Arc::clone(&core));
         tokio::spawn(sample_lags(Arc::clone(&core)));
         tokio::spawn(watch_peers(Arc::clone(&core)));
-        tokio::spawn(plaintext::end_after_upgrade(Arc::clone(&core)));
         let handle = CoordinatorHandle {
             core,
             api,
@@ -125,7 +122,7 @@ fn serve(
     let control = ControlService::new(api, core.config.limits);
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(Arc::clone(core), reporter));
-    let nodes = NodesOnly::new(core.config.plaintext.clone(), Arc::clone(&core.env.clock));
+    let nodes = NodesOnly::new(Arc::clone(&core.env.clock));
     let mut router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))

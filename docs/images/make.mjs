@@ -102,7 +102,7 @@ async function takePictures() {
   }
 }
 
-const start = `start --single --data-dir data --listen ${listen} --http-addr ${http}`;
+const start = `start --single --secure=false --data-dir data --listen ${listen} --http-addr ${http}`;
 const node = spawn(resolve(program), start.split(" "), { ...options, stdio: ["ignore", "pipe", "ignore"] });
 try {
   await once(node.stdout, "data");

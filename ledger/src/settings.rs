@@ -34,7 +34,7 @@ pub enum Setting {
     CompactAfter,
     /// How long a job waits for an unreachable, slow or full party before it fails.
     OutageLimit,
-    /// Whether callers without credentials are refused: 0 or 1.
+    /// Has no effect, and is not offered. Stored logs and snapshots have it.
     RequireAuthentication,
 }
 
@@ -44,8 +44,8 @@ const TIB: u64 = 1 << 40;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 impl Setting {
-    /// Every setting.
-    pub const ALL: [Self; 11] = [
+    /// Every setting that users see.
+    pub const ALL: [Self; 10] = [
         Self::LeaseTtl,
         Self::MaxTaskAttempts,
         Self::TaskBackoff,
@@ -56,7 +56,6 @@ impl Setting {
         Self::MaxJobs,
         Self::CompactAfter,
         Self::OutageLimit,
-        Self::RequireAuthentication,
     ];
 
     /// Returns its name, which ends in its unit.
@@ -181,7 +180,11 @@ impl Settings {
 
     /// Sets a value, and returns whether it changed.
     pub(crate) fn set(&mut self, name: &str, value: u64) -> Result<bool, Fault> {
-        let setting = Setting::from_name(name)?;
+        let setting = if name == Setting::RequireAuthentication.name() {
+            Setting::RequireAuthentication
+        } else {
+            Setting::from_name(name)?
+        };
         let range = setting.range();
         if !range.contains(&value) {
             return Err(Fault::invalid(format!(

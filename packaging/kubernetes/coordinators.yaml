@@ -53,7 +53,6 @@ spec:
             - --metrics-addr=0.0.0.0:9404
             - --http-addr=0.0.0.0:7480
             - --data-dir=/var/lib/holdfast/node
-            - --secure
             - --log-json
           env:
             # Commands under `kubectl exec` read it too.

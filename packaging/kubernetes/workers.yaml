@@ -32,7 +32,6 @@ spec:
             - --join=holdfast-coordinator-1.holdfast-coordinator:7420,holdfast-coordinator-2.holdfast-coordinator:7420,holdfast-coordinator-3.holdfast-coordinator:7420
             - --work-dir=/var/lib/holdfast/work
             - --key-file=/run/secrets/holdfast/cluster.key
-            - --secure
             - --log-json
           env:
             - name: POD_NAME

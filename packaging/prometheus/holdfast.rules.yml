@@ -37,14 +37,6 @@ groups:
         annotations:
           summary: The disk of coordinator {{ $labels.node }} at {{ $labels.address }} is nearly full. If no other coordinator can lead, the cluster rejects new work
 
-      - alert: HoldfastOpen
-        expr: max(holdfast_open) == 1
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: Anybody who reaches a coordinator can copy or remove backups. `holdfast status --security` shows how to require authentication
-
       - alert: HoldfastWorkerMissing
         expr: max by (worker, locality) (holdfast_worker_connected) == 0
         for: 5m

@@ -3,10 +3,10 @@
 . "$documented/install-the-archive"
 systemd-analyze verify holdfast.service holdfast@worker.service
 man --where holdfast
-sh -ex "$check/round_trip.sh" /var/lib/holdfast/shop
+sh -ex "$check/round_trip.sh" /var/backups/holdfast/shop
 . "$documented/upgrade-the-archive"
 until holdfast job list | grep succeeded; do sleep 0.1; done
-sh -ex "$check/postgresql.sh" /var/lib/holdfast/server
+sh -ex "$check/postgresql.sh" /var/backups/holdfast/server
 . "$check/leftovers.sh"
 [ "$(count_leftovers)" -gt 0 ]
 eval "$(sed 's/--all/& --yes/' "$documented/remove")"

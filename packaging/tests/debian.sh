@@ -9,8 +9,10 @@ sh -ex "$check/postgresql.sh" /var/backups/holdfast/server
 
 . "$documented/several-processes-on-one-machine"
 status="holdfast status --coordinator 127.0.0.1:7421 --json"
-until HOLDFAST_KEY_FILE=/etc/holdfast/cluster.key $status | grep '"connected": true'; do sleep 0.1; done
-[ "$($status >&2 || echo $?)" = 9 ]
+until $status | grep '"connected": true'; do sleep 0.1; done
+for command in "$status" "holdfast status"; do
+    [ "$(setpriv --reuid nobody --regid nogroup --clear-groups $command >&2 || echo $?)" = 9 ]
+done
 
 # Upgrade to the same package, relabelled as the next release.
 dpkg-deb -R holdfast_*.deb "$HOME/next"

@@ -4,4 +4,4 @@ $command >/dev/null 2>&1 &
 until holdfast status; do sleep 0.1; done
 pg_dump --version
 for version in $versions; do "/usr/lib/postgresql/$version/bin/pg_dump" --version; done
-sh -ex "$check/round_trip.sh" /var/lib/holdfast/shop
+sh -ex "$check/round_trip.sh" /var/backups/holdfast/shop

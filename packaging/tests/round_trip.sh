@@ -1,6 +1,6 @@
 # Backs up a table of the embedded store to directory $1, and restores it under another name.
-# Expects a cluster at the default address. The member of a secure cluster gets HOLDFAST_KEY_FILE.
-holdfast mvcc serve --data-dir "$(mktemp -d)" ${HOLDFAST_KEY_FILE:+--key-file "$HOLDFAST_KEY_FILE"} \
+# Expects a cluster at the default address, whose key is in HOLDFAST_KEY_FILE or else in file $2.
+holdfast mvcc serve --data-dir "$(mktemp -d)" --key-file "${HOLDFAST_KEY_FILE:-${2:-/var/lib/holdfast/cluster.key}}" \
     >/dev/null 2>&1 &
 until holdfast mvcc create-table shop.prices; do sleep 0.1; done
 holdfast mvcc put shop.prices apple 3

@@ -8,7 +8,7 @@ PATH=$HOME/holdfast/bin:$PATH
 holdfast start --single --data-dir state >/dev/null 2>&1 &
 server=$!
 until holdfast status; do sleep 0.1; done
-sh -ex "$check/round_trip.sh" "$HOME/shop"
+sh -ex "$check/round_trip.sh" "$HOME/shop" state/cluster.key
 kill $server
 . "$documented/python"
 holdfast/bin/pip uninstall --yes holdfast

@@ -30,7 +30,6 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     // The prefix is redacted for requests, where it may hold credentials by mistake.
     ("AllowedStore", &[(r#"rename = "prefix""#, "prefix"), (NULL, "source")]),
     ("AllowStoreResponse", &[]),
-    ("AnonymousClient", &[]),
     ("AuditEntry", &[(ID_OR_NULL, "job"), (NULL, "user source error")]),
     ("Backup", &[(NULL, "revision_start"), (IF_SET, "options"), (SKIP, "recorded")]),
     ("Calendar", &[]),
@@ -51,7 +50,6 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("ColumnChange", &[]),
     ("Connection", &[]),
     ("Coordinator", &[(NULL, "matched_index version silent_since")]),
-    ("CoordinatorSecurity", &[]),
     ("DatabaseProtection", &[
         (NULL, "restorable_until recovery_point_seconds"),
         (ID_OR_NULL, "schedule follow_job"),
@@ -118,7 +116,6 @@ const MESSAGES: &[(&str, &[Rule])] = &[
     ("OpenTransaction", &[(NULL, "pid")]),
     ("PinBackupResponse", &[]),
     ("ProcessKeys", &[]),
-    ("RefusedPath", &[]),
     ("RestoredObject", &[]),
     ("Retention", &[]),
     ("RestoreTest", &[(ID_OR_NULL, "running"), (NULL, "into_source next_run overdue_since")]),
@@ -142,7 +139,6 @@ const MESSAGES: &[(&str, &[Rule])] = &[
         (SKIP, "waiting state_kind"),
     ]),
     ("ScheduleKeys", &[(r#"rename = "former_keys_kept""#, "former")]),
-    ("SecurityStatusResponse", &[]),
     ("Shortfall", &[]),
     ("Source", &[
         (NULL, "registered"),

@@ -1,6 +1,6 @@
 //! The peer of a gRPC call, and the guard of services that only the cluster's processes may call.
 
-use holdfast_env::{Clock, Identity, LogLimit, PeerIdentity, PlaintextPolicy};
+use holdfast_env::{Clock, Identity, LogLimit, PeerIdentity};
 use holdfast_types::{ErrorCode, Fault};
 use std::sync::Arc;
 use tonic::service::Interceptor;
@@ -29,19 +29,28 @@ impl Peer {
 /// Refuses every call that does not come from a process of the cluster.
 #[derive(Debug, Clone)]
 pub struct NodesOnly {
-    plaintext: PlaintextPolicy,
+    admits_plaintext: bool,
     clock: Arc<dyn Clock>,
     refusals: Arc<LogLimit>,
 }
 
 impl NodesOnly {
-    /// While `plaintext` allows it, a peer without TLS counts as a process of the cluster.
+    /// Creates the guard. The clock spaces its log lines.
     #[must_use]
-    pub fn new(plaintext: PlaintextPolicy, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
-            plaintext,
+            admits_plaintext: false,
             clock,
             refusals: Arc::default(),
+        }
+    }
+
+    /// Also admits every peer without TLS, as an `mvcc` member does that needs no key.
+    #[must_use]
+    pub fn or_plaintext(self) -> Self {
+        Self {
+            admits_plaintext: true,
+            ..self
         }
     }
 
@@ -57,9 +66,9 @@ impl NodesOnly {
     pub fn check(&self, peer: &Peer) -> Result<(), Fault> {
         let fault = match peer.identity.get() {
             Identity::Node => return Ok(()),
-            Identity::Plaintext if self.plaintext.is_allowed() => return Ok(()),
+            Identity::Plaintext if self.admits_plaintext => return Ok(()),
             Identity::Plaintext => Fault::new(ErrorCode::Unauthenticated, "this service needs TLS")
-                .hint("use this cluster's key (--key-file), and a release after 0.1.0"),
+                .hint("use this cluster's key (--key-file)"),
             Identity::Anonymous | Identity::User(_) => Fault::new(
                 ErrorCode::Unauthenticated,
                 "this service is only for the processes of the cluster",

@@ -10,7 +10,7 @@ pub(crate) use clock::{SimClock, Skew};
 pub(crate) use compute::{Lag, SimCompute};
 pub(crate) use entropy::SeededEntropy;
 
-use holdfast_env::{Disk, Env, PlaintextPolicy};
+use holdfast_env::{Disk, Env};
 use holdfast_node::{ClusterKey, Tls};
 use net::SimNet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(crate) fn env(
     };
     let net = Arc::new(Traced {
         host: host.to_owned(),
-        inner: Tls::of_key(&env, key).net(PlaintextPolicy::refused()),
+        inner: Tls::of_key(&env, key).net(),
     });
     Env { net, ..env }
 }

@@ -73,7 +73,8 @@ fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
 
     let address = format!("127.0.0.1:{}", free_port());
     let start = format!(
-        "cd '{}' && exec '{}' start --single --data-dir cluster --listen {address}",
+        "cd '{}' && exec env -u HOLDFAST_SECURE '{}' start --single --data-dir cluster --listen {address} \
+         --external-io-allow-dir elsewhere",
         spare.directory.root().display(),
         holdfast_binary().display()
     );
@@ -92,6 +93,8 @@ fn the_collection_the_standby_and_the_coordinator_of_the_last_release_go_on() {
     };
     wait_until("the cluster answers", || run("status").code == 0);
 
+    // It required no login. Now it does, and its jobs keep their directories.
+    assert_ends(&run_as("", "holdfast status"), 9, "authentication");
     assert_ends(&run("schedule show nightly"), 0, "2555d and 10 yearly");
     run("cert show-ca >ca.crt").assert_ok();
     for (user, role) in [("ann", "operator"), ("bob", "viewer")] {

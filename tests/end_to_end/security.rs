@@ -3,6 +3,7 @@
 mod certs;
 mod cluster_key;
 mod copies;
+mod default_start;
 mod endpoints;
 mod front_ends;
 mod paths;

@@ -5,7 +5,7 @@
 //! instead.
 
 mod document;
-mod drivers;
+pub(crate) mod drivers;
 mod node;
 mod users;
 

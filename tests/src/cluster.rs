@@ -3,7 +3,7 @@
 
 use futures::StreamExt;
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
-use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_env::{Env, Net};
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_test_ports::free_port;
 use holdfast_types::Fault;
@@ -163,7 +163,7 @@ impl Cluster {
     pub fn node_net(&self) -> Arc<dyn Net> {
         let env = Env::system();
         let key = ClusterKey::read(env.disk.as_ref(), &self.path("cluster.key"));
-        Tls::of_key(&env, &key.expect("the key")).net(PlaintextPolicy::refused())
+        Tls::of_key(&env, &key.expect("the key")).net()
     }
 
     /// Starts another coordinator process, which waits to be initialised or added.

@@ -130,7 +130,8 @@ fn code(status: ExitStatus) -> i32 {
         .unwrap_or_else(|| -status.signal().unwrap_or(0))
 }
 
-/// A running process of the binary, with its log in a file. Dropping it kills it.
+/// A running process of the binary, with its log in a file. Dropping it kills it. It requires logins
+/// only with `--secure`, so that a test of something else needs no credentials.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -187,6 +188,7 @@ impl Process {
         let child = prepare_command(&self.binary)
             .args(&self.arguments)
             .env("HOLDFAST_LOG", "info")
+            .env("HOLDFAST_SECURE", "false")
             .envs(Version::requested().map(|_| ("HOLDFAST_PG_TOOLS", client_tools_18())))
             .env("PATH", search_path())
             .stdin(Stdio::null())

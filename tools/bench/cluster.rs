@@ -61,7 +61,9 @@ impl BenchCluster {
             processes.push(Process::start(&name, directory.path(), &arguments).await?);
         }
         let addresses: Vec<String> = processes.iter().map(|p| p.address().to_owned()).collect();
-        let api = GrpcClient::new(context.env.clone(), &addresses, ClientOptions::default())?;
+        let mut env = context.env.clone();
+        env.net = roles::keyed_net(&env, &key_file).await?;
+        let api = GrpcClient::new(env, &addresses, ClientOptions::default())?;
         let members = (1..)
             .zip(&addresses)
             .map(|(node, address)| v1::MemberAddress {
@@ -71,7 +73,7 @@ impl BenchCluster {
             .collect();
         api.init_cluster(v1::InitClusterRequest {
             members,
-            secure: false,
+            secure: true,
         })
         .await?;
         let cluster = Self {

@@ -98,7 +98,7 @@ pub(super) async fn start_source(
     let role = MemberRole {
         directory: directory.join(name).to_string_lossy().into_owned(),
         listen: "127.0.0.1:0".to_owned(),
-        security: Security::for_member(key_file.is_some()),
+        security: Security::default(),
         key_file,
         time_to_live: None,
     };

@@ -43,7 +43,7 @@ export HOLDFAST_KEY_FILE=$work/cluster.key HOLDFAST_COORDINATOR=127.0.0.1:7421,1
 "$holdfast" init --key-file cluster.key >/dev/null
 processes=()
 for id in 1 2 3; do
-  "$holdfast" start --role both --secure --node-id $id --worker-id hf$id --data-dir hf$id \
+  "$holdfast" start --role both --node-id $id --worker-id hf$id --data-dir hf$id \
     --listen 127.0.0.1:742$id --join $HOLDFAST_COORDINATOR --external-io-allow-dir "$work" >hf$id.log 2>&1 & disown
   processes+=("/proc/$!")
 done

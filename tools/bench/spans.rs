@@ -5,7 +5,6 @@
 //! not the coordinators.
 
 use holdfast_client::ControlApi;
-use holdfast_env::PlaintextPolicy;
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_types::{ByteCount, Fault};
 use serde::Serialize;
@@ -79,7 +78,7 @@ pub(super) async fn run(
         .map_or(cluster.directory(), |objects| objects.path())
         .join("backups");
     let key = ClusterKey::read(context.env.disk.as_ref(), cluster.key_file())?;
-    let env = Tls::of_key(&context.env, &key).env(PlaintextPolicy::refused());
+    let env = Tls::of_key(&context.env, &key).env();
     let spans = plan.spans.div_ceil(MEMBERS);
     let fakes = Rc::new(FakeWorkerContext::new(
         env, key, spans, plan.slots, collection,

@@ -191,6 +191,7 @@ async fn start_coordinator(
         key_file: key_file.to_owned(),
         security: Security::default(),
         stores: holdfast_collection::StoreOptions::default(),
+        confines_paths: false,
         audit_sink: None,
         alone: true,
         for_good: false,

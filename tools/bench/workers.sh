@@ -37,8 +37,8 @@ psql -Xq "$server/shop" -c "CREATE TABLE lines AS SELECT n AS id, md5(n::text) A
 export HOLDFAST_KEY_FILE=$work/cluster.key HOLDFAST_COORDINATOR=10.47.0.1:7420
 "$holdfast" init --key-file cluster.key >/dev/null
 "$holdfast" start --role coordinator --node-id 1 --listen "$HOLDFAST_COORDINATOR" --data-dir coordinator \
-  --secure --external-io-allow-dir "$work" >coordinator.log 2>&1 & disown
-until "$holdfast" init --secure --members "1=$HOLDFAST_COORDINATOR" >/dev/null 2>&1; do sleep 0.2; done
+  --external-io-allow-dir "$work" >coordinator.log 2>&1 & disown
+until "$holdfast" init --members "1=$HOLDFAST_COORDINATOR" >/dev/null 2>&1; do sleep 0.2; done
 
 start_worker() {
   local name=worker$1 limit="root tbf rate ${megabits}mbit burst 256k latency 50ms"
@@ -49,7 +49,7 @@ start_worker() {
   ip -n "$name" link set dev link up
   tc qdisc add dev "$name" $limit
   tc -n "$name" qdisc add dev link $limit
-  ip netns exec "$name" "$holdfast" start --role worker --worker-id "$name" --slots 2 --secure \
+  ip netns exec "$name" "$holdfast" start --role worker --worker-id "$name" --slots 2 \
     --join "$HOLDFAST_COORDINATOR" --work-dir "$name" --external-io-allow-dir "$work" >"$name.log" 2>&1 & disown
   until "$holdfast" status | grep "$name" >/dev/null; do sleep 0.2; done
 }

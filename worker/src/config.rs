@@ -1,6 +1,5 @@
 //! A worker's startup configuration.
 
-use holdfast_env::PlaintextPolicy;
 use holdfast_node::ClusterKey;
 use holdfast_types::{ClusterId, Fault, FollowCadence, Locality, WorkerId};
 use std::time::Duration;
@@ -26,9 +25,6 @@ pub struct WorkerConfig {
     pub cluster: Option<ClusterId>,
     /// The cluster's key.
     pub cluster_key: ClusterKey,
-    /// Whether coordinators without TLS are used. Share it with the environment's network: the
-    /// worker refuses plaintext as soon as a leader reports that all coordinators have TLS.
-    pub plaintext: PlaintextPolicy,
     /// The directory on whose disk followers spool their log while its store is unreachable.
     pub scratch_dir: String,
     /// The capacity of that spool, in bytes.
@@ -50,7 +46,6 @@ impl WorkerConfig {
             coordinators,
             cluster: None,
             cluster_key,
-            plaintext: PlaintextPolicy::refused(),
             scratch_dir: "work".to_owned(),
             spool_bytes: SPOOL_BYTES,
             pack_span: FollowCadence::PACK_SPAN,

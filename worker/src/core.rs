@@ -28,7 +28,7 @@ pub(crate) struct Core {
     pub(crate) config: WorkerConfig,
     pub(crate) incarnation: Incarnation,
     pub(crate) env: Env,
-    /// Whether the leader last reported that the cluster requires authentication.
+    /// Whether the leader last reported that local paths are confined.
     pub(crate) confine_paths: Arc<AtomicBool>,
     pub(crate) sources: Arc<dyn SourceFactory>,
     pub(crate) stores: Arc<dyn StoreProvider>,

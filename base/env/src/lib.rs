@@ -31,7 +31,7 @@ pub use lease_scope::LeaseScope;
 pub use log_limit::LogLimit;
 pub use net::{Connection, Listener, Net, Socket};
 pub use path_policy::{PathPolicy, PathUse};
-pub use peer::{Identity, PeerIdentity, PlaintextPolicy, is_loopback, is_loopback_host};
+pub use peer::{Identity, PeerIdentity, is_loopback, is_loopback_host};
 pub use real::{SystemClock, SystemCompute, SystemDisk, SystemEntropy, SystemNet, read_at_most};
 #[cfg(feature = "redb")]
 pub use redb_backend::RedbFile;

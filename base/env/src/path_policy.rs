@@ -31,8 +31,8 @@ impl PathUse {
     }
 }
 
-/// Confines the paths in requests while the cluster requires authentication. A new policy confines
-/// nothing until [`PathPolicy::confine_while`] is called on it or on a clone.
+/// Confines the paths in requests. A new policy confines nothing until
+/// [`PathPolicy::confine_while`] is called on it or on a clone.
 #[derive(Clone, Default)]
 pub struct PathPolicy {
     directories: Arc<[String]>,
@@ -83,19 +83,6 @@ impl PathPolicy {
         if !self.is_confined() {
             return Ok(path.to_owned());
         }
-        self.check_confined(disk, path, usage)
-    }
-
-    /// Like [`PathPolicy::check`], as if paths were confined now.
-    ///
-    /// # Errors
-    /// As [`PathPolicy::check`].
-    pub fn check_confined(
-        &self,
-        disk: &dyn Disk,
-        path: &str,
-        usage: PathUse,
-    ) -> Result<String, Fault> {
         let (allowed, what, value) = match usage {
             PathUse::Collection => (&self.directories, "directories", "DIR"),
             PathUse::File => (&self.files, "files", "FILE"),
@@ -110,8 +97,8 @@ impl PathPolicy {
                 path.escape_debug()
             ))
             .hint(format!(
-                "the cluster requires authentication, so an admin must allow local paths: start \
-                 every process that needs this one with {} {value}",
+                "start every process that needs this path with {} {value}, or add it to that key \
+                 of its configuration file",
                 usage.flag()
             ))
         })

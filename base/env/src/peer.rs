@@ -1,6 +1,5 @@
-//! Who is at the other end of a connection, and whether it may go without TLS.
+//! Who is at the other end of a connection.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Whether an address (`host:port`) leads only to this machine.
@@ -48,35 +47,5 @@ impl PeerIdentity {
     /// Records the result of the handshake. Only the first call has an effect.
     pub fn set(&self, identity: Identity) {
         self.0.get_or_init(|| identity);
-    }
-}
-
-/// Whether processes of the cluster may talk without TLS, as release 0.1.0 does. Clones share the
-/// answer. Once plaintext is refused, it stays refused.
-#[derive(Debug, Clone)]
-pub struct PlaintextPolicy(Arc<AtomicBool>);
-
-impl PlaintextPolicy {
-    /// Allows plaintext until [`PlaintextPolicy::refuse`] is called.
-    #[must_use]
-    pub fn allowed() -> Self {
-        Self(Arc::new(AtomicBool::new(true)))
-    }
-
-    /// Never allows plaintext.
-    #[must_use]
-    pub fn refused() -> Self {
-        Self(Arc::new(AtomicBool::new(false)))
-    }
-
-    /// Whether plaintext is allowed now.
-    #[must_use]
-    pub fn is_allowed(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    /// Refuses plaintext from now on.
-    pub fn refuse(&self) {
-        self.0.store(false, Ordering::Relaxed);
     }
 }

@@ -9,6 +9,8 @@ use zeroize::Zeroizing;
 
 /// The length of a salt in bytes, as in PostgreSQL.
 pub(crate) const SALT_BYTES: usize = 16;
+/// The minimum length of a password, in characters.
+const MIN_PASSWORD: usize = 8;
 /// The maximum length of a password, in bytes.
 const MAX_PASSWORD: usize = 1024;
 /// The number of hash iterations, as in PostgreSQL. The client performs them at each login.
@@ -18,7 +20,7 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(ScramVerifier::MIN
 /// already computed, as psql's `\password` does.
 ///
 /// # Errors
-/// The password is empty, too long, or the hash of an older mechanism.
+/// The password is too short or too long, cannot be typed, or is the hash of an older mechanism.
 pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifier, Fault> {
     let refuse = |why: &str| Fault::invalid(why);
     if ScramVerifier::is_claimed_by(password) {
@@ -38,8 +40,14 @@ pub fn verifier_of(password: &str, entropy: &dyn Entropy) -> Result<ScramVerifie
             "the password is longer than {MAX_PASSWORD} bytes"
         )));
     }
-    if password.contains('\0') {
-        return Err(refuse("a password cannot contain a NUL character"));
+    if password.contains(char::is_control) {
+        return Err(refuse(
+            "a password cannot contain a control character, such as NUL or a line break",
+        ));
+    }
+    if password.chars().count() < MIN_PASSWORD {
+        let message = format!("the password is shorter than {MIN_PASSWORD} characters");
+        return Err(refuse(&message).hint("choose a longer one"));
     }
     let mut salt = [0; SALT_BYTES];
     entropy.fill(&mut salt);
@@ -118,10 +126,10 @@ mod tests {
 
     #[test]
     fn each_verifier_has_a_salt_of_its_own() {
-        let make = || verifier_of("hunter2", &SystemEntropy).expect("a password");
+        let make = || verifier_of("hunter22", &SystemEntropy).expect("a password");
         assert_ne!(make().salt, make().salt);
         let made = make();
-        assert_eq!(made, hashed("hunter2", &made.salt));
+        assert_eq!(made, hashed("hunter22", &made.salt));
         assert_eq!(verifier_of(&made.to_string(), &SystemEntropy), Ok(made));
     }
 
@@ -130,6 +138,7 @@ mod tests {
         for (password, why) in [
             ("", "empty"),
             ("a\0b", "NUL"),
+            ("seven ä", "shorter"),
             ("x".repeat(1025).as_str(), "longer"),
             ("md5c0ffeec0ffeec0ffeec0ffeec0ffeec0", "md5"),
             ("SCRAM-SHA-256$4096:x", "not a SCRAM-SHA-256 verifier"),

@@ -22,7 +22,7 @@ pub use front_ends::{client_identity, presented_authority};
 pub use info::CertificateInfo;
 pub use own_authority::{NewCertificate, OwnAuthority};
 
-use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_env::{Env, Net};
 use holdfast_types::{Fault, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
@@ -132,27 +132,23 @@ impl Tls {
     /// Returns the network with TLS on top.
     ///
     /// Its listeners accept both TLS and plaintext, and record the peer's identity: each service
-    /// decides whom it serves. Its outgoing connections use TLS. They fall back to plaintext only
-    /// if the server does not support TLS, and only while `plaintext` allows it.
+    /// decides whom it serves. Its outgoing connections always use TLS.
     #[must_use]
-    pub fn net(&self, plaintext: PlaintextPolicy) -> Arc<dyn Net> {
-        Arc::new(TlsNet::new(self.clone(), plaintext))
+    pub fn net(&self) -> Arc<dyn Net> {
+        Arc::new(TlsNet::new(self.clone()))
     }
 
-    /// Returns a network for reaching `mvcc` members that may lack this process's key.
-    ///
-    /// It continues without TLS if a member has none, or has the key of another cluster. Such a
-    /// member decides itself whether it serves clients without a certificate.
+    /// Like [`Tls::net`], but also reaches the `mvcc` members on loopback that run without a key.
     #[must_use]
-    pub fn lenient_net(&self) -> Arc<dyn Net> {
-        Arc::new(TlsNet::lenient(self.clone()))
+    pub fn net_with_keyless_members(&self) -> Arc<dyn Net> {
+        Arc::new(TlsNet::accepting_keyless(self.clone()))
     }
 
     /// Returns the environment with [`Tls::net`] as its network.
     #[must_use]
-    pub fn env(&self, plaintext: PlaintextPolicy) -> Env {
+    pub fn env(&self) -> Env {
         Env {
-            net: self.net(plaintext),
+            net: self.net(),
             ..self.0.env.clone()
         }
     }

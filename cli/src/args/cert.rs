@@ -49,9 +49,9 @@ pub enum CertCommand {
     },
     /// Print the certificate authority derived from the cluster key, for clients to trust
     ShowCa {
-        /// The cluster key
+        /// The cluster key. Default: that of the coordinator on this machine
         #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
-        key_file: String,
+        key_file: Option<String>,
     },
 }
 

@@ -1,7 +1,7 @@
 //! Arguments of the commands for processes, clusters and sources.
 
 use clap::builder::{BoolishValueParser, TypedValueParser};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use holdfast_types::{AsOf, Locality, Millis, SourceName, TableName, WorkerId};
 use std::str::FromStr;
 
@@ -106,8 +106,11 @@ pub struct StartArgs {
     /// omitted
     #[arg(long, value_name = "FILE", env = "HOLDFAST_KEY_FILE")]
     pub key_file: Option<String>,
-    /// Require authentication for everything, and never talk to another process without TLS
-    #[arg(long, env = "HOLDFAST_SECURE", value_parser = BoolishValueParser::new())]
+    /// Require a login from every client. It can be turned off only if all addresses are on
+    /// loopback, and every user of this machine is then an admin
+    #[arg(long, env = "HOLDFAST_SECURE", value_name = "BOOL", value_parser = BoolishValueParser::new(),
+        action = ArgAction::Set, num_args = 0..=1, require_equals = true,
+        default_value_t = true, default_missing_value = "true")]
     pub secure: bool,
     /// Your own certificates: ca.crt, node.crt and node.key. They are read again when they change
     #[arg(long, value_name = "DIR", env = "HOLDFAST_CERTS_DIR")]
@@ -139,8 +142,7 @@ pub struct StartArgs {
     /// port. Disabled if omitted
     #[arg(long, value_name = "HOST:PORT")]
     pub sql_addr: Option<String>,
-    /// Let everybody who connects from this machine run SQL, under any name and without a password,
-    /// until authentication is required
+    /// With --secure=false: let everybody run SQL, under any name and without a password
     #[arg(long, requires = "sql_addr")]
     pub sql_trust_loopback: bool,
     /// The PEM certificate for encrypting SQL connections; reloaded when it changes
@@ -173,7 +175,7 @@ pub struct InitArgs {
     /// All coordinators of the new cluster. Default: only the coordinator that receives the request
     #[arg(long, value_name = "ID=HOST:PORT", value_delimiter = ',')]
     pub members: Vec<NodeAddress>,
-    /// Require authentication from the start
+    /// Fail if the coordinator requires no login
     #[arg(long)]
     pub secure: bool,
     /// By itself: only create a new cluster key file at this path. With --members or
@@ -405,7 +407,8 @@ pub enum MvccCommand {
         /// How long history is kept, in seconds
         #[arg(long, value_name = "SECONDS")]
         ttl_s: Option<u64>,
-        /// The cluster key. With it, the member serves only its holders, and only over TLS
+        /// The cluster key. The member then serves only its holders, and only over TLS. Workers
+        /// need that, and so does any address beyond loopback
         #[arg(long, value_name = "FILE")]
         key_file: Option<String>,
         /// Your own certificates: ca.crt, node.crt and node.key
@@ -488,7 +491,7 @@ pub struct MemberArg {
     /// The member's address
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_MEMBER)]
     pub member: String,
-    /// The cluster key, for a member that has one; the file in HOLDFAST_KEY_FILE if left out
+    /// The cluster key, for a member that has one and that you have not started
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<String>,
 }

@@ -14,11 +14,12 @@ pub struct StoreArgs {
     /// The root directory of nodelocal://self/; must be the same file system for all processes
     #[arg(long, value_name = "DIR")]
     pub external_io_dir: Option<String>,
-    /// Another directory that may hold collections once authentication is required; may be repeated
+    /// A directory that may hold collections; may be repeated. Paths that are not allowed are
+    /// refused if a coordinator allows any, or listens beyond loopback
     #[arg(long, value_name = "DIR")]
     pub external_io_allow_dir: Vec<String>,
-    /// A file, or a directory of files, that requests may name once authentication is required
-    /// (sslrootcert, sslkey, VAULT_CACERT and the like); may be repeated
+    /// A file, or a directory of files, that requests may name then (sslrootcert, sslkey,
+    /// VAULT_CACERT and the like); may be repeated
     #[arg(long, value_name = "FILE")]
     pub external_io_allow_file: Vec<String>,
     /// A link-local or cloud metadata address, or a range, that the endpoints of stores and key
@@ -42,7 +43,7 @@ pub struct StoreArgs {
 
 impl StoreArgs {
     /// Returns `env` with the addresses and paths that these flags allow. Call it once for each
-    /// role: a coordinator and a worker learn separately that authentication is required.
+    /// role: a coordinator and a worker learn separately whether paths are confined.
     pub fn restrict(&self, env: &Env) -> Env {
         let directories = self
             .external_io_dir

@@ -1,4 +1,4 @@
-//! `holdfast token`, `role`, `store`, `audit` and `status --security`.
+//! `holdfast token`, `role`, `store` and `audit`.
 
 use holdfast_client::{ControlApi, describe_role, read_audit_log, v1};
 use holdfast_types::Fault;
@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::name_filter::only;
 use crate::requests::fields::wire_text;
-use crate::views::{allowed_stores_text, audit_text, grants_text, security_text, tokens_text};
+use crate::views::{allowed_stores_text, audit_text, grants_text, tokens_text};
 
 pub(super) async fn token(context: &Context, command: TokenCommand) -> Result<Exit, Fault> {
     let api = context.client()?;
@@ -147,11 +147,5 @@ pub(super) async fn audit(context: &Context, arguments: AuditArgs) -> Result<Exi
             .output
             .note("older entries are not shown: raise --limit");
     }
-    Ok(Exit::Ok)
-}
-
-pub(super) async fn security(context: &Context) -> Result<Exit, Fault> {
-    let status = context.client()?.security_status().await?;
-    context.output.result(&status, || security_text(&status));
     Ok(Exit::Ok)
 }

@@ -14,6 +14,7 @@ use std::path::Path;
 use crate::args::{CertCommand, IssueArgs};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::local_keys::find_keys;
 use crate::output::Table;
 
 /// The file of the authorities.
@@ -80,7 +81,7 @@ pub(super) fn run(context: &Context, command: CertCommand) -> Result<Exit, Fault
             file
         }
         CertCommand::List { certs_dir } => return list(context, &certs_dir),
-        CertCommand::ShowCa { key_file } => return show_authority(context, &key_file),
+        CertCommand::ShowCa { key_file } => return show_authority(context, key_file.as_deref()),
     };
     let certificates = describe(env, &file);
     let view = CertificatesView { certificates };
@@ -222,8 +223,18 @@ fn problem(file: &str, info: &CertificateInfo, now: Timestamp) -> &'static str {
     }
 }
 
-fn show_authority(context: &Context, key_file: &str) -> Result<Exit, Fault> {
-    let key = ClusterKey::read(context.env.disk.as_ref(), key_file)?;
+fn show_authority(context: &Context, key_file: Option<&str>) -> Result<Exit, Fault> {
+    let env = &context.env;
+    let key = match key_file {
+        Some(path) => ClusterKey::read(env.disk.as_ref(), path)?,
+        None => (context.coordinators.iter())
+            .flat_map(|address| find_keys(env, address))
+            .next()
+            .ok_or_else(|| {
+                Fault::invalid("this user has the key of no coordinator on this machine")
+                    .hint("give --key-file, or use sudo for the service")
+            })?,
+    };
     let (certificate, CertificateInfo { fingerprint, .. }) = authority_of(&key)?;
     let note = format!("SHA-256 fingerprint of its public key: {fingerprint}");
     let view = AuthorityView {

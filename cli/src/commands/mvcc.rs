@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::args::{MemberArg, MvccCommand};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::local_keys::open_port;
 use crate::output::Table;
 use crate::requests::fields::print_resolved_time;
 use crate::requests::members::member_net;
@@ -66,12 +67,14 @@ pub(super) async fn run(context: &Context, command: MvccCommand) -> Result<Exit,
             key_file,
             certs_dir,
         } => {
-            let secure = key_file.is_some();
             let role = MemberRole {
                 directory: data_dir,
                 listen,
                 key_file,
-                security: Security { secure, certs_dir },
+                security: Security {
+                    secure: true,
+                    certs_dir,
+                },
                 time_to_live: ttl_s.map(|seconds| Millis(seconds.saturating_mul(1000))),
             };
             serve(context, role).await
@@ -149,12 +152,23 @@ async fn client(context: &Context, member: &MemberArg) -> Result<MvccClient, Fau
 
 async fn serve(context: &Context, role: MemberRole) -> Result<Exit, Fault> {
     init_logging(LogFormat::Text, "info");
+    let env = &context.env;
     let key_file = role.key_file.clone();
-    let member = roles::start_member(&context.env, role).await?;
-    match key_file {
-        Some(path) => roles::warn_of_public_key(context.output, &path),
-        None => member.warn_if_exposed(context.output, "--key-file"),
+    let listen = role.listen.clone();
+    match &key_file {
+        Some(path) => roles::warn_of_public_key(context.output, path),
+        None => roles::require_loopback(&listen)
+            .map_err(|fault| fault.hint("give --key-file, or listen on 127.0.0.1"))?,
     }
+    let starting = roles::start_member(env, role);
+    let (member, _note) = open_port(
+        env,
+        &listen,
+        key_file.as_deref(),
+        starting,
+        roles::RunningMember::address,
+    )
+    .await?;
     let view = StartedView {
         address: Some(member.address()),
         sql_address: None,

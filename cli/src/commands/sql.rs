@@ -25,9 +25,8 @@ pub(super) async fn run(
     };
     let api = Arc::new(context.client()?);
     let mut console = SqlConsole::new(Arc::clone(&api) as _, context.env.clone(), source);
-    // Release 0.1.0 has no such call. Any other error comes back with the first statement.
-    if context.has_identity()
-        && let Ok(caller) = api.who_am_i().await
+    // An error comes back with the first statement.
+    if let Ok(caller) = api.who_am_i().await
         && !caller.name.is_empty()
     {
         console.set_user(caller.name);

@@ -1,5 +1,9 @@
 //! `holdfast start`.
 
+pub(crate) mod first_admin;
+mod local_paths;
+mod welcome;
+
 use holdfast_client::{ControlApi, v1};
 use holdfast_console::ConsoleServer;
 use holdfast_env::Env;
@@ -12,19 +16,21 @@ use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use self::welcome::KeyAccess;
 use crate::args::{NodeRole, StartArgs};
 use crate::context::Context;
 use crate::exit::Exit;
+use crate::local_keys::{KeyNote, is_service_config, open_port};
 use crate::roles::{
     self, CoordinatorRole, MemberRole, RunningCoordinator, RunningMember, RunningWorker, Security,
     StartedView, WorkerRole,
 };
 use crate::start_checks::{check, data_dir, no_key};
 
-/// The interval between attempts to register a member with a single-node cluster.
-const REGISTER_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between attempts to set a single-node cluster up.
+const SETUP_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of attempts. A single-node cluster elects itself within a second or two.
-const REGISTER_ATTEMPTS: u32 = 100;
+const SETUP_ATTEMPTS: u32 = 100;
 
 /// The roles that run in this process.
 #[derive(Debug, Default)]
@@ -35,6 +41,8 @@ struct RunningRoles {
     console: Option<ConsoleServer>,
     worker: Option<RunningWorker>,
     members: Vec<RunningMember>,
+    /// They log this user's commands in.
+    key_notes: Vec<KeyNote>,
 }
 
 pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit, Fault> {
@@ -45,8 +53,15 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
         LogFormat::Text
     };
     init_logging(format, "info");
+    let key_file = key_file(&context.env, &arguments).await?;
+    roles::warn_of_public_key(context.output, &key_file);
+    if arguments.secure && arguments.sql_trust_loopback {
+        let warning =
+            "--sql-trust-loopback has no effect without --secure=false: SQL needs a login";
+        context.output.warning(warning);
+    }
     let mut running = RunningRoles::default();
-    let started = start(context, arguments, &mut running).await;
+    let started = start(context, &arguments, &key_file, &mut running).await;
     if let Err(fault) = started {
         running.stop().await;
         return Err(fault);
@@ -66,51 +81,80 @@ pub(super) async fn run(context: &Context, arguments: StartArgs) -> Result<Exit,
             .as_ref()
             .map(|console| console.address().to_owned()),
     };
+    let mut lines = running.describe();
+    if arguments.secure {
+        let key = if is_service(&arguments) {
+            KeyAccess::Sudo
+        } else if running.key_notes.is_empty() {
+            KeyAccess::Named(key_file.clone())
+        } else {
+            KeyAccess::Found
+        };
+        lines.extend(welcome::describe(
+            &view,
+            &key,
+            &locate_password(&arguments, &key_file),
+        ));
+    }
     let interrupted = roles::interrupted();
-    context.output.item(&view, || running.text());
+    context.output.item(&view, || lines.join("\n"));
     notify_systemd_ready();
     let ended = running.wait_for_shutdown(interrupted).await;
     running.stop().await;
     ended.map(|()| Exit::Ok)
 }
 
+fn is_service(arguments: &StartArgs) -> bool {
+    arguments.config.as_deref().is_some_and(is_service_config)
+}
+
+fn locate_password(arguments: &StartArgs, key_file: &str) -> String {
+    first_admin::locate_password(key_file, arguments.data_dir.as_deref().unwrap_or_default())
+}
+
 async fn start(
     context: &Context,
-    arguments: StartArgs,
+    arguments: &StartArgs,
+    key_file: &str,
     running: &mut RunningRoles,
 ) -> Result<(), Fault> {
     let env = &context.env;
-    let key_file = key_file(env, &arguments).await?;
-    roles::warn_of_public_key(context.output, &key_file);
+    let noted_key = (arguments.secure && !is_service(arguments)).then_some(key_file);
     let stores = arguments.stores.options(env).await?;
     let security = Security {
         secure: arguments.secure,
         certs_dir: arguments.certs_dir.clone(),
     };
     for member in &arguments.mvcc {
-        // Like the coordinator, the member accepts clients of earlier releases unless --secure is
-        // given.
         let role = MemberRole {
             directory: member.directory.clone(),
             listen: member.listen.clone(),
-            key_file: Some(key_file.clone()),
+            key_file: Some(key_file.to_owned()),
             security: security.clone(),
             time_to_live: None,
         };
-        let member = roles::start_member(env, role).await?;
-        if !security.secure {
-            member.warn_if_exposed(context.output, "--secure");
-        }
+        let starting = roles::start_member(env, role);
+        let (member, note) = open_port(
+            env,
+            &member.listen,
+            noted_key,
+            starting,
+            RunningMember::address,
+        )
+        .await?;
+        running.key_notes.extend(note);
         running.members.push(member);
     }
     if arguments.single || arguments.role != NodeRole::Worker {
+        let data_dir = data_dir(arguments)?;
         let audit_log = arguments.audit_log.as_deref();
         let role = CoordinatorRole {
             node: arguments.node_id,
             listen: arguments.listen.clone(),
             advertise: arguments.advertise.clone(),
-            data_dir: data_dir(&arguments)?,
-            key_file: key_file.clone(),
+            confines_paths: local_paths::are_confined(arguments, &data_dir, context.output)?,
+            data_dir,
+            key_file: key_file.to_owned(),
             security: security.clone(),
             stores: stores.clone(),
             audit_sink: audit_log
@@ -119,18 +163,32 @@ async fn start(
             alone: arguments.single,
             for_good: false,
         };
-        let coordinator = roles::start_coordinator(&arguments.stores.restrict(env), role).await?;
+        let restricted = arguments.stores.restrict(env);
+        let starting = roles::start_coordinator(&restricted, role);
+        let address = |coordinator: &RunningCoordinator| coordinator.address.clone();
+        let (coordinator, note) =
+            open_port(env, &arguments.listen, noted_key, starting, address).await?;
+        running.key_notes.extend(note);
         let coordinator = running.coordinator.insert(coordinator);
-        coordinator.warn_if_open(context.output);
-        if let Some(options) = sql_options(&arguments) {
+        if let Some(options) = sql_options(arguments) {
             running.sql = Some(roles::start_sql(env, options, coordinator).await?);
         }
         if let Some(listen) = &arguments.metrics_addr {
             running.metrics = Some(roles::start_metrics(env, listen, coordinator).await?);
         }
         if let Some(listen) = &arguments.http_addr {
-            let console = roles::start_console(env, listen, coordinator, context.output).await?;
-            running.console = Some(console);
+            running.console = Some(roles::start_console(env, listen, coordinator).await?);
+        }
+        let has_logins = running.sql.is_some() || running.console.is_some();
+        if arguments.single && arguments.secure && has_logins {
+            let path = locate_password(arguments, key_file);
+            let create = || first_admin::create(env, coordinator.api.as_ref(), &path);
+            // Backups must go on without this user.
+            if let Err(fault) = await_leader(create).await {
+                context
+                    .output
+                    .warning(&fault.context("no admin was created").to_string());
+            }
         }
     }
     if arguments.single || arguments.role != NodeRole::Coordinator {
@@ -140,21 +198,21 @@ async fn start(
             None => arguments.join.clone(),
         };
         let role = WorkerRole {
-            id: worker_id(&arguments)?,
+            id: worker_id(arguments)?,
             locality: arguments.locality.clone(),
             slots: arguments.slots,
             coordinators,
-            key_file,
+            key_file: key_file.to_owned(),
             security,
             stores,
-            work_dir: work_dir(&arguments),
+            work_dir: work_dir(arguments),
             pg_tools: arguments.pg_tools.clone(),
             member_net: None,
         };
         running.worker = Some(roles::start_worker(&arguments.stores.restrict(env), role).await?);
     }
     if arguments.single {
-        register(running, &arguments).await?;
+        register(running, arguments).await?;
     }
     Ok(())
 }
@@ -225,33 +283,35 @@ async fn register(running: &RunningRoles, arguments: &StartArgs) -> Result<(), F
                 ..v1::Member::default()
             }],
         };
-        register_one(coordinator.api.as_ref(), request).await?;
+        let registered = await_leader(|| register_one(coordinator.api.as_ref(), &request)).await;
+        registered
+            .map_err(|fault| fault.context(format!("cannot register source {}", member.name)))?;
     }
     Ok(())
 }
 
-async fn register_one(
-    api: &dyn ControlApi,
-    request: v1::RegisterSourceRequest,
-) -> Result<(), Fault> {
-    for _ in 0..REGISTER_ATTEMPTS {
-        let registered = match api.register_source(request.clone()).await {
-            Err(fault) if fault.code == ErrorCode::AlreadyExists => {
-                move_member(api, &request).await
-            }
-            other => other.map(drop),
-        };
-        match registered {
-            Ok(()) => return Ok(()),
-            // The single-node cluster is still electing itself. Registration is idempotent.
-            Err(fault) if fault.is_retryable() => tokio::time::sleep(REGISTER_RETRY_INTERVAL).await,
-            Err(fault) => return Err(fault),
+/// Repeats a step while a single-node cluster is still electing itself.
+async fn await_leader<Step>(step: impl Fn() -> Step) -> Result<(), Fault>
+where
+    Step: Future<Output = Result<(), Fault>>,
+{
+    for _ in 1..SETUP_ATTEMPTS {
+        match step().await {
+            Err(fault) if fault.is_retryable() => tokio::time::sleep(SETUP_RETRY_INTERVAL).await,
+            result => return result,
         }
     }
-    Err(Fault::unavailable(format!(
-        "source {} could not be registered: no leader",
-        request.name
-    )))
+    step().await
+}
+
+async fn register_one(
+    api: &dyn ControlApi,
+    request: &v1::RegisterSourceRequest,
+) -> Result<(), Fault> {
+    match api.register_source(request.clone()).await {
+        Err(fault) if fault.code == ErrorCode::AlreadyExists => move_member(api, request).await,
+        other => other.map(drop),
+    }
 }
 
 /// Updates a registered member to its current address.
@@ -281,7 +341,7 @@ async fn move_member(
 }
 
 impl RunningRoles {
-    fn text(&self) -> String {
+    fn describe(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if let Some(coordinator) = &self.coordinator {
             lines.push(format!("coordinator listens on {}", coordinator.address));
@@ -304,7 +364,7 @@ impl RunningRoles {
         for member in &self.members {
             lines.push(format!("mvcc member listens on {}", member.address()));
         }
-        lines.join("\n")
+        lines
     }
 
     /// Waits for a signal, or for the worker's dismissal or the coordinator's removal or failure.

@@ -69,8 +69,8 @@ pub(super) async fn run_script(
             }
         ),
     );
-    let member_env = world.member_env(env).await?;
-    let bank = Bank::open(&member_env, world.members(), arguments.accounts).await?;
+    let keyed_env = world.keyed_env(env).await?;
+    let bank = Bank::open(&keyed_env, world.members(), arguments.accounts).await?;
     let writers = bank.start_writers();
     report.step(
         "load",

@@ -112,7 +112,11 @@ impl World {
                 world.workers.push(worker);
             }
         }
-        let api = GrpcClient::new(env.clone(), &addresses, ClientOptions::default())?;
+        let api = GrpcClient::new(
+            world.keyed_env(env).await?,
+            &addresses,
+            ClientOptions::default(),
+        )?;
         world.initialise(env, &api).await?;
         Ok((world, api))
     }
@@ -127,7 +131,7 @@ impl World {
             .collect();
         api.init_cluster(v1::InitClusterRequest {
             members,
-            secure: false,
+            secure: true,
         })
         .await?;
         let deadline = env.clock.monotonic() + CLUSTER_STARTUP_TIMEOUT;
@@ -163,8 +167,8 @@ impl World {
         api.register_source(source).await.map(|_| ())
     }
 
-    /// Returns an environment whose network reaches the members.
-    pub(super) async fn member_env(&self, env: &Env) -> Result<Env, Fault> {
+    /// Returns an environment whose network reaches the coordinators and the members.
+    pub(super) async fn keyed_env(&self, env: &Env) -> Result<Env, Fault> {
         let net = roles::keyed_net(env, &self.key_file).await?;
         Ok(Env { net, ..env.clone() })
     }
@@ -220,6 +224,7 @@ impl World {
             key_file: self.key_file.clone(),
             security: Security::default(),
             stores: holdfast_collection::StoreOptions::default(),
+            confines_paths: false,
             audit_sink: None,
             alone: false,
             for_good: false,
@@ -297,7 +302,7 @@ impl World {
             directory: self.path(&name),
             listen: "127.0.0.1:0".to_owned(),
             key_file: Some(self.key_file.clone()),
-            security: Security::for_member(true),
+            security: Security::default(),
             time_to_live: None,
         };
         let arguments = words(&[

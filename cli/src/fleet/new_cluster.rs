@@ -57,7 +57,6 @@ async fn plan_cluster(context: &Context) -> Result<Option<v1::InitClusterRequest
         match only.client()?.cluster_status().await {
             Ok(status) if !status.cluster_id.is_empty() || status.starting => return Ok(None),
             Ok(status) => {
-                request.secure |= status.authentication_required;
                 request.members.push(v1::MemberAddress {
                     node: status.node,
                     address: address.clone(),

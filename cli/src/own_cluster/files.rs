@@ -15,8 +15,6 @@ pub(super) const LOG: &str = "holdfast.log";
 
 pub(super) const PID: &str = "holdfast.pid";
 
-pub(super) const PASSWORD: &str = "admin.password";
-
 /// The default directory of the cluster's temporary files.
 pub(super) const TEMPORARY: &str = "tmp";
 

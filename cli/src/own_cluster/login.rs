@@ -1,12 +1,11 @@
-//! Lets the user into the cluster: at the console, and on the command line.
+//! Makes the cluster the one that this user's commands talk to.
 
-use holdfast_client::setup::make_passphrase;
 use holdfast_client::{ControlApi, v1};
-use holdfast_types::{ErrorCode, Fault, Secret};
+use holdfast_types::{Fault, Secret};
 use std::path::Path;
 
-use super::files::PASSWORD;
-use super::{OwnCluster, USER};
+use super::OwnCluster;
+use crate::commands::start::first_admin::ADMIN;
 use crate::context::Context;
 use crate::profile::Profile;
 
@@ -14,31 +13,6 @@ use crate::profile::Profile;
 const TOKEN_MS: u64 = 365 * 24 * 3600 * 1000;
 
 impl OwnCluster {
-    /// Creates the user of the console, unless there is one.
-    pub(super) async fn create_user(&self, own: &Context) -> Result<(), Fault> {
-        if Path::new(&self.path(PASSWORD)).exists() {
-            return Ok(());
-        }
-        let api = own.client()?;
-        let password = make_passphrase(own.env.entropy.as_ref());
-        let user = v1::PutUserRequest {
-            name: USER.to_owned(),
-            password: password.clone(),
-            ..v1::PutUserRequest::default()
-        };
-        match api.put_user(user).await {
-            Err(fault) if fault.code == ErrorCode::AlreadyExists => return Ok(()),
-            other => other.map(drop)?,
-        }
-        api.grant_role(v1::RoleRequest {
-            user: USER.to_owned(),
-            role: "admin".to_owned(),
-            source: String::new(),
-        })
-        .await?;
-        self.write(own, PASSWORD, &(password + "\n"))
-    }
-
     /// Logs the command line in, unless it has a profile or no place for one.
     pub(super) async fn log_in(&self, own: &Context) -> Result<(), Fault> {
         let Some(path) = Profile::path().filter(|path| !Path::new(path).exists()) else {
@@ -59,7 +33,7 @@ impl OwnCluster {
         let created = own.client()?.create_token(request).await?;
         let profile = Profile {
             coordinators: vec![self.listen.clone()],
-            user: USER.to_owned(),
+            user: ADMIN.to_owned(),
             expires: created.token.unwrap_or_default().expires,
             token: Secret::new(created.secret),
             authority: own.credentials.authority(&own.env).await?,

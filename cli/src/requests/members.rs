@@ -1,13 +1,13 @@
 //! Reads the addresses of a source's members, and chooses the network that reaches them.
 
 use holdfast_env::Net;
-use holdfast_node::Tls;
 use holdfast_postgres_local::server_address::ProcessEnvironment;
 use holdfast_types::{Fault, SourceKind, name_server};
 use std::sync::Arc;
 
 use crate::args::{MemberAddress, RawAddress};
 use crate::context::Context;
+use crate::local_keys::net_with_local_keys;
 use crate::roles;
 
 /// Parses the named members, or the address of the only member. `password` applies to members that
@@ -61,11 +61,5 @@ pub(crate) async fn member_net(context: &Context) -> Result<Arc<dyn Net>, Fault>
     if let Some(path) = &context.credentials.key_file {
         return roles::keyed_net(env, path).await;
     }
-    // Release 0.1.0 ignored the variable here, so a member without this key must still work.
-    let key = match std::env::var("HOLDFAST_KEY_FILE") {
-        Ok(path) => roles::read_key(env, &path).await.ok(),
-        Err(_) => None,
-    };
-    let net = key.map(|key| Tls::of_key(env, &key).lenient_net());
-    Ok(net.unwrap_or_else(|| Arc::clone(&env.net)))
+    Ok(net_with_local_keys(env))
 }

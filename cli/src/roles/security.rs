@@ -1,6 +1,6 @@
 //! How a role protects its connections.
 
-use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_env::{Env, Net, is_loopback};
 use holdfast_node::{ClusterKey, Tls, TlsOptions};
 use holdfast_types::Fault;
 use std::net::IpAddr;
@@ -9,23 +9,24 @@ use std::sync::Arc;
 use super::key_file::read_key;
 
 /// The options that all roles of a process share.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Security {
-    /// Never use or serve plaintext. A coordinator also requires authentication.
+    /// Clients must prove who they are, and a worker uses only members that have the cluster key.
     pub secure: bool,
     /// A directory with the process's own certificates.
     pub certs_dir: Option<String>,
 }
 
-impl Security {
-    /// Returns the options of a member with a process of its own: its key file makes it secure.
-    pub fn for_member(has_key: bool) -> Self {
+impl Default for Security {
+    fn default() -> Self {
         Self {
-            secure: has_key,
+            secure: true,
             certs_dir: None,
         }
     }
+}
 
+impl Security {
     /// Sets up TLS for a role that is reached at these addresses (`host:port`).
     pub(super) async fn tls(
         &self,
@@ -44,29 +45,30 @@ impl Security {
         Tls::start(env, options).await
     }
 
-    /// Returns a new policy for the role.
-    pub(super) fn plaintext(&self) -> PlaintextPolicy {
-        if self.secure {
-            PlaintextPolicy::refused()
-        } else {
-            PlaintextPolicy::allowed()
-        }
-    }
-
     /// Returns the network on which a worker reaches `mvcc` members.
     pub(super) fn member_net(&self, tls: &Tls) -> Arc<dyn Net> {
         if self.secure {
-            tls.net(PlaintextPolicy::refused())
+            tls.net()
         } else {
-            tls.lenient_net()
+            tls.net_with_keyless_members()
         }
     }
 }
 
-/// Returns the network on which a client with this key file reaches members, only over TLS.
+/// Fails if other machines could reach a port that needs no credentials.
+pub fn require_loopback(address: &str) -> Result<(), Fault> {
+    if is_loopback(address) {
+        return Ok(());
+    }
+    Err(Fault::invalid(format!(
+        "everybody who reaches {address} could read and change all data without credentials"
+    )))
+}
+
+/// Returns the network on which a client with this key file reaches processes, only over TLS.
 pub async fn keyed_net(env: &Env, key_file: &str) -> Result<Arc<dyn Net>, Fault> {
     let key = read_key(env, key_file).await?;
-    Ok(Tls::of_key(env, &key).net(PlaintextPolicy::refused()))
+    Ok(Tls::of_key(env, &key).net())
 }
 
 fn host_of(address: &str) -> &str {

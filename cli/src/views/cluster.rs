@@ -195,10 +195,10 @@ impl StatusView {
             ("version", status.version.clone()),
             (
                 "access",
-                match (status.open, status.authentication_required) {
-                    (true, _) => "open to other machines: see `holdfast status --security`",
-                    (false, true) => "authentication is required",
-                    (false, false) => "",
+                if status.authentication_required {
+                    "authentication is required"
+                } else {
+                    "every user of the coordinator's machine is an admin"
                 }
                 .to_owned(),
             ),

@@ -654,11 +654,6 @@ impl ControlApi for Guard {
         self.run(rule, self.inner.list_audit(request)).await
     }
 
-    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
-        let rule = Rule::read("SecurityStatus", ClusterAdmin);
-        self.run(rule, self.inner.security_status()).await
-    }
-
     async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Fault> {
         let rule = Rule::read("ClusterStatus", AnyRole);
         let (mut status, rights) = self.run_for(rule, self.inner.cluster_status()).await?;

@@ -79,13 +79,6 @@ impl Guard {
             let rights = self.admit(&session, &rule).await?;
             if !self.is_passed_on {
                 audit::note_use(core, &session.subject);
-                if session.subject.is_anonymous() {
-                    let now = core.env.clock.now();
-                    core.access
-                        .anonymous
-                        .lock()
-                        .note(&session, rule.action, now);
-                }
             }
             // The SQL port opens its own tracing span.
             let span = if rule.is_change && session.interface == "grpc" {
@@ -105,11 +98,7 @@ impl Guard {
                 call: &call,
                 result: Err(ErrorCode::Unknown),
             };
-            let mut answer = CALL.scope(Arc::clone(&call), work.instrument(span)).await;
-            if answer.is_ok() && call.rights.by_default && !rule.is_change {
-                // This coordinator may have learnt only now that authentication is required.
-                answer = self.check(&call.session, &rule).map(drop);
-            }
+            let answer = CALL.scope(Arc::clone(&call), work.instrument(span)).await;
             record.result = answer.as_ref().copied().map_err(|fault| fault.code);
             drop(record);
             match answer {
@@ -128,7 +117,7 @@ impl Guard {
             _ if *subject == Subject::Root => false,
             // The right may have been granted a moment ago, through another coordinator.
             Err(_) => !subject.is_anonymous(),
-            // While authentication is not required, reading and founding work without a leader.
+            // With `secure` off, reading and founding work without a leader.
             Ok(rights) if rights.by_default && !matches!(subject, Subject::Token(_)) => {
                 rule.is_change && !rule.founds && !is_current(core)
             }

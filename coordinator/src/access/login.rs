@@ -23,12 +23,12 @@ use crate::core::Core;
 /// How long the answer to a wrong password waits.
 const PENALTY: Duration = Duration::from_secs(1);
 /// The most rounds that the server hashes a password with. A user may choose the verifier.
-const MAX_ITERATIONS: u32 = 1_000_000;
+pub(crate) const MAX_ITERATIONS: u32 = 1_000_000;
 
 #[async_trait]
 impl Logins for Coordinator {
     fn requires_authentication(&self) -> bool {
-        self.core().requires_authentication()
+        self.core().config.secure
     }
 
     async fn credential(&self, user: &str) -> Result<Option<Credential>, Fault> {
@@ -53,10 +53,7 @@ pub(crate) async fn of_request(
     let identity = peer.identity.get();
     let is_plaintext = *identity == Identity::Plaintext;
     let is_node = *identity == Identity::Node;
-    // Coordinators of release 0.1.0 pass questions on without TLS.
-    let is_passed_on = headers.contains_key(PASSED_ON)
-        && (is_node || is_plaintext && core.config.plaintext.is_allowed());
-    let answering = if is_passed_on {
+    let answering = if is_node && headers.contains_key(PASSED_ON) {
         api.local()
     } else {
         api.clone()

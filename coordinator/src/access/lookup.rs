@@ -1,22 +1,20 @@
 //! Looks a caller up in this coordinator's state.
 
 use holdfast_ledger::AuditEntry;
-use holdfast_types::{Fault, Role, RoleGrant, UserName};
+use holdfast_types::{Fault, UserName};
 use std::collections::BTreeSet;
 
+use super::last_admin::CLUSTER_ADMIN;
 use super::rights::{CallerOrigin, Rights, Subject, expired, no_credentials, not_accepted};
 use crate::core::Core;
 
 impl Subject {
     /// Looks the rights up in this coordinator's state.
     pub(super) fn rights(&self, core: &Core) -> Result<Rights, Fault> {
-        let required = core.requires_authentication();
+        let required = core.config.secure;
         let now = core.env.clock.now();
         core.replica.read(|ledger| {
-            let admin = BTreeSet::from([RoleGrant {
-                role: Role::Admin,
-                source: None,
-            }]);
+            let admin = BTreeSet::from([CLUSTER_ADMIN]);
             let of_user = |name: &UserName| {
                 ledger.user(name).ok_or_else(not_accepted)?;
                 Ok::<_, Fault>(ledger.grants_of(name).cloned())

@@ -11,6 +11,7 @@ use std::fmt::Write;
 use zeroize::Zeroizing;
 
 use super::call;
+use super::last_admin::{self, CLUSTER_ADMIN};
 use super::prefix;
 use super::rights::{Subject, not_accepted};
 use crate::core::Core;
@@ -37,14 +38,25 @@ async fn change(core: &Core, change: AccessChange) -> Result<bool, Fault> {
     Ok(no_op)
 }
 
-/// Grants or revokes a role.
-pub(crate) async fn change_role(
+pub(crate) async fn grant_role(
     core: &Core,
     request: v1::RoleRequest,
-    make: fn(UserName, RoleGrant) -> AccessChange,
 ) -> Result<v1::RoleResponse, Fault> {
     let grant = RoleGrant::parse(&request.role, &request.source)?;
-    let no_op = change(core, make(request.user.parse()?, grant)).await?;
+    let no_op = change(core, AccessChange::Grant(request.user.parse()?, grant)).await?;
+    Ok(v1::RoleResponse { no_op })
+}
+
+pub(crate) async fn revoke_role(
+    core: &Core,
+    request: v1::RoleRequest,
+) -> Result<v1::RoleResponse, Fault> {
+    let grant = RoleGrant::parse(&request.role, &request.source)?;
+    let user = request.user.parse()?;
+    if grant == CLUSTER_ADMIN {
+        last_admin::require_another(core, &user).await?;
+    }
+    let no_op = change(core, AccessChange::Revoke(user, grant)).await?;
     Ok(v1::RoleResponse { no_op })
 }
 
@@ -224,7 +236,7 @@ pub(crate) fn who_am_i(core: &Core) -> v1::Caller {
         method: subject.method().to_owned(),
         roles,
         expires: wire_text(expires.as_ref()),
-        authentication_required: core.requires_authentication(),
+        authentication_required: core.config.secure,
     }
 }
 

@@ -137,7 +137,10 @@ pub(super) fn no_credentials() -> Fault {
         ErrorCode::Unauthenticated,
         "this cluster requires authentication",
     )
-    .hint("run `holdfast login`, or use a token, a client certificate or the cluster key")
+    .hint(
+        "run `holdfast login`, or use a token, a client certificate or the cluster key; on the \
+         cluster's machine, run the command as the user who started it, or with sudo for the service",
+    )
 }
 
 pub(super) fn expired(at: Timestamp) -> Fault {

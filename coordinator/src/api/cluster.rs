@@ -146,11 +146,8 @@ pub(super) async fn status(core: &Core) -> v1::ClusterStatusResponse {
     };
     let hold_statuses = present.as_ref().map(|present| &present.term.hold_statuses);
     let founds = matches!(core.config.bootstrap, Bootstrap::Init(_));
-    let authentication_required = core.requires_authentication();
-    let open = core.is_open();
     core.replica.read(|ledger| v1::ClusterStatusResponse {
-        authentication_required,
-        open,
+        authentication_required: core.config.secure,
         cluster_id: ledger
             .cluster()
             .map(|id| id.to_string())
@@ -277,7 +274,6 @@ pub(super) fn merge(
         storage_full: own.storage_full,
         catching_up: own.catching_up,
         authentication_required: own.authentication_required,
-        open: own.open || leaders.open,
         ..leaders
     }
 }

@@ -16,7 +16,7 @@ use super::{
     check, cluster, collections, connections, holds, keys, members, points, residency,
     test_records, users, watch,
 };
-use crate::access::{audit, manage, status, switch};
+use crate::access::{audit, manage};
 use crate::core::Core;
 use crate::jobs::backup::submit::submit_backup;
 use crate::jobs::copy::submit::submit_copy;
@@ -567,10 +567,7 @@ impl ControlApi for Coordinator {
     }
 
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
-        if name == Setting::RequireAuthentication.name() {
-            return switch::set(&self.core, value).await;
-        }
-        let name = name.to_owned();
+        let name = Setting::from_name(name)?.name().to_owned();
         self.core
             .replica
             .make(Action::SetSetting { name, value })
@@ -578,11 +575,11 @@ impl ControlApi for Coordinator {
     }
 
     async fn grant_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
-        manage::change_role(&self.core, request, AccessChange::Grant).await
+        manage::grant_role(&self.core, request).await
     }
 
     async fn revoke_role(&self, request: v1::RoleRequest) -> Result<v1::RoleResponse, Fault> {
-        manage::change_role(&self.core, request, AccessChange::Revoke).await
+        manage::revoke_role(&self.core, request).await
     }
 
     async fn list_grants(
@@ -641,13 +638,5 @@ impl ControlApi for Coordinator {
         audit::flush_for_reading(&self.core).await;
         self.freshen().await?;
         audit::list(&self.core, &request)
-    }
-
-    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
-        Ok(if self.passes_on() {
-            status::of_cluster(&self.core).await
-        } else {
-            status::own_status(&self.core).await
-        })
     }
 }

@@ -85,21 +85,6 @@ impl LeaderChannel {
     }
 }
 
-/// Asks any other coordinator for its own part of an answer. `None` if it gives none.
-pub(crate) async fn ask_peer<Q, A, F>(
-    core: &Core,
-    address: &str,
-    question: Q,
-    call: impl FnOnce(ControlClient<Channel>, Request<Q>) -> F,
-) -> Option<A>
-where
-    F: Future<Output = Result<Response<A>, Status>>,
-{
-    let client = LeaderChannel::default().client(&core.env, address)?;
-    let answer = tokio::time::timeout(2 * ANSWER_TIMEOUT, call(client, passed_on(question))).await;
-    Some(answer.ok()?.ok()?.into_inner())
-}
-
 fn passed_on<Q>(question: Q) -> Request<Q> {
     let mut request = Request::new(question);
     let mark = MetadataValue::from_static("1");

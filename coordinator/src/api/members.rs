@@ -4,25 +4,22 @@ use holdfast_proto::v1;
 use holdfast_types::{Fault, NodeId};
 
 use super::cluster;
-use crate::access::switch;
 use crate::core::Core;
 
 pub(super) async fn init(
     core: &Core,
     request: v1::InitClusterRequest,
 ) -> Result<v1::InitClusterResponse, Fault> {
+    if request.secure && !core.config.secure {
+        return Err(Fault::precondition("this coordinator requires no login")
+            .hint("restart it without --secure=false"));
+    }
     let members: Vec<(NodeId, String)> = request
         .members
         .into_iter()
         .map(|member| (NodeId(member.node), member.address))
         .collect();
     let cluster = cluster::init_cluster(core, &members).await?;
-    if request.secure {
-        let context = "the cluster is initialised, but does not require authentication yet";
-        switch::set(core, 1)
-            .await
-            .map_err(|fault| fault.context(context))?;
-    }
     Ok(v1::InitClusterResponse {
         cluster_id: cluster.to_string(),
     })

@@ -2,23 +2,36 @@
 
 use holdfast_client::Credential;
 use holdfast_ledger::{Action, Outcome};
-use holdfast_node::verifier_of;
+use holdfast_node::{password_matches, verifier_of};
 use holdfast_proto::v1;
-use holdfast_types::{Fault, SealedBytes, Secret, UserName, UserRecord};
+use holdfast_types::{Fault, ScramVerifier, SealedBytes, Secret, UserName, UserRecord};
 
+use crate::access::last_admin;
+use crate::access::login::MAX_ITERATIONS;
 use crate::core::Core;
 use crate::replica::wrong_outcome;
+
+/// The holder of the cluster key, a process's certificate, a SQL login with a token, and a caller
+/// without credentials.
+const RESERVED_NAMES: [&str; 4] = ["root", "node", "token", "anonymous"];
 
 /// Creates a user, or changes or removes a user's password.
 pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::User, Fault> {
     let password = Secret::new(request.password);
     let name: UserName = request.name.parse()?;
+    if !request.alter {
+        check_new_name(&name)?;
+    } else if request.no_password {
+        last_admin::require_another(core, &name).await?;
+    }
     let sealed = if !request.no_password {
         let entropy = core.env.entropy.clone();
+        let user = name.clone();
         // Hashing takes milliseconds by design.
-        let hashing = core
-            .env
-            .blocking(move || verifier_of(password.expose(), entropy.as_ref()));
+        let hashing = core.env.blocking(move || {
+            let verifier = verifier_of(password.expose(), entropy.as_ref())?;
+            check_new_verifier(&user, &verifier).map(|()| verifier)
+        });
         let verifier = hashing.await?;
         core.config.cluster_key.seal_verifier(&name, &verifier)
     } else if password.expose().is_empty() {
@@ -50,9 +63,45 @@ pub(super) async fn put(core: &Core, request: v1::PutUserRequest) -> Result<v1::
     }
 }
 
+/// Refuses a name that the audit log or a login would take for somebody else's.
+fn check_new_name(name: &UserName) -> Result<(), Fault> {
+    let text = name.as_str();
+    let is_invisible = |character: char| {
+        // Debug output leaves every visible character as it is, also after a letter.
+        let escaped = format!("a{character}").escape_debug().to_string();
+        escaped.starts_with("a\\u")
+    };
+    let reason = if RESERVED_NAMES.contains(&text.to_lowercase().as_str()) {
+        "Holdfast uses that name itself"
+    } else if text.contains(':') {
+        "a colon ends the name in a login, and marks tokens in the audit log"
+    } else if text.contains(is_invisible) {
+        "it has an invisible character"
+    } else {
+        return Ok(());
+    };
+    let message = format!("a user cannot be called {}: {reason}", text.escape_debug());
+    Err(Fault::invalid(message).hint("choose another name"))
+}
+
+/// Refuses a password that cannot log in, or that anybody would try first. Clients may send only the
+/// verifier.
+fn check_new_verifier(name: &UserName, verifier: &ScramVerifier) -> Result<(), Fault> {
+    if verifier.iterations > MAX_ITERATIONS {
+        let message = format!("the verifier has more than {MAX_ITERATIONS} iterations");
+        return Err(Fault::invalid(message).hint("give the password itself"));
+    }
+    if password_matches(name.as_str(), verifier) {
+        let message = format!("the password of user {name} is the user's name");
+        return Err(Fault::invalid(message).hint("choose another password"));
+    }
+    Ok(())
+}
+
 /// Removes a user.
 pub(super) async fn forget(core: &Core, name: &str) -> Result<(), Fault> {
     let user = name.parse()?;
+    last_admin::require_another(core, &user).await?;
     core.replica.make(Action::DropUser { user }).await
 }
 
@@ -75,7 +124,7 @@ pub(crate) fn credential(core: &Core, user: &str) -> Result<Option<Credential>, 
         (found.cloned(), ledger.users().next().is_none())
     });
     // A stranger must not learn that there are no users.
-    if is_empty && !core.requires_authentication() {
+    if is_empty && !core.config.secure {
         return Ok(None);
     }
     // Derive this for every name, so that the timing does not reveal which users exist. Decrypting

@@ -32,7 +32,6 @@ pub(super) async fn run(
     core: Arc<Core>,
     mut inbound: Streaming<v1::WorkerMessage>,
     outbox: Outbox,
-    is_plaintext: bool,
 ) {
     let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message()).await;
     let Ok(Ok(Some(v1::WorkerMessage {
@@ -52,7 +51,7 @@ pub(super) async fn run(
     };
     match greeted {
         Ok((present, announced)) => {
-            converse(&core, &present, &announced, inbound, outbox, is_plaintext).await;
+            converse(&core, &present, &announced, inbound, outbox).await;
         }
         Err(HelloError::NotLeader) => send_to_worker(&outbox, not_leader(&core)).await,
         Err(HelloError::Dismissed(fault)) => {
@@ -60,13 +59,6 @@ pub(super) async fn run(
             send_to_worker(&outbox, dismissed(&fault)).await;
         }
     }
-}
-
-/// Sends a worker without TLS away for good, with an error code that release 0.1.0 knows.
-pub(super) async fn dismiss_plaintext(outbox: &Outbox) {
-    let fault = Fault::precondition("this cluster needs TLS, which release 0.1.0 does not have")
-        .hint("upgrade this worker");
-    send_to_worker(outbox, dismissed(&fault)).await;
 }
 
 async fn send_to_worker(outbox: &Outbox, body: Down) {
@@ -99,7 +91,6 @@ async fn converse(
     announced: &WorkerHello,
     mut inbound: Streaming<v1::WorkerMessage>,
     outbox: Outbox,
-    is_plaintext: bool,
 ) {
     let term = &present.term;
     let worker = &announced.worker;
@@ -118,10 +109,6 @@ async fn converse(
             message = inbound.message() => message,
         };
         let Ok(Some(message)) = message else { break };
-        // The worker connects again, with TLS if it can.
-        if is_plaintext && !core.config.plaintext.is_allowed() {
-            break;
-        }
         term.sessions
             .heard(worker, incarnation, core.env.clock.monotonic());
         if handle_worker_message(core, present, announced, message)
@@ -159,7 +146,6 @@ fn welcome(core: &Core, announced: &WorkerHello) -> Down {
             .map(|lease| v1::HeldLease::from(*lease))
             .collect(),
         coordinators: core.replica.addresses(),
-        tls_only: !core.config.plaintext.is_allowed(),
     })
 }
 

@@ -20,6 +20,7 @@ use std::sync::Arc;
 const EU: &str = "region=eu";
 /// The collection of `full()`, which is allowed for the source `bank`.
 const VAULT: &str = "memory://vault";
+const PASSWORD: &str = "correct horse";
 const DENIED: Option<ErrorCode> = Some(ErrorCode::PermissionDenied);
 const STRANGER: Option<ErrorCode> = Some(ErrorCode::Unauthenticated);
 
@@ -147,48 +148,92 @@ async fn two_sources() -> Scene {
 }
 
 #[test]
-fn the_switch_shuts_out_strangers_and_users_without_roles() {
+fn strangers_and_users_without_roles_are_shut_out() {
     play(async {
         let scene = two_sources().await;
         let api = &scene.api;
         let address = scene.handle.address();
-        let nobody = client(address, None);
-        nobody
-            .put_user(put("ann", "pw", false))
-            .await
-            .expect("open");
-        let ann = client(address, Some(password("ann", "pw")));
-        ann.set_setting("max_jobs", 7).await.expect("never granted");
+        assert_eq!(code(client(address, None).cluster_status().await), STRANGER);
+        assert_eq!(code(log_in(api, Proof::Trusted).await), STRANGER);
         let wrong = client(address, Some(Credentials::Token(Secret::new("hft_0"))));
         assert_eq!(code(wrong.list_sources().await), STRANGER);
-        let status = api.security_status().await.expect("a status");
-        assert_eq!(status.users_without_roles, ["ann"]);
-        assert_eq!(status.anonymous_clients[0].last_action, "PutUser");
-        assert!(!status.authentication_required && !status.coordinators[0].open);
+        let switch = api.set_setting("require_authentication", 0).await;
+        assert_eq!(code(switch), Some(ErrorCode::NotFound));
 
-        scene.set("require_authentication", 1).await;
-        assert!(scene.env.paths.is_confined());
-        assert_eq!(code(nobody.cluster_status().await), STRANGER);
-        assert_eq!(code(log_in(api, Proof::Trusted).await), STRANGER);
+        api.put_user(put("ann", PASSWORD, false))
+            .await
+            .expect("made");
+        let ann = client(address, Some(password("ann", PASSWORD)));
         assert_eq!(code(ann.list_sources().await), DENIED);
         api.grant_role(role("ann", "viewer"))
             .await
             .expect("granted");
         ann.list_sources().await.expect("a viewer");
-
-        // A user who was granted something is held to that even without the switch.
-        scene.set("require_authentication", 0).await;
-        api.revoke_role(role("ann", "viewer"))
-            .await
-            .expect("revoked");
-        assert_eq!(code(ann.list_sources().await), DENIED);
-        nobody.list_sources().await.expect("open again");
         scene.handle.shutdown().await;
     });
 }
 
 #[test]
-fn a_restart_opens_no_window_and_the_sink_continues() {
+fn the_last_admin_cannot_lock_everybody_out() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let root = &scene.api;
+        let without_password = |name, alter| v1::PutUserRequest {
+            no_password: true,
+            ..put(name, "", alter)
+        };
+        for user in [put("ann", PASSWORD, false), without_password("bob", false)] {
+            let admin = role(&user.name, "admin");
+            root.put_user(user).await.expect("made");
+            root.grant_role(admin).await.expect("granted");
+        }
+        let ann = log_in(root, Proof::Credentials(password("ann", PASSWORD))).await;
+        let ann = ann.expect("a session");
+        let refused = Some(ErrorCode::FailedPrecondition);
+        for caller in [&ann, &program(root, "ci", &["admin"]).await] {
+            assert_eq!(
+                code(caller.revoke_role(role("ann", "admin")).await),
+                refused
+            );
+            assert_eq!(code(caller.drop_user("ann").await), refused);
+            let removal = caller.put_user(without_password("ann", true)).await;
+            assert_eq!(code(removal), refused);
+        }
+        ann.put_user(put("bob", PASSWORD, true))
+            .await
+            .expect("still an admin");
+        ann.drop_user("ann").await.expect("bob can log in now");
+        root.drop_user("bob").await.expect("the key always gets in");
+        scene.handle.shutdown().await;
+    });
+}
+
+#[test]
+fn names_and_passwords_that_mislead_are_refused() {
+    play(async {
+        let scene = Scene::start(&[EU]).await;
+        let invalid = Some(ErrorCode::InvalidArgument);
+        for name in ["root", "Root", "node", "token", "token:ci", "ro\u{200b}ot"] {
+            let made = scene.api.put_user(put(name, PASSWORD, false)).await;
+            assert_eq!(code(made), invalid, "{name}");
+        }
+        for password in ["x", "annabelle", "two\nlines of text"] {
+            let made = scene.api.put_user(put("annabelle", password, false)).await;
+            assert_eq!(code(made), invalid, "{password}");
+        }
+        for name in ["Ann Müller", "ann@shop.example", "o'brien", "नमस्ते"] {
+            scene
+                .api
+                .put_user(put(name, PASSWORD, false))
+                .await
+                .expect(name);
+        }
+        scene.handle.shutdown().await;
+    });
+}
+
+#[test]
+fn the_audit_sink_continues_after_a_restart() {
     play(async {
         let scene = Scene::start(&[EU]).await;
         let Scene {
@@ -200,22 +245,18 @@ fn a_restart_opens_no_window_and_the_sink_continues() {
         } = scene;
         handle.shutdown().await;
         let lines = Arc::new(Mutex::new(Vec::<String>::new()));
-        let marker = directory.path().join("node-1/authentication-required");
-        for (secure, value) in [(true, 7), (false, 8)] {
+        for value in [7, 8] {
             let mut config = config(directory.path(), 1);
             let written = Arc::clone(&lines);
             let write = move |line: &str| written.lock().push(line.to_owned());
-            (config.secure, config.bootstrap) = (secure, Bootstrap::Wait);
+            config.bootstrap = Bootstrap::Wait;
             config.audit_sink = Some(AuditSink::new(write));
             let started = Coordinator::start(config, env.clone(), Arc::clone(&stores)).await;
             let handle = started.expect("a coordinator");
             assert_eq!(code(anonymous(&handle.api()).await), STRANGER);
             let root = log_in(&handle.api(), Proof::Connection(Identity::Node)).await;
             let root = root.expect("the key always works");
-            until("the setting is on", || async {
-                (handle.is_leading() && marker.exists()).then_some(())
-            })
-            .await;
+            until("it leads", || async { handle.is_leading().then_some(()) }).await;
             root.set_setting("max_jobs", value).await.expect("set");
             let progress = directory.path().join("node-1/audit-written");
             let newest = audit(&handle.api(), "").await[0].id.to_string();
@@ -249,13 +290,12 @@ fn a_user_without_a_password_logs_in_only_by_certificate() {
             no_password: true,
             ..put("ann", password, alter)
         };
-        let both = api.put_user(without("pw", false)).await;
+        let both = api.put_user(without(PASSWORD, false)).await;
         assert_eq!(code(both), Some(ErrorCode::InvalidArgument));
         let made = api.put_user(without("", false)).await.expect("made");
         assert_eq!(made.changed, "");
         let granted = api.grant_role(role("ann", "viewer")).await;
         granted.expect("granted");
-        scene.set("require_authentication", 1).await;
 
         let certificate = Proof::Connection(Identity::User("ann".into()));
         let ann = log_in(api, certificate).await.expect("a session");
@@ -263,11 +303,11 @@ fn a_user_without_a_password_logs_in_only_by_certificate() {
         let with = async |text| log_in(api, Proof::Credentials(password("ann", text))).await;
         assert_eq!(code(with("").await), STRANGER);
 
-        api.put_user(put("ann", "pw", true)).await.expect("set");
-        let session = with("pw").await.expect("a session");
+        api.put_user(put("ann", PASSWORD, true)).await.expect("set");
+        let session = with(PASSWORD).await.expect("a session");
         api.put_user(without("", true)).await.expect("removed");
         assert_eq!(code(session.list_sources().await), STRANGER);
-        assert_eq!(code(with("pw").await), STRANGER);
+        assert_eq!(code(with(PASSWORD).await), STRANGER);
         ann.list_sources().await.expect("the certificate works");
         scene.handle.shutdown().await;
     });
@@ -279,11 +319,13 @@ fn tokens_and_sessions_end() {
         let scene = two_sources().await;
         let api = &scene.api;
         let address = scene.handle.address();
-        api.put_user(put("ann", "pw", false)).await.expect("made");
+        api.put_user(put("ann", PASSWORD, false))
+            .await
+            .expect("made");
         api.grant_role(role("ann", "viewer"))
             .await
             .expect("granted");
-        let with_password = client(address, Some(password("ann", "pw")));
+        let with_password = client(address, Some(password("ann", PASSWORD)));
         let login = async || {
             let token = with_password.login(v1::LoginRequest::default()).await;
             client(address, Some(bearer(token.expect("a token"))))
@@ -307,10 +349,10 @@ fn tokens_and_sessions_end() {
         assert_eq!(code(first.who_am_i().await), STRANGER);
 
         // A new password ends the other sessions, but not the one that set it.
-        let session = async || log_in(api, Proof::Credentials(password("ann", "pw"))).await;
+        let session = async || log_in(api, Proof::Credentials(password("ann", PASSWORD))).await;
         let own = session().await.expect("in");
         let other = session().await.expect("in");
-        own.put_user(put("ann", "new", true))
+        own.put_user(put("ann", "a new password", true))
             .await
             .expect("her own");
         assert_eq!(code(second.who_am_i().await), STRANGER);
@@ -438,11 +480,11 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
         let admin = program(api, "ci", &["admin"]).await;
         let job = admin.submit_backup(full()).await.expect("a job").job;
         admin
-            .put_user(put("ann", "canary", false))
+            .put_user(put("ann", "canary password", false))
             .await
             .expect("made");
         admin
-            .put_user(put("ann", "canary", false))
+            .put_user(put("ann", "canary password", false))
             .await
             .expect_err("exists");
         let connection = v1::PutConnectionRequest {
@@ -451,13 +493,14 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
             alter: false,
         };
         admin.put_connection(connection).await.expect("stored");
-        let guesses = [("ann", "canary2"), ("canary", "ann")].map(|(user, guess)| async move {
-            let refused = log_in(api, Proof::Credentials(password(user, guess))).await;
-            refused.expect_err("wrong")
-        });
+        let guesses = [("ann", "canary password 2"), ("canary password", "ann")].map(
+            |(user, guess)| async move {
+                let refused = log_in(api, Proof::Credentials(password(user, guess))).await;
+                refused.expect_err("wrong")
+            },
+        );
         let faults = futures::future::join_all(guesses).await;
         assert_eq!(faults[0], faults[1], "nothing shows who exists");
-        scene.set("require_authentication", 1).await;
         let proposals = async || api.cluster_status().await.expect("a status").proposals;
         let before = proposals().await;
         for _ in 0..1000 {
@@ -502,7 +545,7 @@ fn the_audit_log_has_changes_and_refusals_but_no_secret() {
             paged.extend(page.entries);
         }
         assert_eq!(paged, all);
-        assert!(!format!("{all:?}").contains("canary"), "{all:?}");
+        assert!(!format!("{all:?}").contains("canary password"), "{all:?}");
         scene.handle.shutdown().await;
     });
 }
@@ -521,21 +564,6 @@ fn the_leader_knows_the_caller_and_a_cut_off_coordinator_trusts_no_token() {
                 .expect("registered");
         }
         let job = api.submit_backup(full()).await.expect("a job").job;
-        client(&address, None).get_job(job).await.expect("open");
-        let status = api.security_status().await.expect("a status");
-        assert!(
-            status
-                .coordinators
-                .iter()
-                .all(|coordinator| !coordinator.unknown)
-        );
-        let seen: Vec<_> = status
-            .anonymous_clients
-            .iter()
-            .map(|client| client.node)
-            .collect();
-        assert_eq!((status.coordinators.len(), seen), (3, vec![follower]));
-
         let shop = client(
             &address,
             Some(new_token(&api, "shop", &["viewer@shop"]).await),
@@ -545,10 +573,6 @@ fn the_leader_knows_the_caller_and_a_cut_off_coordinator_trusts_no_token() {
         assert_eq!(code(shop.get_job(job).await), DENIED);
 
         // Only a node may name another caller.
-        api.set_setting("require_authentication", 1)
-            .await
-            .expect("set");
-        trio.api(follower).list_sources().await.expect("up to date");
         let channel = holdfast_proto::channel(Env::system().net, &address, Default::default());
         let mut raw = v1::control_client::ControlClient::new(channel.expect("a channel"));
         let mut request = tonic::Request::new(v1::ListSourcesRequest {});

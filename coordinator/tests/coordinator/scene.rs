@@ -15,7 +15,7 @@ use holdfast_collection::{StoreProvider, SystemStores};
 use holdfast_coordinator::{
     Bootstrap, Coordinator, CoordinatorConfig, CoordinatorHandle, ViolationHook,
 };
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_proto::v1;
 use holdfast_raft::RaftConfig;
@@ -43,7 +43,7 @@ pub(crate) fn cluster_key() -> ClusterKey {
 
 /// The environment of a process that has the cluster key.
 pub(crate) fn node_env() -> Env {
-    Tls::of_key(&Env::system(), &cluster_key()).env(PlaintextPolicy::refused())
+    Tls::of_key(&Env::system(), &cluster_key()).env()
 }
 
 pub(crate) fn config(directory: &Path, node: u64) -> CoordinatorConfig {

@@ -37,9 +37,10 @@ fn every_node_checks_passwords_against_what_holds_now() {
         let trio = Trio::start().await;
         let leader = trio.leader().await;
         let follower = trio.follower().await;
-        assert_eq!(credential(&trio, "ann").await, None, "there are no users");
+        let nobody = credential(&trio, "ann").await;
+        assert!(nobody.is_some_and(|nobody| !nobody.exists));
 
-        let request = put("ann", "hunter2", false);
+        let request = put("ann", "hunter22", false);
         let made = trio.api(follower).put_user(request).await.expect("made");
         assert_eq!((made.name.as_str(), &made.created), ("ann", &made.changed));
         let ann = credential(&trio, "ann").await.expect("users");
@@ -62,7 +63,7 @@ fn every_node_checks_passwords_against_what_holds_now() {
         assert_eq!(found.verifier, given, "a verifier is taken as it is");
 
         trio.client()
-            .put_user(put("bob", "x", false))
+            .put_user(put("bob", "battery staple", false))
             .await
             .expect("made");
         assert_eq!(names(&trio).await, ["ann", "bob"]);
@@ -78,12 +79,18 @@ fn users_that_cannot_be_are_refused() {
     play(async {
         let trio = Trio::start().await;
         let client = trio.client();
-        client.put_user(put("ann", "x", false)).await.expect("made");
+        client
+            .put_user(put("ann", "battery staple", false))
+            .await
+            .expect("made");
         for (request, code) in [
             (put("ann", "y", false), ErrorCode::AlreadyExists),
             (put("bob", "y", true), ErrorCode::NotFound),
             (put("", "y", false), ErrorCode::InvalidArgument),
-            (put(&"x".repeat(64), "y", false), ErrorCode::InvalidArgument),
+            (
+                put(&"battery staple".repeat(64), "y", false),
+                ErrorCode::InvalidArgument,
+            ),
             (put("bob", "", false), ErrorCode::InvalidArgument),
             (
                 put("bob", "md5c0ffeec0ffeec0ffeec0ffeec0ffeec0", false),
@@ -109,7 +116,10 @@ fn without_a_leader_nobody_is_checked() {
     play(async {
         let mut trio = Trio::start().await;
         let client = trio.client();
-        client.put_user(put("ann", "x", false)).await.expect("made");
+        client
+            .put_user(put("ann", "battery staple", false))
+            .await
+            .expect("made");
         let leader = trio.leader().await;
         let follower = trio.follower().await;
         let last = *trio

@@ -180,8 +180,6 @@ macro_rules! control_calls {
                 who_am_i(WhoAmIRequest {}) -> Caller: Read, short;
                 /// The allowed stores that concern the caller.
                 list_allowed_stores(ListAllowedStoresRequest {}) -> ListAllowedStoresResponse: Read, short;
-                /// What an admin should know before and after requiring authentication.
-                security_status(SecurityStatusRequest {}) -> SecurityStatusResponse: Read, short;
             }
             orders {
                 /// Removes a source.

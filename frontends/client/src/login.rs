@@ -119,14 +119,14 @@ pub enum Proof {
         matched: Option<ScramVerifier>,
     },
     /// Nothing, but the front end trusts the connection (`--sql-trust-loopback`). It counts as a
-    /// caller without credentials, so it is refused once authentication is required.
+    /// caller without credentials, which only a coordinator with `secure` off admits.
     Trusted,
 }
 
 /// Lets callers in. Only the coordinator's process has it, because verifiers never leave it.
 #[async_trait]
 pub trait Logins: Debug + Send + Sync {
-    /// Whether callers without credentials are refused now.
+    /// Whether callers without credentials are refused.
     fn requires_authentication(&self) -> bool;
 
     /// Returns what a user's password is checked against. `None` means that there are no users and

@@ -201,7 +201,6 @@ impl Control for Fake {
         disallow_store(AllowedStore) -> AllowStoreResponse,
         list_allowed_stores(ListAllowedStoresRequest) -> ListAllowedStoresResponse,
         list_audit(ListAuditRequest) -> ListAuditResponse,
-        security_status(SecurityStatusRequest) -> SecurityStatusResponse,
     }
 }
 

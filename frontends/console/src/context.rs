@@ -25,8 +25,6 @@ pub(crate) struct Context {
     /// The zone in which the reader sees and types times.
     pub(crate) zone: Zone,
     pub(crate) zone_name: String,
-    /// Whether other machines reach the cluster without credentials.
-    pub(crate) is_open: bool,
     /// Whether the script only asks for the live parts of a page.
     pub(crate) is_refresh: bool,
     pub(crate) browser: Browser,

@@ -30,13 +30,9 @@ pub(crate) fn check_connection(
             "the console needs TLS, except at localhost",
             "open the same address with https://",
         ),
-        (true, false) => (
+        _ => (
             "this cluster requires no authentication, so its console answers only as localhost",
-            "open it as localhost or 127.0.0.1, or start the coordinator with --secure",
-        ),
-        (false, _) => (
-            "this cluster requires no authentication, so its console serves only its own machine",
-            "start the coordinator with --secure, or forward the port with ssh -L",
+            "open it as localhost or 127.0.0.1, or start the coordinator without --secure=false",
         ),
     };
     Err(Fault::new(ErrorCode::PermissionDenied, message).hint(hint))

@@ -110,7 +110,6 @@ fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &H
         main.stack id="main" tabindex="-1" data-zone=(cx.browser.cookie(Cookie::Zone))
             data-snapshot[!cx.browser.is_get] {
             div id="connection" role="alert" data-keep {}
-            @if cx.is_open { (open_warning()) }
             @let notice = cx.browser.cookie(Cookie::Notice);
             div id="notice" role="status" data-keep {
                 @if !notice.is_empty() { (ui::callout(Tone::Busy, notice, html! {})) }
@@ -120,18 +119,6 @@ fn page(cx: &Context, section: Option<NavigationEntry>, title: &str, content: &H
         (footer(cx))
     };
     document(title, &body)
-}
-
-fn open_warning() -> Html {
-    let advice = html! {
-        "Everybody who reaches a coordinator can copy and remove backups. See "
-        code { "holdfast status --security" } "."
-    };
-    ui::callout(
-        Tone::Warn,
-        "This cluster requires no authentication",
-        advice,
-    )
 }
 
 fn footer(cx: &Context) -> Html {

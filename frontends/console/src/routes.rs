@@ -138,8 +138,6 @@ impl Console {
             result => result?,
         };
         let caller = api.who_am_i().await?;
-        let is_open = !caller.authentication_required
-            && api.cluster_status().await.is_ok_and(|status| status.open);
         let name = browser.cookie(Cookie::Zone);
         let prefers_utc = !browser.cookie(Cookie::Utc).is_empty();
         let (zone, zone_name) = match Zone::named(name) {
@@ -153,7 +151,6 @@ impl Console {
             now: self.env.clock.now(),
             zone,
             zone_name: zone_name.to_owned(),
-            is_open,
             is_refresh,
             browser: browser.clone(),
         }))

@@ -116,11 +116,6 @@ impl ScrapeData {
             flag(status.storage_full),
         );
         page.figure(
-            "holdfast_open",
-            "Whether this coordinator or the leader listens beyond loopback without requiring authentication",
-            flag(status.open),
-        );
-        page.figure(
             "holdfast_applied_index",
             "Index of the last ledger entry that this coordinator has applied",
             status.applied_index as f64,

@@ -82,7 +82,6 @@ fn page(is_well: bool) -> String {
             cluster_id: "ab".to_owned(),
             node: 1,
             leader: u64::from(is_well),
-            open: !is_well,
             coordinators: vec![v1::Coordinator {
                 node: 1,
                 address: "c1:1".to_owned(),

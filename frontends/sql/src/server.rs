@@ -47,8 +47,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Exceptions to the default login rules, which require a user's password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Access {
-    /// Everybody who connects from this machine, under any name and without a password, while
-    /// authentication is not required.
+    /// Everybody who connects from this machine, under any name and without a password, if
+    /// the coordinator has `secure` off.
     pub trusts_loopback: bool,
     /// Admits users from other machines without encryption. Passwords are still never sent, but all
     /// other traffic can be read and modified in transit.

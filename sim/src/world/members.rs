@@ -1,7 +1,6 @@
 //! Members of sources: a store on a simulated disk, served over the simulated network.
 
-use holdfast_env::PlaintextPolicy;
-use holdfast_mvcc::{MvccStore, StoreOptions, serve};
+use holdfast_mvcc::{Admission, MvccStore, StoreOptions, serve};
 use holdfast_types::ByteCount;
 use turmoil::Sim;
 
@@ -24,7 +23,7 @@ pub(super) fn start(sim: &mut Sim<'_>, host: &Host, address: &str) {
                 ..StoreOptions::default()
             };
             let store = MvccStore::open(env.clone(), "member", options).await?;
-            let _serving = serve(&env, &address, store, PlaintextPolicy::refused()).await?;
+            let _serving = serve(&env, &address, store, Admission::KeyHolders).await?;
             std::future::pending().await
         }
     });

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use holdfast_env::{Env, PlaintextPolicy};
-use holdfast_mvcc::{LocalMember, MvccStore, RemoteMember, StoreOptions, serve};
+use holdfast_env::Env;
+use holdfast_mvcc::{Admission, LocalMember, MvccStore, RemoteMember, StoreOptions, serve};
 use holdfast_source::{Change, ReadRequest, RestoreTable, Row, Source};
 use holdfast_types::{
     ByteCount, Fault, Hlc, JobId, KeyRange, Position, Relation, RelationId, TableName, Target,
@@ -133,13 +133,7 @@ async fn main() -> Result<(), Fault> {
     let path = directory.path().display().to_string();
     let store = MvccStore::open(env.clone(), &path, StoreOptions::default()).await?;
     let local = LocalMember::new(store.clone());
-    let served = serve(
-        &env,
-        "127.0.0.1:0",
-        store.clone(),
-        PlaintextPolicy::allowed(),
-    )
-    .await?;
+    let served = serve(&env, "127.0.0.1:0", store.clone(), Admission::Everybody).await?;
     let remote = RemoteMember::new(env.net.clone(), "m1", served.address())?;
 
     let data = vec![0x5au8; 1024 * 1024];

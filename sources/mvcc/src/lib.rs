@@ -51,6 +51,6 @@ pub use mutation::{MAX_KEY_LENGTH, MAX_ROW_LENGTH, MAX_TRANSACTION_LENGTH, Mutat
 pub use plan::PlanStream;
 pub use remote::RemoteMember;
 pub use restore::FingerprintStep;
-pub use server::{ServeHandle, serve};
+pub use server::{Admission, ServeHandle, serve};
 pub use service::{MemberService, service};
 pub use store::{MemberStatus, MvccStore, RelationStatus};

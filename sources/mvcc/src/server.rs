@@ -1,6 +1,6 @@
 //! Serves a store on its own address.
 
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_proto::{NodesOnly, incoming};
 use holdfast_types::Fault;
 use std::time::Duration;
@@ -45,10 +45,17 @@ pub struct ServeHandle {
     collector: JoinHandle<()>,
 }
 
+/// The clients that a member serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// Those with the cluster key, over TLS.
+    KeyHolders,
+    /// Also those without TLS.
+    Everybody,
+}
+
 /// Serves a store on an address (`host:port`, port 0 takes a free one), and collects its garbage
 /// from time to time.
-///
-/// It serves the processes of the cluster, and everybody without TLS if `plaintext` allows it.
 ///
 /// # Errors
 /// The address cannot be listened on.
@@ -56,7 +63,7 @@ pub async fn serve(
     env: &Env,
     listen: &str,
     store: MvccStore,
-    plaintext: PlaintextPolicy,
+    admission: Admission,
 ) -> Result<ServeHandle, Fault> {
     let listener = env.net.listen(listen).await.map_err(|error| {
         Fault::unavailable(format!("cannot listen on {listen}: {error}"))
@@ -64,6 +71,11 @@ pub async fn serve(
     })?;
     let address = listener.local_address();
     let (stop, stopped) = oneshot::channel::<()>();
+    let nodes = NodesOnly::new(env.clock.clone());
+    let clients = match admission {
+        Admission::KeyHolders => nodes,
+        Admission::Everybody => nodes.or_plaintext(),
+    };
     let server = Server::builder()
         .timeout(CALL_TIMEOUT)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
@@ -71,7 +83,7 @@ pub async fn serve(
         .max_concurrent_streams(MAX_CALLS_PER_CONNECTION)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .add_service(NodesOnly::new(plaintext, env.clock.clone()).guard(service(store.clone())));
+        .add_service(clients.guard(service(store.clone())));
     let server = tokio::spawn(async move {
         let signal = async move {
             // An error means that the handle was dropped, which also aborts this task.

@@ -83,12 +83,6 @@ impl KeyRing {
         labels.map(str::to_owned).collect()
     }
 
-    /// Returns the files that its KMS URIs name: certificates, libraries and PIN files.
-    #[must_use]
-    pub fn local_files(&self) -> Vec<String> {
-        self.kms.iter().flat_map(KmsUri::local_files).collect()
-    }
-
     /// Returns whether no key was given.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -121,7 +121,11 @@ impl Node {
     }
 
     pub(crate) fn add_user(&self, name: &str, role: &str) {
-        self.holdfast(&format!("user add {name} --password-file password"));
+        // The start of a secure cluster creates `admin`.
+        let add = format!("user add {name} --password-file password");
+        if self.try_holdfast(&add).code != 0 {
+            self.holdfast(&format!("user password {name} --password-file password"));
+        }
         self.holdfast(&format!("role grant {role} {name}"));
     }
 

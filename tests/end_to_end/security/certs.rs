@@ -269,13 +269,10 @@ async fn a_member_needs_the_key_only_if_it_was_told_to() {
     );
     logs(&processes[1], "a client asked for TLS").await;
     machine.ok(&status(&shared, "--key-file data/cluster.key"));
-    // Released scripts go on, also with a variable that they set for other commands.
-    for member in [&keyed, &keyless, &shared] {
-        machine.ok(&format!(
-            "export HOLDFAST_KEY_FILE=cluster.key; {}",
-            status(member, "")
-        ));
-    }
+    let variable = "export HOLDFAST_KEY_FILE=cluster.key";
+    machine.ok(&format!("{variable}; {}", status(&keyed, "")));
+    let exposed = "holdfast mvcc serve --data-dir exposed --listen 0.0.0.0:0";
+    machine.fails(exposed, 2, "--key-file");
     machine.ok(&format!(
         "holdfast mvcc create-table app.t --member {shared}"
     ));

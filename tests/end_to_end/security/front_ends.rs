@@ -24,9 +24,9 @@ impl Node {
         let [listen, sql, metrics, member] = [(); 4].map(|()| address());
         let arguments = format!(
             "start --single --data-dir ./data --key-file ./cluster.key --listen {listen} \
-             --sql-addr {sql} --sql-trust-loopback --metrics-addr {metrics} \
+             --sql-addr {sql} --metrics-addr {metrics} \
              --mvcc bank=./bank@{member} --audit-log ./audit.log \
-             --external-io-allow-dir ./ {options}"
+             --external-io-allow-dir ./ --secure {options}"
         );
         let process = machine.start("node", &arguments);
         logs(&process, "coordinator listens").await;
@@ -66,8 +66,10 @@ impl Node {
     }
 
     fn add_user(&self, name: &str, role: Option<&str>) {
+        // The start has created that user.
+        let verb = if name == "admin" { "password" } else { "add" };
         self.ok(&format!(
-            "holdfast {KEY} user add {name} --password-file password"
+            "holdfast {KEY} user {verb} {name} --password-file password"
         ));
         if let Some(role) = role {
             self.ok(&format!("holdfast {KEY} role grant {role} {name}"));
@@ -83,7 +85,7 @@ impl Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_line_takes_every_kind_of_credential() {
-    let node = Node::start(Machine::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "").await;
     node.fails("holdfast job list", 9, "holdfast login");
     node.fails("holdfast sql 'SHOW JOBS' --ca-file ca.crt", 9, "");
     assert_eq!(node.caller(&format!("holdfast whoami {KEY}")), "root");
@@ -187,7 +189,7 @@ async fn the_command_line_takes_every_kind_of_credential() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_login_keeps_a_token_for_its_own_cluster_only() {
-    let node = Node::start(Machine::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "").await;
     node.add_user("ann", Some("viewer"));
     let profile = ".config/holdfast/profile.json";
     let login = "holdfast login ann --password-file password";
@@ -250,7 +252,7 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn psql_and_prometheus_get_tls_without_set_up() {
-    let node = Node::start(Machine::new(), "--secure").await;
+    let node = Node::start(Machine::new(), "").await;
     node.add_user("ann", Some("viewer"));
     let token = node.ok(&format!("holdfast token add ci --role viewer {KEY}"));
     let ask = |user: &str, password: &str| {
@@ -277,7 +279,7 @@ async fn psql_and_prometheus_get_tls_without_set_up() {
             node.metrics
         ))
     };
-    assert!(scrape("https", &token).contains("holdfast_open"));
+    assert!(scrape("https", &token).contains("holdfast_applied_index"));
     assert!(scrape("http", "hft_wrong").starts_with("HTTP/1.1 401"));
     node.ok(&format!(
         "curl -sf --noproxy '*' http://{}/metrics",
@@ -308,7 +310,7 @@ async fn a_client_certificate_names_its_user_on_both_ports() {
     ] {
         machine.ok(&format!("holdfast cert {command} {OWN}"));
     }
-    let node = Node::start(machine, "--secure --certs-dir ./certs").await;
+    let node = Node::start(machine, "--certs-dir ./certs").await;
     node.add_user("ann", Some("viewer"));
     node.add_user("boss", Some("admin"));
     assert_eq!(
@@ -366,9 +368,9 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
         let psql = node.psql(&format!("user={user} password={PASSWORD}"));
         node.ok(&format!("{psql} -f script.sql"))
     };
-    let secure =
-        format!("SET CLUSTER SETTING require_authentication = true; ALLOW STORE '{collection}'");
-    node.ok(&format!("holdfast sql {KEY} \"{secure}\""));
+    node.ok(&format!(
+        "holdfast sql {KEY} \"ALLOW STORE '{collection}'\""
+    ));
     let first = |output: String| output.split('|').next().unwrap_or_default().to_owned();
     let job = first(run("operator", &format!("BACKUP INTO '{collection}'")));
     let schedule = first(run(
@@ -426,107 +428,19 @@ async fn every_statement_is_held_to_the_roles_of_its_session() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn authentication_is_turned_on_while_a_job_runs() {
-    let mut node = Node::start(Machine::new(), "").await;
-    Accounts::create(std::slice::from_ref(&node.member), "app", 100, 100).await;
-    // A key file in the environment never gets in the way of a released script.
-    node.ok("holdfast init --key-file other.key");
-    for file in ["missing.key", "other.key"] {
-        assert_eq!(
-            node.caller(&format!("HOLDFAST_KEY_FILE={file} holdfast whoami")),
-            ""
-        );
-    }
-    node.add_user("ann", None);
-    let trusted = format!("{} -c 'SHOW JOBS'", node.psql("user=anybody"));
-    node.ok(&trusted);
-
-    // The job cannot finish before the switch: its only member is stopped.
-    let member = address();
-    let serve = format!("mvcc serve --data-dir ./slow --listen {member}");
-    let slow = node.machine.start("slow", &serve);
-    logs(&slow, "listens").await;
-    Accounts::create(std::slice::from_ref(&member), "app", 100, 100).await;
-    node.ok(&format!("holdfast source add slow {member}"));
-    slow.freeze(true);
-    let submit = "holdfast backup slow INTO ./backups --detach --json";
-    let job = node.machine.ok(&node.line(submit)).json()["job"].to_string();
-
-    let before = node
-        .machine
-        .ok(&node.line(&format!("holdfast status --security --json {KEY}")))
-        .json();
-    assert_eq!(before["users_without_roles"][0], "ann");
-    let clients = before["anonymous_clients"].to_string();
-    assert!(
-        clients.contains("grpc") && clients.contains("sql"),
-        "{before}"
-    );
-    node.ok(&format!(
-        "holdfast setting set require_authentication 1 {KEY}"
-    ));
-    node.fails(&format!("holdfast job show {job}"), 9, "");
-    node.fails(&trusted, 2, "no password supplied");
-    slow.freeze(false);
-    node.ok(&format!("holdfast job watch {job} {KEY}"));
-
-    node.process.kill();
-    node.process.restart();
-    node.ok(&format!("holdfast job show {job} {KEY}"));
-    node.fails("holdfast job list", 9, "");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_beyond_loopback_says_that_it_is_open() {
+async fn coordinators_are_initialised_with_their_key() {
     let machine = Machine::new();
-    let near = address();
-    let metrics = address();
-    let everywhere = near.replace("127.0.0.1", "0.0.0.0");
+    let listen = address();
     let arguments = format!(
-        "start --single --data-dir ./data --key-file ./cluster.key --listen {everywhere} \
-         --advertise {near} --metrics-addr {metrics}"
+        "start --role coordinator --data-dir ./data --key-file ./cluster.key \
+         --listen {listen} --secure"
     );
     let process = machine.start("node", &arguments);
-    logs(&process, "can copy and remove backups").await;
-    logs(&process, "metrics are at").await;
-    let look = format!(
-        "holdfast status --coordinator {near} {KEY}; curl -s --noproxy '*' http://{metrics}/metrics"
-    );
-    let is_open = || {
-        let seen = machine.ok(&look).stdout;
-        let mut gauges = seen
-            .lines()
-            .filter(|line| line.starts_with("holdfast_open"));
-        (
-            seen.contains("status --security"),
-            gauges.any(|line| line.ends_with(" 1.0")),
-        )
-    };
-    assert_eq!(is_open(), (true, true));
-    machine.ok(&format!(
-        "holdfast setting set require_authentication 1 --coordinator {near} {KEY}"
-    ));
-    assert_eq!(is_open(), (false, false));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn secure_coordinators_are_initialised_with_their_key() {
-    for (start, init) in [("--secure", "--members 1=ADDRESS"), ("", "--secure")] {
-        let machine = Machine::new();
-        let listen = address();
-        let arguments = format!(
-            "start --role coordinator --data-dir ./data --key-file ./cluster.key \
-             --listen {listen} {start}"
-        );
-        let process = machine.start("node", &arguments);
-        logs(&process, "coordinator listens").await;
-        let holdfast = format!("holdfast --coordinator {listen}");
-        let init = format!("{holdfast} init {}", init.replace("ADDRESS", &listen));
-        if !start.is_empty() {
-            machine.fails(&init, 9, "key");
-        }
-        machine.ok(&format!("{init} {KEY}"));
-        machine.fails(&format!("{holdfast} job list"), 9, "");
-        machine.ok(&format!("{holdfast} job list {KEY}"));
-    }
+    logs(&process, "coordinator listens").await;
+    let holdfast = format!("holdfast --coordinator {listen}");
+    let init = format!("{holdfast} init --members 1={listen}");
+    machine.fails(&init, 9, "key");
+    machine.ok(&format!("{init} {KEY}"));
+    machine.fails(&format!("{holdfast} job list"), 9, "");
+    machine.ok(&format!("{holdfast} job list {KEY}"));
 }

@@ -1,6 +1,6 @@
-//! Requests name only allowed local paths once the cluster requires authentication.
+//! Requests name only allowed local paths.
 
-use holdfast_client::{ControlApi, v1};
+use holdfast_client::ControlApi;
 use holdfast_collection::{StoreOptions, StoreProvider, SystemStores};
 use holdfast_env::{Env, PathPolicy};
 use holdfast_keys::{KeyRing, KeyService};
@@ -70,7 +70,6 @@ async fn links_and_encodings_do_not_lead_out_of_a_directory() {
         at("allowed/missing.pem")
     );
     let ring = KeyRing::read(None, &[Secret::new(vault)], "").expect("a URI");
-    assert_eq!(ring.local_files(), [at("allowed/missing.pem")]);
     let created = KeyService::new(env)
         .create("2026/11/23-190800.50", &ring)
         .await;
@@ -79,7 +78,7 @@ async fn links_and_encodings_do_not_lead_out_of_a_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn running_coordinators_and_workers_follow_the_switch() {
+async fn coordinators_and_workers_use_only_their_allowed_paths() {
     let machine = Machine::new();
     let listen = address();
     let both = "--key-file ./cluster.key --external-io-dir ./shared";
@@ -114,37 +113,6 @@ async fn running_coordinators_and_workers_follow_the_switch() {
         ));
     }
     let backup = |source: &str, into: &str| format!("{holdfast} backup {source} INTO {into}");
-    machine.ok(&backup("private", "./anywhere"));
-
-    for name in ["shared", "outside"] {
-        let uri = format!("file://{}", machine.path(name));
-        machine.ok(&format!("{holdfast} connection add {name} {uri}"));
-    }
-    let create = v1::CreateScheduleRequest {
-        source: "allowed".into(),
-        into: "external://outside/yearly".into(),
-        recurring: "@yearly".into(),
-        full_backup: "always".into(),
-        ..v1::CreateScheduleRequest::default()
-    };
-    let created = root.create_schedule(create).await.expect("a schedule");
-    let schedule = format!("schedule {}", created.schedules[0].id);
-    let status = root.security_status().await.expect("a status");
-    let refused = status.refused_paths.into_iter();
-    assert_eq!(
-        refused
-            .map(|refusal| (refusal.used_by, refusal.path))
-            .collect::<Vec<_>>(),
-        [
-            ("connection outside".to_owned(), machine.path("outside")),
-            (schedule, machine.path("outside/yearly")),
-        ]
-    );
-    machine.ok(&format!(
-        "{holdfast} status --security | grep 'connection outside.*--external-io-allow-dir'"
-    ));
-
-    machine.ok(&format!("{holdfast} setting set require_authentication 1"));
     machine.fails(&backup("allowed", "./new"), 4, "--external-io-allow-dir");
     machine.ok("test ! -e new");
     machine.fails(
@@ -163,7 +131,4 @@ async fn running_coordinators_and_workers_follow_the_switch() {
         );
     }
     machine.ok(&backup("allowed", "nodelocal://self/shop"));
-
-    machine.ok(&format!("{holdfast} setting set require_authentication 0"));
-    machine.ok(&backup("private", "./new"));
 }

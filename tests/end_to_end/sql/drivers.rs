@@ -43,10 +43,9 @@ error 25001
 valid true
 ";
 
-#[test]
-#[ignore = "long"]
-fn a_python_driver_runs_statements() {
-    let environment = installed("psycopg-3.3.11", |environment| {
+/// Returns a Python that has exactly the packages of a file. `name` must change with the file.
+pub(crate) fn python_with(name: &str, requirements: &Path) -> PathBuf {
+    let environment = installed(name, |environment| {
         run(
             Command::new("python3")
                 .args(["-m", "venv", "--clear"])
@@ -55,13 +54,18 @@ fn a_python_driver_runs_statements() {
         );
         run(
             Command::new(environment.join("bin/python"))
-                .args(["-m", "pip", "install", "-q", "--no-deps"])
-                .args(["--require-hashes", "-r"])
-                .arg(source("requirements.txt")),
+                .args(["-m", "pip", "install", "-q", "--no-deps", "-r"])
+                .arg(requirements),
             "pip install",
         );
     });
-    let python = environment.join("bin/python");
+    environment.join("bin/python")
+}
+
+#[test]
+#[ignore = "long"]
+fn a_python_driver_runs_statements() {
+    let python = python_with("psycopg-3.3.11", &source("requirements.txt"));
     let place = SqlNode::with_everything();
     let said = talk(Command::new(python).arg(source("python.py")), &place);
     assert_eq!(said, PYTHON);

@@ -1,7 +1,7 @@
 //! A secure cluster of three machines. Each runs a coordinator and a worker, and has its own clock.
 
 use holdfast_client::{ClientOptions, GrpcClient};
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_node::{ClusterKey, Tls};
 use holdfast_tests::{Output, Process, holdfast_binary, run};
 use std::path::{Path, PathBuf};
@@ -108,7 +108,7 @@ impl Nodes {
     pub(super) fn connect(&self) -> GrpcClient {
         let env = Env::system();
         let key = ClusterKey::read(env.disk.as_ref(), &self.key_file).expect("the key");
-        let net = Tls::of_key(&env, &key).net(PlaintextPolicy::refused());
+        let net = Tls::of_key(&env, &key).net();
         let options = ClientOptions {
             call_timeout: Duration::from_secs(4),
             patience: Duration::from_secs(10),

@@ -132,9 +132,6 @@ impl LeaderLink {
             }
             Err(fault) => return LinkEnd::Unreachable(fault),
         };
-        if welcome.tls_only {
-            self.shared.config.plaintext.refuse();
-        }
         self.finder.welcomed(&welcome.coordinators);
         self.sessions += 1;
         info!(leader = address, "found the leader");

@@ -82,7 +82,6 @@ fn a_leader_of_another_cluster_is_refused() {
         let other = leader.greeted().await;
         other
             .say(Down::Welcome(v1::Welcome {
-                tls_only: false,
                 cluster_id: vec![8; 16].into(),
                 lease_ttl_ms: 1000,
                 heartbeat_ms: 100,

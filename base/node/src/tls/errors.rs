@@ -20,7 +20,7 @@ pub(super) fn is_not_tls(error: &Error) -> bool {
 }
 
 /// Whether the peer's certificate is from an authority that this process does not trust.
-pub(super) fn is_foreign(error: &Error) -> bool {
+fn is_foreign(error: &Error) -> bool {
     use CertificateError::{BadSignature, UnknownIssuer};
     matches!(
         error,
@@ -42,7 +42,7 @@ pub(super) fn explain(error: &Error, peer: &str, options: &TlsOptions) -> Fault 
     let refused = |message: String| Fault::new(ErrorCode::Unauthenticated, message);
     match error {
         error if is_not_tls(error) => refused(format!("{peer} does not support TLS"))
-            .hint("upgrade it if it runs release 0.1.0; start an mvcc member with --key-file"),
+            .hint("check the address; start an mvcc member with --key-file"),
         error if is_foreign(error) => {
             let message = format!(
                 "the certificate of {peer} was not issued by {}",

@@ -78,8 +78,7 @@ pub async fn presented_authority(
     };
     if let (Err(error), None) = (handshake.await, recorder.0.get()) {
         let message = format!("cannot reach coordinator {address} over TLS: {error}");
-        return Err(Fault::unavailable(message)
-            .hint("check the address; release 0.1.0 has neither TLS nor logins"));
+        return Err(Fault::unavailable(message).hint("check the address"));
     }
     let last = recorder.0.get().and_then(|chain| chain.last());
     let described = last.and_then(|der| Some((pem(der), CertificateInfo::of(der)?)));

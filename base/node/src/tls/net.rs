@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdfast_env::{
-    Connection, Identity, Listener, LogLimit, Net, PeerIdentity, PlaintextPolicy, Socket,
+    Connection, Identity, Listener, LogLimit, Net, PeerIdentity, Socket, is_loopback,
 };
 use rustls::pki_types::ServerName;
 use std::io;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::authority::NODE_HOST;
-use super::errors::{explain, is_first_contact, is_foreign, is_not_tls, tls_error};
+use super::errors::{explain, is_first_contact, is_not_tls, tls_error};
 use super::socket::{ConnectionLimit, GuardedSocket, OpenSocket};
 use super::{Tls, settings};
 
@@ -28,21 +28,17 @@ const READ_BUFFER: usize = 64 << 10;
 #[derive(Debug)]
 pub(super) struct TlsNet {
     tls: Tls,
-    plaintext: PlaintextPolicy,
-    /// Whether a server of another cluster counts as one without TLS.
-    is_lenient: bool,
-    fallbacks: LogLimit,
+    /// Whether a server on loopback that has no TLS is used without it.
+    accepts_keyless: bool,
     /// The ALPN name of what its listeners serve, if that is not gRPC.
     protocol: Option<&'static [u8]>,
 }
 
 impl TlsNet {
-    pub(super) fn new(tls: Tls, plaintext: PlaintextPolicy) -> Self {
+    pub(super) fn new(tls: Tls) -> Self {
         Self {
             tls,
-            plaintext,
-            is_lenient: false,
-            fallbacks: LogLimit::default(),
+            accepts_keyless: false,
             protocol: None,
         }
     }
@@ -50,20 +46,15 @@ impl TlsNet {
     pub(super) fn serving(tls: Tls, protocol: &'static [u8]) -> Self {
         Self {
             protocol: Some(protocol),
-            ..Self::new(tls, PlaintextPolicy::refused())
+            ..Self::new(tls)
         }
     }
 
-    pub(super) fn lenient(tls: Tls) -> Self {
+    pub(super) fn accepting_keyless(tls: Tls) -> Self {
         Self {
-            is_lenient: true,
-            ..Self::new(tls, PlaintextPolicy::allowed())
+            accepts_keyless: true,
+            ..Self::new(tls)
         }
-    }
-
-    /// Whether to connect again without TLS after this failure.
-    fn falls_back(&self, error: &rustls::Error) -> bool {
-        self.plaintext.is_allowed() && (is_not_tls(error) || self.is_lenient && is_foreign(error))
     }
 
     async fn handshake(&self, socket: Box<dyn Socket>, address: &str) -> io::Result<OpenSocket> {
@@ -106,15 +97,8 @@ impl Net for TlsNet {
             Err(error) => error,
         };
         match tls_error(&error) {
-            Some(error) if self.falls_back(error) => {
-                if let Some(times) = self.fallbacks.count(self.tls.0.env.clock.monotonic()) {
-                    let reason = explain(error, address, &self.tls.0.options).message;
-                    tracing::info!(reason, times, "continuing without TLS");
-                }
-                let socket = net.connect_within(address, round_trip).await?.socket;
-                let open =
-                    OpenSocket::new(socket, ConnectionLimit::Allowed(self.plaintext.clone()));
-                Ok(Connection::new(Box::new(GuardedSocket::Open(open)), peer))
+            Some(error) if self.accepts_keyless && is_not_tls(error) && is_loopback(address) => {
+                net.connect_within(address, round_trip).await
             }
             Some(error) => Err(io::Error::other(explain(
                 error,

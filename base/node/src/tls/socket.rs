@@ -1,7 +1,7 @@
 //! A socket that completes its handshake on first use, and fails once its peer loses trust.
 
 use futures::future::BoxFuture;
-use holdfast_env::{PlaintextPolicy, Socket};
+use holdfast_env::Socket;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,8 +15,6 @@ pub(super) enum ConnectionLimit {
     None,
     /// No authority has lost its trust since this generation of the settings.
     Trusted(Tls, u64),
-    /// Plaintext is still allowed.
-    Allowed(PlaintextPolicy),
 }
 
 pub(super) struct OpenSocket {
@@ -44,16 +42,13 @@ impl OpenSocket {
     }
 
     fn check(&self) -> io::Result<()> {
-        let reason = match &self.condition {
+        match &self.condition {
             ConnectionLimit::Trusted(tls, generation) if tls.generation() != *generation => {
-                "the trusted authorities have changed"
+                let reason = "the trusted authorities have changed";
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason))
             }
-            ConnectionLimit::Allowed(policy) if !policy.is_allowed() => {
-                "the cluster now requires TLS"
-            }
-            _ => return Ok(()),
-        };
-        Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason))
+            _ => Ok(()),
+        }
     }
 }
 

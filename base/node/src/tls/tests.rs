@@ -1,6 +1,6 @@
 //! Handshakes over real loopback sockets.
 
-use holdfast_env::{Clock, Connection, Env, Identity, Net, PlaintextPolicy};
+use holdfast_env::{Clock, Connection, Env, Identity, Net};
 use holdfast_env_testing::MemoryDisk;
 use holdfast_types::{ErrorCode, Fault, Timestamp};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -23,7 +23,7 @@ fn key(byte: u8) -> ClusterKey {
 }
 
 fn strict(tls: &Tls) -> Arc<dyn Net> {
-    tls.net(PlaintextPolicy::refused())
+    tls.net()
 }
 
 /// Connects a client to a server. Returns the client's result and the server's connection.
@@ -99,19 +99,15 @@ async fn fetching_the_authority_is_not_taken_for_another_cluster() {
 }
 
 #[tokio::test]
-async fn plaintext_is_used_only_while_it_is_allowed() {
+async fn only_keyless_members_are_reached_without_tls() {
     let env = Env::system();
     let tls = Tls::of_key(&env, &key(1));
     let (_, served) = meet(&*env.net, &*strict(&tls)).await.expect("accepted");
     assert_eq!(served.identity.get(), &Identity::Plaintext);
 
-    let policy = PlaintextPolicy::allowed();
-    let client = tls.net(policy.clone());
-    let (mut connection, _served) = meet(&*client, &*env.net).await.expect("a fallback");
-    policy.refuse();
-    let error = connection.socket.write_all(b"x").await.expect_err("closed");
-    assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
-    let fault = meet(&*client, &*env.net).await.expect_err("no fallback");
+    let lenient = tls.net_with_keyless_members();
+    meet(&*lenient, &*env.net).await.expect("a keyless member");
+    let fault = meet(&*tls.net(), &*env.net).await.expect_err("no fallback");
     assert!(fault.message.contains("does not support TLS"), "{fault}");
 }
 

@@ -323,7 +323,6 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[CommonOption])] = &[
             ),
             ("--join HOST:PORT", "the coordinators of a worker"),
             ("--key-file FILE", "the key that all processes share"),
-            ("--secure", "require TLS and logins"),
             ("--http-addr HOST:PORT", "serve the console"),
             ("--sql-addr HOST:PORT", "accept SQL clients"),
             ("--metrics-addr HOST:PORT", "serve metrics"),

@@ -5,9 +5,7 @@
 //! databases through the job's own tasks.
 
 use holdfast_ledger::{Action, LayerRecord, Ledger, RestoreTestChange, RestoreTestRecord};
-use holdfast_types::{
-    BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, Timestamp, WorkerId,
-};
+use holdfast_types::{BackupTemplate, ErrorCode, Fault, RequestKey, ScheduleId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +17,6 @@ use crate::core::Core;
 use crate::jobs::restore::{ScratchRestore, submit_scratch_restore};
 use crate::leader_term::LeaderTerm;
 use crate::pauses::choose_pause;
-use crate::plaintext::worker_of_first_release;
 
 /// The interval between checks for due tests.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,7 +89,6 @@ struct DueTest {
     template: Arc<BackupTemplate>,
     /// The layer to restore. `None` if there is no backup yet, or the test has its job already.
     layer: Option<LayerRecord>,
-    older_worker: Option<WorkerId>,
 }
 
 impl DueTest {
@@ -115,7 +111,6 @@ impl DueTest {
             } else {
                 ledger.layer_to_test(full).cloned()
             },
-            older_worker: worker_of_first_release(ledger).cloned(),
         })
     }
 
@@ -123,11 +118,6 @@ impl DueTest {
         let Some(layer) = &self.layer else {
             return Ok(());
         };
-        // Such a worker would refuse the tasks, including those that drop the scratch databases.
-        if let Some(worker) = &self.older_worker {
-            let message = format!("worker {worker} runs a release without restore tests");
-            return Err(Fault::precondition(message).hint("upgrade that worker, or remove it"));
-        }
         let template = self.template.as_ref();
         let is_of_copy = template.copy.as_ref().is_some_and(|copy| copy.is_tested);
         // The second collection may be about to receive the backup. So a missing backup is a

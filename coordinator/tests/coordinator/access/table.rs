@@ -122,7 +122,7 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         DropChannel: Admin, api.drop_channel("none");
         ListChannels: Admin, api.list_channels();
         TestChannel: Admin, api.test_channel("none");
-        PutUser: Admin, api.put_user(put("other", "pw", true));
+        PutUser: Admin, api.put_user(put("other", PASSWORD, true));
         DropUser: Admin, api.drop_user("other");
         ListUsers: AnyRole, api.list_users();
         GrantRole: Admin, api.grant_role(role("other", "admin"));
@@ -137,7 +137,6 @@ fn calls() -> Vec<(&'static str, Who, Call)> {
         DisallowStore: Admin, api.disallow_store(store("memory://none", "bank"));
         ListAllowedStores: AnyRole, api.list_allowed_stores();
         ListAudit: Admin, api.list_audit(empty());
-        SecurityStatus: Admin, api.security_status();
         DropHold: SOURCE_ADMIN, api.drop_hold(with!(DropHoldRequest { hold: ids.hold }));
         CreateSchedule: OPERATOR,
             api.create_schedule(v1::CreateScheduleRequest { dry_run: true, ..schedule() });
@@ -202,11 +201,12 @@ fn every_call_admits_exactly_its_roles() {
                 callers.push((role, scope, program(root, &name, &[&grant]).await));
             }
         }
-        root.put_user(put("ann", "pw", false)).await.expect("made");
+        root.put_user(put("ann", PASSWORD, false))
+            .await
+            .expect("made");
         let ann = log_in(root, Proof::Connection(Identity::User("ann".to_owned()))).await;
         callers.push(("", "", ann.expect("a user without roles")));
-        let stranger = anonymous(root).await.expect("still open");
-        scene.set("require_authentication", 1).await;
+        let stranger = client(scene.handle.address(), None);
 
         for (name, who, call) in calls() {
             let mut denials = 0;
@@ -227,17 +227,13 @@ fn every_call_admits_exactly_its_roles() {
                 );
                 denials += u64::from(!admits);
             }
-            assert_eq!(call(&*stranger, ids).await, STRANGER, "{name}");
+            assert_eq!(call(&stranger, ids).await, STRANGER, "{name}");
             let entries = audit(root, name).await;
             let count = |result: &str| -> u64 {
                 let entries = entries.iter().filter(|entry| entry.result == result);
                 entries.map(|entry| entry.count).sum()
             };
-            assert_eq!(
-                (count("denied"), count("unauthenticated")),
-                (denials, 1),
-                "{name}"
-            );
+            assert_eq!(count("denied"), denials, "{name}");
         }
         scene.handle.shutdown().await;
     });

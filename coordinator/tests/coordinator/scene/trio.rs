@@ -41,7 +41,7 @@ impl Trio {
             .api()
             .init_cluster(v1::InitClusterRequest {
                 members,
-                secure: false,
+                secure: true,
             })
             .await
             .expect("founded");

@@ -185,7 +185,7 @@ mod tests {
     fn any_other_command_is_code_and_text_stays_text() {
         for command in [
             "holdfast hold remove 5",
-            "holdfast status --security",
+            "holdfast cluster-key status",
             "holdfast source check NAME",
         ] {
             let shown = show(&format!("ask <again>, or run `{command}`"));

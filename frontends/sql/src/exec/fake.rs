@@ -585,10 +585,6 @@ impl ControlApi for FakeCluster {
         Ok(stock::audit_page(&request))
     }
 
-    async fn security_status(&self) -> Result<v1::SecurityStatusResponse, Fault> {
-        unexpected()
-    }
-
     async fn set_setting(&self, name: &str, value: u64) -> Result<(), Fault> {
         self.note(("set_setting", name, value));
         Ok(())

@@ -74,7 +74,6 @@ securityContext:
 {{- end }}
 
 {{- define "holdfast.startArgs" -}}
-- --secure
 - --log-json
 {{- if .Values.fleetSecret }}
 - --external-io-allow-file=/run/fleet/secrets

@@ -3,10 +3,10 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
 use holdfast_mvcc::{
-    LocalMember, Mutation, MvccFactory, MvccStore, ServeHandle, StoreOptions, serve,
+    Admission, LocalMember, Mutation, MvccFactory, MvccStore, ServeHandle, StoreOptions, serve,
 };
 use holdfast_source::{Source, SourceFactory};
 use holdfast_source_testing::{Application, Fixture, Write, run_all};
@@ -116,7 +116,7 @@ impl Fixture for OverTheNetwork {
             &Env::system(),
             "127.0.0.1:0",
             store.clone(),
-            PlaintextPolicy::allowed(),
+            Admission::Everybody,
         )
         .await
         .expect("serve");

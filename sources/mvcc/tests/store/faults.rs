@@ -3,9 +3,11 @@
 use crate::model::world;
 use bytes::Bytes;
 use futures::StreamExt;
-use holdfast_env::{Env, PlaintextPolicy};
+use holdfast_env::Env;
 use holdfast_env_testing::MemoryDisk;
-use holdfast_mvcc::{MAX_ROW_LENGTH, Mutation, MvccClient, MvccStore, StoreOptions, serve};
+use holdfast_mvcc::{
+    Admission, MAX_ROW_LENGTH, Mutation, MvccClient, MvccStore, StoreOptions, serve,
+};
 use holdfast_proto::v1::mvcc_member_client::MvccMemberClient;
 use holdfast_proto::{CallKind, ChannelOptions, channel, status_to_fault, v1};
 use holdfast_source::{Change, Source};
@@ -385,14 +387,9 @@ async fn concurrent_transactions_share_syncs_and_are_all_there() {
 async fn a_member_that_is_gone_is_unavailable_by_name() {
     let env = Env::system();
     let store = with_table(in_memory(MemoryDisk::new()), small()).await;
-    let served = serve(
-        &env,
-        "127.0.0.1:0",
-        store.clone(),
-        PlaintextPolicy::allowed(),
-    )
-    .await
-    .expect("serve");
+    let served = serve(&env, "127.0.0.1:0", store.clone(), Admission::Everybody)
+        .await
+        .expect("serve");
     let client = MvccClient::new(env.net.clone(), served.address()).expect("client");
     let put = || vec![Mutation::put(table(), number(1), "v")];
     client.ping().await.expect("ping");
@@ -402,13 +399,7 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
     let status = client.status().await.expect("status");
     assert_eq!(status.relations[0].count.rows_read.0, 1);
     assert_eq!(status.relations[0].count.rows_written.0, 1);
-    let taken = serve(
-        &env,
-        served.address(),
-        store.clone(),
-        PlaintextPolicy::allowed(),
-    )
-    .await;
+    let taken = serve(&env, served.address(), store.clone(), Admission::Everybody).await;
     assert_eq!(taken.expect_err("taken").code, ErrorCode::Unavailable);
 
     let address = served.address().to_owned();
@@ -423,7 +414,7 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
         "{fault}"
     );
     // The member comes back, and the same client reconnects.
-    let served = serve(&env, &address, store, PlaintextPolicy::allowed())
+    let served = serve(&env, &address, store, Admission::Everybody)
         .await
         .expect("serve again");
     client.ping().await.expect("the member is back");
@@ -434,7 +425,7 @@ async fn a_member_that_is_gone_is_unavailable_by_name() {
 async fn messages_that_make_no_sense_are_refused() {
     let env = Env::system();
     let store = with_table(in_memory(MemoryDisk::new()), small()).await;
-    let served = serve(&env, "127.0.0.1:0", store, PlaintextPolicy::allowed())
+    let served = serve(&env, "127.0.0.1:0", store, Admission::Everybody)
         .await
         .expect("serve");
     let channel = channel(env.net.clone(), served.address(), ChannelOptions::default());

@@ -109,13 +109,6 @@ impl TokenKey {
         format!("pkcs11:token={};object={}", self.token, self.object)
     }
 
-    pub(super) fn local_files(&self) -> Vec<String> {
-        match &self.pin {
-            Pin::Value(_) => vec![self.module.clone()],
-            Pin::File(file) => vec![self.module.clone(), file.clone()],
-        }
-    }
-
     pub(super) fn connect(&self, env: &Env) -> Box<dyn Kms> {
         Box::new(HardwareToken {
             key: self.clone(),

@@ -55,16 +55,6 @@ impl KmsUri {
         &self.label
     }
 
-    /// Returns the files on the coordinators that the URI names.
-    pub(crate) fn local_files(&self) -> Vec<String> {
-        match &self.service {
-            KmsService::Aws(_) | KmsService::Gcp(_) | KmsService::Azure(_) => Vec::new(),
-            KmsService::Vault(key) => key.local_files(),
-            #[cfg(feature = "pkcs11")]
-            KmsService::Pkcs11(key) => key.local_files(),
-        }
-    }
-
     /// Creates a client for the key.
     pub(crate) fn connect(
         &self,

@@ -142,10 +142,6 @@ impl VaultKey {
         )
     }
 
-    pub(super) fn local_files(&self) -> Vec<String> {
-        self.certificates.iter().cloned().collect()
-    }
-
     pub(super) fn connect(
         &self,
         environment: &KmsEnvironment,

@@ -1,7 +1,7 @@
 //! A directory with a cluster key, and the processes and clients that use it.
 
 use holdfast_client::{ClientOptions, ControlApi, GrpcClient, v1};
-use holdfast_env::{Env, Net, PlaintextPolicy};
+use holdfast_env::{Env, Net};
 use holdfast_node::{ClusterKey, Tls, TlsOptions};
 use holdfast_test_ports::free_port;
 use holdfast_tests::{Output, Process, eventually, type_line};
@@ -90,7 +90,7 @@ pub(crate) fn address() -> String {
 
 pub(crate) async fn net(options: TlsOptions) -> Arc<dyn Net> {
     let tls = Tls::start(&Env::system(), options).await;
-    tls.expect("usable files").net(PlaintextPolicy::refused())
+    tls.expect("usable files").net()
 }
 
 pub(crate) fn client(net: Arc<dyn Net>, address: &str) -> GrpcClient {

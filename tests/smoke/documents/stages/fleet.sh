@@ -12,7 +12,7 @@ start_three_machines() {
   local number address
   for number in 1 2 3; do
     address=ADDRESS$number
-    start_process "hf$number" --role both --secure --node-id $number --worker-id "hf$number" --data-dir "hf$number" \
+    start_process "hf$number" --role both --node-id $number --worker-id "hf$number" --data-dir "hf$number" \
       --listen "${!address}" --join "$ADDRESS1,$ADDRESS2,$ADDRESS3" --coordinator "$ADDRESS1" \
       --external-io-allow-dir ~/backups
     wait_for_coordinator "hf$number"

@@ -30,7 +30,7 @@ curl() { run_translated "$(type -P curl)" --noproxy '*' "$@"; }
 
 holdfast init --key-file cluster.key
 export HOLDFAST_KEY_FILE=$HOME/cluster.key
-start_single --secure --metrics-addr "$ADDRESS5" --external-io-allow-dir ~/backups
+start_single --metrics-addr "$ADDRESS5" --external-io-allow-dir ~/backups
 holdfast protect postgres://admin@db1.example/shop INTO /backups/shop --prove never
 wait_until curl -s "http://$ADDRESS6"
 wait_for_health

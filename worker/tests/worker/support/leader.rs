@@ -169,7 +169,6 @@ impl Conversation {
 
     pub(crate) async fn welcome(&self, dropped: &[Lease]) {
         self.say(Down::Welcome(v1::Welcome {
-            tls_only: false,
             cluster_id: CLUSTER.0.to_vec().into(),
             lease_ttl_ms: LEASE,
             heartbeat_ms: HEARTBEAT,
