@@ -1,7 +1,7 @@
 //! Logins and roles as people meet them: in the command line, in `psql` and on the metrics port.
 
 use holdfast_client::{ControlApi, v1};
-use holdfast_tests::{Accounts, Process, eventually};
+use holdfast_tests::{Process, eventually};
 
 use crate::security::certs::machine::{Machine, address, client, logs};
 
@@ -11,7 +11,7 @@ const OWN: &str = "--certs-dir certs --ca-key ca.key";
 
 /// One process with every port, and an `mvcc` source `bank`.
 struct Node {
-    process: Process,
+    _process: Process,
     machine: Machine,
     listen: String,
     sql: String,
@@ -35,7 +35,7 @@ impl Node {
         std::fs::write(machine.path("password"), format!("\u{feff}{PASSWORD}\r\n"))
             .expect("a file");
         Self {
-            process,
+            _process: process,
             machine,
             listen,
             sql,
@@ -221,10 +221,9 @@ async fn a_login_keeps_a_token_for_its_own_cluster_only() {
     ));
     node.fails("holdfast setting set max_jobs 5", 9, "admin");
     let other = Node::start(Machine::new(), "").await;
-    assert_eq!(
-        node.caller(&format!("holdfast whoami --coordinator {}", other.listen)),
-        ""
-    );
+    // A token that was sent there would get "authentication failed".
+    let elsewhere = format!("holdfast whoami --coordinator {}", other.listen);
+    node.fails(&elsewhere, 9, "requires authentication");
 
     node.fails(
         &format!("chmod 644 {profile}; holdfast whoami"),
@@ -357,7 +356,8 @@ async fn a_client_certificate_names_its_user_on_both_ports() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_statement_is_held_to_the_roles_of_its_session() {
     let node = Node::start(Machine::new(), "").await;
-    Accounts::create(std::slice::from_ref(&node.member), "app", 10, 10).await;
+    let member = format!("--member {} {KEY}", node.member);
+    node.ok(&format!("holdfast mvcc create-table app.accounts {member}"));
     let collection = format!("file://{}", node.machine.path("c"));
     let roles = ["none", "viewer", "operator", "restorer", "admin"];
     for role in roles {

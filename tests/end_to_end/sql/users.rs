@@ -243,18 +243,21 @@ fn files_that_cannot_be_used_keep_a_process_from_starting() {
 #[test]
 fn passwords_come_from_standard_input_too() {
     let place = SqlNode::start(&["--sql-addr", "127.0.0.1:0"]);
-    let added = place.holdfast_with(&["user", "add", "ann", "--password-file", "-"], "hunter2\n");
+    let added = place.holdfast_with(
+        &["user", "add", "ann", "--password-file", "-"],
+        "hunter22\n",
+    );
     assert_eq!(added.code, 0, "{}", added.stderr);
     let current = "SELECT current_user";
-    assert_eq!(psql(&place, "ann", "hunter2", "", current), "ann");
+    assert_eq!(psql(&place, "ann", "hunter22", "", current), "ann");
     let empty = place.holdfast_with(&["user", "password", "ann", "--password-file", "-"], "");
     assert_eq!(empty.code, 2, "{}", empty.stderr);
     let changed = place.holdfast_with(
         &["user", "password", "ann", "--password-file", "-"],
-        "other\n",
+        "another one\n",
     );
     assert_eq!(changed.code, 0, "{}", changed.stderr);
-    assert_eq!(psql(&place, "ann", "other", "", current), "ann");
+    assert_eq!(psql(&place, "ann", "another one", "", current), "ann");
     assert_eq!(place.holdfast(&["user", "drop", "ann"]).code, 0);
     assert_eq!(place.holdfast(&["user", "drop", "ann"]).code, 3);
     let listed = place.holdfast(&["user", "list"]);

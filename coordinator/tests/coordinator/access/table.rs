@@ -1,8 +1,8 @@
 //! Every call with every role.
 
 use super::{
-    DENIED, STRANGER, VAULT, anonymous, audit, code, log_in, program, put, restore, role, schedule,
-    store, two_sources,
+    DENIED, PASSWORD, STRANGER, VAULT, audit, client, code, log_in, program, put, restore, role,
+    schedule, store, two_sources,
 };
 use crate::scene::{full, play};
 use futures::future::LocalBoxFuture;
