@@ -121,7 +121,11 @@ impl Nodes {
                 slots: options.slots,
                 coordinators: vec![coordinator.address.clone()],
                 key_file,
-                security: Security::default(),
+                // No member has the key that this command has just made.
+                security: Security {
+                    secure: false,
+                    certs_dir: None,
+                },
                 stores: StoreOptions::default(),
                 work_dir: Some(directory.path("work")),
                 pg_tools: options.pg_tools,
