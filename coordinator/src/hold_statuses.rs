@@ -198,6 +198,7 @@ mod tests {
             secret: None,
             limits: MemberLimits::default(),
             replica: None,
+            login: holdfast_types::LoginStrength::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod greeting;
 mod holder;
+mod logins;
 mod session;
 mod task_outcome;
 

@@ -161,6 +161,7 @@ pub(crate) fn unconnected_member(
         address: String::new(),
         secret: None,
         replica: None,
+        login: holdfast_types::LoginStrength::default(),
         limits: MemberLimits::default(),
     }
 }

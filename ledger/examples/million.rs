@@ -274,6 +274,7 @@ fn members() -> Vec<MemberRecord> {
             address: "127.0.0.1:1".into(),
             secret: None,
             replica: None,
+            login: holdfast_types::LoginStrength::default(),
             limits: holdfast_types::MemberLimits::default(),
         })
         .collect()

@@ -105,6 +105,7 @@ impl<'a> Apply<'a> {
                 source,
                 track_moves,
             } => self.drop_source(source, *track_moves),
+            Action::RememberLogin { address, login } => Ok(self.remember_login(address, *login)),
             Action::FormerHoldReleased {
                 hold,
                 member,

@@ -4,9 +4,9 @@
 use holdfast_types::{
     ByteCount, Cadence, CalendarChange, ChannelKind, ClusterId, ConnectionName, ConnectionRecord,
     ControlVerb, Digest, Epoch, Fault, Findings, HoldId, Incarnation, JobId, JobOptions, JobSpec,
-    KeepChange, LayerPath, Locality, LogReport, LostCommits, MemberName, Millis, NewSchedule,
-    NoteKind, ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount, RunResult,
-    ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
+    KeepChange, LayerPath, Locality, LogReport, LoginStrength, LostCommits, MemberName, Millis,
+    NewSchedule, NoteKind, ObjectRef, Party, PlannedSpan, Relation, RequestKey, Role, RowCount,
+    RunResult, ScheduleChange, ScheduleId, ScheduleVerb, SealedBytes, SettledDatabase, SourceName,
     SourceRecord, TaskId, Timestamp, UserName, UserRecord, WorkerId, added,
 };
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ use crate::version_1;
 /// and `split_tables`, the promotion of a cutover, and the samples of restore tests.
 /// Level 5 adds the recovery from a wrong clock, lost commits, the transaction for which a new database waits,
 /// the pause for an upgrade of PostgreSQL, the changed settings of a follower, and restore tests without a job.
-/// Level 6 adds the shortfalls that a user accepts, and the errors that name them.
+/// Level 6 adds the shortfalls that a user accepts, the errors that name them, and the logins that sources remember.
 pub const COMMAND_LEVEL: u32 = 6;
 
 /// The command level from which the ledger recovers from a clock that was ahead.
@@ -397,6 +397,11 @@ pub enum Action {
         /// Its next restore test, if that must change.
         next_test: Option<Timestamp>,
     },
+    /// Records that a login has worked, for every member and replica with this address.
+    RememberLogin {
+        address: String,
+        login: LoginStrength,
+    },
 }
 
 impl Action {
@@ -433,6 +438,7 @@ impl Action {
             Self::RecordTrends { .. } | Self::Acknowledge { .. } => 2,
             Self::NoteLoneFollowers { .. } | Self::LoneFollowerStopped { .. } => 4,
             Self::RewindSchedule { .. } => WRONG_CLOCK_LEVEL,
+            Self::RememberLogin { .. } => 6,
 
             // No user requests these.
             Self::Reports { .. }

@@ -163,6 +163,7 @@ mod tests {
                         address: "localhost:1".to_owned(),
                         secret: Some(SealedBytes::from_sealed(vec![1, 2])),
                         replica: None,
+                        login: holdfast_types::LoginStrength::default(),
                         limits: holdfast_types::MemberLimits {
                             streams: Some(2),
                             ..holdfast_types::MemberLimits::default()

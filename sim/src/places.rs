@@ -106,6 +106,7 @@ pub(crate) fn member_record(source: &str, region: &str) -> MemberRecord {
         address: member_address(source, region),
         secret: None,
         replica: None,
+        login: holdfast_types::LoginStrength::default(),
         limits: holdfast_types::MemberLimits::default(),
     }
 }

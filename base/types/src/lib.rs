@@ -39,6 +39,7 @@ mod layer_path;
 mod locality;
 mod log;
 mod log_end;
+mod login_strength;
 mod loss;
 mod lost_commits;
 mod lsn;
@@ -116,6 +117,7 @@ pub use log::{
     OpenTransaction, SegmentId,
 };
 pub use log_end::{LogEnd, LogRemainder};
+pub use login_strength::{LoginMethod, LoginStrength, SeenLogins};
 pub use loss::{LossAlarm, has_lost_most_rows};
 pub use lost_commits::LostCommits;
 pub use lsn::Lsn;

@@ -9,6 +9,7 @@ use crate::added;
 use crate::error::Fault;
 use crate::ids::{MemberName, RelationId, SourceName};
 use crate::locality::Locality;
+use crate::login_strength::LoginStrength;
 use crate::seal::SealedBytes;
 use crate::source_kind::SourceKind;
 use crate::time::Timestamp;
@@ -31,6 +32,9 @@ pub struct MemberRecord {
     /// The replica from which backups read its large tables.
     #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
     pub replica: Option<ReplicaRecord>,
+    /// The strongest login that has worked at this address. Workers refuse less, unless the address allows it.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub login: LoginStrength,
 }
 
 /// A member's second address, which is only read.
@@ -40,6 +44,9 @@ pub struct ReplicaRecord {
     pub address: String,
     /// Its password, sealed with the cluster key for this address.
     pub secret: Option<SealedBytes>,
+    /// The strongest login that has worked at this address. Workers refuse less, unless the address allows it.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub login: LoginStrength,
 }
 
 /// The limits on a member's resources that backups may use. `None` selects the default for the kind

@@ -7,7 +7,7 @@ use holdfast_postgres::factory::{MemberPasswords, PostgresFactory};
 use holdfast_source::{
     ChangeHistory, Exporter, LayerReader, LoggedRestore, LoggedSource, Source, SourceFactory,
 };
-use holdfast_types::{Fault, MemberRecord, SealedBytes, Secret, SourceKind};
+use holdfast_types::{Fault, MemberRecord, SealedBytes, Secret, SeenLogins, SourceKind};
 use std::sync::Arc;
 
 /// Creates clients for members of every kind.
@@ -82,6 +82,10 @@ impl SourceFactory for Sources {
                 "this build cannot read a change log from a source of kind {kind}"
             ))),
         }
+    }
+
+    fn take_logins(&self) -> SeenLogins {
+        self.postgres.take_logins()
     }
 
     fn history(

@@ -14,7 +14,8 @@ use crate::core::Core;
 use crate::jobs::restore::{StateUse, restore_spec, whole_chain_spec};
 use crate::leader_term::LeaderTerm;
 use crate::stored_location::for_worker;
-use crate::submit::read_target;
+use crate::submit::sources::keep_logins;
+use crate::submit::{read_source, read_target};
 use crate::worker_requests::member_checks::{check_members, no_leader};
 
 /// Checks the members of a source. Runs only on the leader.
@@ -147,7 +148,13 @@ fn find(
     let name: SourceName = request.name.parse()?;
     if let Some(proposed) = &request.proposed {
         let key = &core.config.cluster_key;
-        let source = crate::submit::read_source(proposed.clone(), None, key, core.env.clock.now())?;
+        let mut source = read_source(proposed.clone(), None, key, core.env.clock.now())?;
+        // The check would otherwise send the password in a way that the registered source refuses.
+        if let Some(known) = core.replica.read(|ledger| ledger.source(&name).cloned()) {
+            for member in &mut source.members {
+                keep_logins(member, &known.members);
+            }
+        }
         return Ok((source.kind, source.members));
     }
     let mut requested = BTreeSet::new();

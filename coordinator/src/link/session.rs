@@ -16,6 +16,7 @@ use v1::worker_message::Body as Up;
 
 use super::greeting::{HelloError, WorkerHello, greet};
 use super::holder::check_holder;
+use super::logins::remember_logins;
 use super::task_outcome::{record_task_outcome, retry_on_another_worker};
 use crate::actors::committer::{IncomingReport, MAX_REPORT_BYTES};
 use crate::core::Core;
@@ -203,6 +204,7 @@ async fn handle_worker_message(
                 };
                 term.sessions
                     .send(worker, incarnation, Down::HeartbeatAck(ack));
+                remember_logins(core, &heartbeat.logins).await;
             }
             ControlFlow::Continue(())
         }
@@ -215,6 +217,8 @@ async fn handle_worker_message(
             ControlFlow::Continue(())
         }
         Some(Up::CheckDone(done)) => {
+            // A job that follows the check then starts with them, and needs no restart.
+            remember_logins(core, &done.logins).await;
             let answer = CheckAnswer::from(done);
             let checks = &term.checks;
             checks.answer(worker, answer.question, answer.outcome);

@@ -4,8 +4,9 @@ use holdfast_ledger::Ledger;
 use holdfast_node::ClusterKey;
 use holdfast_proto::v1;
 use holdfast_types::{
-    AddressSyntax, ClusterId, Fault, MemberLimits, MemberName, MemberRecord, ReplicaRecord,
-    SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp, name_server,
+    AddressSyntax, ClusterId, Fault, LoginMethod, LoginStrength, MemberLimits, MemberName,
+    MemberRecord, ReplicaRecord, SealedBytes, SourceKind, SourceName, SourceRecord, Timestamp,
+    name_server,
 };
 use std::ops::RangeInclusive;
 
@@ -98,14 +99,42 @@ fn read_member(
     let known_replica = before.and_then(|member| member.replica.as_ref());
     let replica = read_replica(&wire, kind, known_replica, key)
         .map_err(|fault| fault.context(format_args!("the replica of member {name}")))?;
-    Ok(MemberRecord {
+    let mut member = MemberRecord {
         name,
         locality,
         address: wire.address,
         secret,
         limits,
         replica,
-    })
+        login: LoginStrength::default(),
+    };
+    keep_logins(&mut member, known);
+    Ok(member)
+}
+
+/// Gives a member and its replica the logins that have worked for the same servers and roles among `known`.
+pub(crate) fn keep_logins(member: &mut MemberRecord, known: &[MemberRecord]) {
+    let Some(before) = known.iter().find(|before| before.name == member.name) else {
+        return;
+    };
+    let replica = before.replica.iter();
+    let replica = replica.map(|replica| (&replica.address, &replica.secret, replica.login));
+    let earlier = replica.chain([(&before.address, &before.secret, before.login)]);
+    let find_login = |address: &str, has_password: bool| {
+        let server = ServerLogin::read(address).ok()?;
+        let (_, secret, mut login) = earlier
+            .clone()
+            .find(|(address, ..)| ServerLogin::read(address).as_ref() == Ok(&server))?;
+        // A token or a certificate takes the place of a password that is removed.
+        if secret.is_some() && !has_password {
+            login.method = LoginMethod::None;
+        }
+        Some(login)
+    };
+    member.login = find_login(&member.address, member.secret.is_some()).unwrap_or_default();
+    if let Some(replica) = &mut member.replica {
+        replica.login = find_login(&replica.address, replica.secret.is_some()).unwrap_or_default();
+    }
 }
 
 /// Returns a member's replica. The replica stays unchanged unless the request gives a new or an
@@ -144,6 +173,7 @@ fn read_replica(
     Ok(Some(ReplicaRecord {
         address: address.to_owned(),
         secret: seal_password(&request, stored, key)?,
+        login: LoginStrength::default(),
     }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_types::{ErrorCode, Fault, MemberName, SourceName, SourceRecord};
+use holdfast_types::{ErrorCode, Fault, LoginStrength, MemberName, SourceName, SourceRecord};
 
 use super::Apply;
 use crate::outcome::Outcome;
@@ -54,6 +54,24 @@ impl Apply<'_> {
         self.abandon_holds(&source.name, &members);
         self.ledger.sources.insert(source.name.clone(), source);
         Ok(Outcome::Done)
+    }
+
+    pub(super) fn remember_login(&mut self, address: &str, login: LoginStrength) -> Outcome {
+        let mut outcome = Outcome::NoOp;
+        let mut strengthen = |own_address: &str, known: &mut LoginStrength| {
+            if own_address == address && known.join(login) != *known {
+                *known = known.join(login);
+                outcome = Outcome::Done;
+            }
+        };
+        let sources = self.ledger.sources.values_mut();
+        for member in sources.flat_map(|source| &mut source.members) {
+            strengthen(&member.address, &mut member.login);
+            if let Some(replica) = &mut member.replica {
+                strengthen(&replica.address, &mut replica.login);
+            }
+        }
+        outcome
     }
 
     pub(super) fn drop_source(

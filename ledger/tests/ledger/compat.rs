@@ -201,6 +201,7 @@ fn version_2_is_read_and_written_as_ever() {
         ("histories", history_commands(), 2),
         ("old-server", old_server_commands(), 2),
         ("kinds", crate::kinds::commands(), 2),
+        ("logins", crate::moves::login_commands(), 2),
     ] {
         let file = |part| format!("ledger-v2/{name}-{part}.bin");
         pin_commands(&file("commands"), &commands, encode_command);
@@ -268,9 +269,10 @@ fn the_fixture_holds_every_action() {
             Action::NoteLoneFollowers { .. } => 43,
             Action::LoneFollowerStopped { .. } => 44,
             Action::RewindSchedule { .. } => 45,
+            Action::RememberLogin { .. } => 46,
         }
     }
-    let mut seen = [false; 46];
+    let mut seen = [false; 47];
     let all = (commands().into_iter())
         .chain(later_commands())
         .chain(commands_with_options())
@@ -282,6 +284,7 @@ fn the_fixture_holds_every_action() {
         .chain(crate::trend::commands())
         .chain(crate::follow::lone_commands())
         .chain(crate::schedules::rewind_commands())
+        .chain(crate::moves::login_commands())
         .chain(placing_commands());
     for command in all.chain(waiting_commands()) {
         seen[number(&command.action)] = true;
@@ -291,5 +294,5 @@ fn the_fixture_holds_every_action() {
             }
         }
     }
-    assert_eq!(seen, [true; 46]);
+    assert_eq!(seen, [true; 47]);
 }

@@ -465,6 +465,13 @@ impl Fuzz {
                 source: name.parse().expect("a name"),
                 track_moves: true,
             },
+            21 if b.is_multiple_of(3) => Action::RememberLogin {
+                address: specs::member("eu").address,
+                login: holdfast_types::LoginStrength {
+                    has_tls: b.is_multiple_of(2),
+                    method: holdfast_types::LoginMethod::ALL[usize::from(b % 4)],
+                },
+            },
             0..8 => {
                 let mut source = specs::source(name, &["us", "eu"]);
                 source.members[0].secret = a.is_multiple_of(2).then(|| key("password"));

@@ -1,7 +1,9 @@
 //! Members that change address or are removed while their servers have holds.
 
-use holdfast_ledger::{Action, Effect, Ledger};
-use holdfast_types::{ErrorCode, HoldId, JobSpec, MemberRecord, SourceRecord};
+use holdfast_ledger::{Action, Command, Effect, Ledger, Outcome};
+use holdfast_types::{
+    ErrorCode, HoldId, JobSpec, LoginMethod, LoginStrength, MemberRecord, SourceRecord,
+};
 
 use crate::logged::{FIRST, SOURCE, full, plan_all, run, world};
 use crate::specs::locality;
@@ -123,5 +125,37 @@ fn a_member_moves_while_a_job_works_on_it_but_stays_in_its_locality() {
     world.control(job, holdfast_types::ControlVerb::Cancel);
     world.run_to_end();
     assert_eq!(pending(&world), 0, "released with the rest");
+    assert_eq!(left(&world.ledger), []);
+}
+
+fn remember_login(address: &str, has_tls: bool, method: LoginMethod) -> Action {
+    Action::RememberLogin {
+        address: address.to_owned(),
+        login: LoginStrength { has_tls, method },
+    }
+}
+
+/// The commands of the fixture.
+pub(crate) fn login_commands() -> Vec<Command> {
+    let mut world = world();
+    let address = source(&world).members.remove(0).address;
+    world.done(remember_login(&address, true, LoginMethod::Scram));
+    world.log.into_iter().map(|(_, command)| command).collect()
+}
+
+#[test]
+fn a_remembered_login_only_gets_stronger_and_moves_no_hold() {
+    let (mut world, _) = with_chain();
+    let address = source(&world).members.remove(0).address;
+    world.done(remember_login(&address, true, LoginMethod::Password));
+    world.done(remember_login(&address, false, LoginMethod::Scram));
+    for action in [
+        remember_login(&address, false, LoginMethod::Md5),
+        remember_login("elsewhere:1", true, LoginMethod::Scram),
+    ] {
+        assert_eq!(world.apply(action), Outcome::NoOp);
+    }
+    let login = source(&world).members[0].login;
+    assert_eq!((login.has_tls, login.method), (true, LoginMethod::Scram));
     assert_eq!(left(&world.ledger), []);
 }

@@ -122,6 +122,7 @@ fn a_replica_needs_level_four_and_its_password_is_sealed_again() {
     source.members[0].replica = Some(ReplicaRecord {
         address: "replica:1".to_owned(),
         secret: Some(old("replica")),
+        login: holdfast_types::LoginStrength::default(),
     });
     let update = Action::UpdateSource {
         source,

@@ -22,6 +22,7 @@ pub(crate) fn member(name: &str) -> MemberRecord {
         address: format!("{name}:1"),
         secret: None,
         replica: None,
+        login: holdfast_types::LoginStrength::default(),
         limits: holdfast_types::MemberLimits::default(),
     }
 }

@@ -231,6 +231,7 @@ impl From<&CheckAnswer> for v1::CheckDone {
             fault,
             report,
             holds,
+            logins: Bytes::new(),
         }
     }
 }
@@ -287,6 +288,7 @@ mod tests {
                 address: "postgres://backup@db/shop".to_owned(),
                 secret: None,
                 replica: None,
+                login: holdfast_types::LoginStrength::default(),
                 limits: holdfast_types::MemberLimits::default(),
             },
             what: CheckWhat::Backup,

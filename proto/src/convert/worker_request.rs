@@ -38,6 +38,7 @@ impl WorkerRequest {
                 address: String::new(),
                 secret: None,
                 replica: None,
+                login: holdfast_types::LoginStrength::default(),
                 limits: MemberLimits::default(),
             },
             what: match self {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use holdfast_types::{
     ByteCount, Digest, ErrorCode, Fault, Hlc, HoldId, JobId, KeyRange, MemberRecord, Position,
-    Relation, RelationId, RowCount, SourceKind, TableName, Target, Window,
+    Relation, RelationId, RowCount, SeenLogins, SourceKind, TableName, Target, Window,
 };
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -221,6 +221,11 @@ pub trait SourceFactory: Debug + Send + Sync {
             "member {} is of kind {kind}, which this build does not support",
             member.name
         )))
+    }
+
+    /// Returns the logins of its clients since the last call.
+    fn take_logins(&self) -> SeenLogins {
+        SeenLogins::new()
     }
 
     /// Creates a reader of a member's changes. Without `member`, it has only the collection.

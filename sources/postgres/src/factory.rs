@@ -2,13 +2,15 @@
 
 use holdfast_env::Env;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, MemberLimits, MemberRecord, Secret};
+use holdfast_types::{
+    Fault, LoginStrength, MemberLimits, MemberRecord, ReplicaRecord, Secret, SeenLogins,
+};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
 use crate::backup::{Limits, PostgresMember, ScratchDirs};
 use crate::export::PostgresExporter;
-use crate::server::dsn::Dsn;
+use crate::server::dsn::{Dsn, LoginLog};
 use crate::undo::{PlannedUndos, PostgresHistory};
 
 /// The maximum number of cached clients. The least recently used is evicted first, but tasks that
@@ -26,6 +28,7 @@ pub struct PostgresFactory {
     /// The cached clients, least recently used first.
     clients: Mutex<Vec<Client>>,
     planned_undos: PlannedUndos,
+    logins: LoginLog,
 }
 
 /// The decrypted passwords of a member's addresses.
@@ -41,7 +44,8 @@ pub struct MemberPasswords {
 struct Client {
     name: String,
     address: String,
-    replica: Option<String>,
+    login: LoginStrength,
+    replica: Option<ReplicaRecord>,
     passwords: MemberPasswords,
     limits: MemberLimits,
     member: PostgresMember,
@@ -71,6 +75,7 @@ impl PostgresFactory {
             limits,
             clients: Mutex::default(),
             planned_undos: PlannedUndos::default(),
+            logins: LoginLog::default(),
         }
     }
 
@@ -84,11 +89,12 @@ impl PostgresFactory {
         record: &MemberRecord,
         passwords: MemberPasswords,
     ) -> Result<PostgresMember, Fault> {
-        let replica = record.replica.as_ref().map(|replica| &replica.address);
+        let replica = record.replica.as_ref();
         let mut clients = self.clients.lock();
         let is_same_client = |client: &Client| {
             client.name == record.name.as_str()
                 && client.address == record.address
+                && client.login == record.login
                 && client.replica.as_ref() == replica
                 && client.passwords == passwords
                 && client.limits == record.limits
@@ -99,7 +105,7 @@ impl PostgresFactory {
             clients.push(client);
             return Ok(member);
         }
-        let dsn = address(record.name.as_str(), &record.address)?;
+        let dsn = self.read_address(record, &record.address, record.login)?;
         let mut member = PostgresMember::with_scratch_dirs(
             self.env.clone(),
             Dsn {
@@ -113,10 +119,10 @@ impl PostgresFactory {
         if let Some(replica) = replica {
             member = member.with_replica(Dsn {
                 password: passwords.replica.clone(),
-                ..address(record.name.as_str(), replica)?
+                ..self.read_address(record, &replica.address, replica.login)?
             });
         }
-        // Replace the old client if a password, the replica or a limit has changed.
+        // Replace the old client if a password, a login, the replica or a limit has changed.
         let is_replaced = |client: &Client| {
             client.name == record.name.as_str() && client.address == record.address
         };
@@ -129,12 +135,29 @@ impl PostgresFactory {
         clients.push(Client {
             name: record.name.as_str().to_owned(),
             address: record.address.clone(),
+            login: record.login,
             replica: replica.cloned(),
             passwords,
             limits: record.limits,
             member: member.clone(),
         });
         Ok(member)
+    }
+
+    /// Parses an address of a member, whose connections refuse less than `login`.
+    fn read_address(
+        &self,
+        record: &MemberRecord,
+        text: &str,
+        login: LoginStrength,
+    ) -> Result<Dsn, Fault> {
+        Ok(address(record.name.as_str(), text)?.registered(text, login, &self.logins))
+    }
+
+    /// Returns the logins of its clients since the last call.
+    #[must_use]
+    pub fn take_logins(&self) -> SeenLogins {
+        self.logins.take()
     }
 
     /// Returns a reader of a member's changes. Without a record, it has only the collection.
@@ -147,7 +170,7 @@ impl PostgresFactory {
         password: Option<Secret>,
     ) -> Result<PostgresHistory, Fault> {
         let server = record
-            .map(|record| address(record.name.as_str(), &record.address))
+            .map(|record| self.read_address(record, &record.address, record.login))
             .transpose()?;
         let server = server.map(|dsn| Dsn { password, ..dsn });
         Ok(PostgresHistory::new(
@@ -242,6 +265,7 @@ mod tests {
             address: address.to_owned(),
             secret: None,
             replica: None,
+            login: LoginStrength::default(),
             limits: MemberLimits::default(),
         }
     }

@@ -3,7 +3,7 @@
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use bytes::Bytes;
 use holdfast_proto::v1::worker_message::Body;
-use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, v1};
+use holdfast_proto::{Lease, LeaseReport, LeaseReportBody, to_json, v1};
 use holdfast_types::{ClusterId, ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -132,6 +132,15 @@ impl Agent {
             warn!("the leader is not reading this worker's messages, closing the stream");
             self.cut_session();
         }
+    }
+
+    /// Encodes the logins that the leader has not been told. If the message is lost, the next login repeats it.
+    pub(super) fn take_logins(&self) -> Bytes {
+        let logins = self.shared.sources.take_logins();
+        if logins.is_empty() {
+            return Bytes::new();
+        }
+        to_json(&logins)
     }
 
     pub(super) fn cut_session(&mut self) {
@@ -289,6 +298,7 @@ impl Agent {
             let heartbeat = v1::Heartbeat {
                 task_keys: task_keys.filter(is_former).collect(),
                 key_file: Some(key_file),
+                logins: self.take_logins(),
                 sequence: self.leases.sending(now),
                 activities: self
                     .held

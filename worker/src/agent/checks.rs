@@ -56,7 +56,11 @@ impl Agent {
     }
 
     fn check_done(&mut self, answer: &CheckAnswer) {
-        self.send(Body::CheckDone(answer.into()));
+        let done = v1::CheckDone {
+            logins: self.take_logins(),
+            ..answer.into()
+        };
+        self.send(Body::CheckDone(done));
     }
 }
 

@@ -138,6 +138,7 @@ pub(crate) fn member() -> MemberRecord {
         address: "unused:1".to_owned(),
         secret: None,
         replica: None,
+        login: holdfast_types::LoginStrength::default(),
         limits: holdfast_types::MemberLimits::default(),
     }
 }

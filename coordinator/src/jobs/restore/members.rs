@@ -426,6 +426,7 @@ mod tests {
                     address: "postgres://a@h/d".into(),
                     secret: None,
                     replica: None,
+                    login: holdfast_types::LoginStrength::default(),
                     limits: holdfast_types::MemberLimits::default(),
                 })
                 .collect(),

@@ -121,6 +121,7 @@ impl Handover {
                     .map(|password| key.seal_secret(&address, &password)),
                 address,
                 replica: new.replica.clone(),
+                login: new.login,
                 ..old.member
             },
             schedules,

@@ -279,6 +279,7 @@ pub(super) fn replica_commands() -> Vec<Command> {
     let mut source = crate::moves::source(&world);
     source.members[0].replica = Some(holdfast_types::ReplicaRecord {
         address: "replica:1".to_owned(),
+        login: holdfast_types::LoginStrength::default(),
         secret: None,
     });
     world.done(Action::UpdateSource {

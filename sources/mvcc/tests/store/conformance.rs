@@ -126,6 +126,7 @@ impl Fixture for OverTheNetwork {
             address: served.address().to_owned(),
             secret: None,
             replica: None,
+            login: holdfast_types::LoginStrength::default(),
             limits: holdfast_types::MemberLimits::default(),
         };
         self.served.push(served);

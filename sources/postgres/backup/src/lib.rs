@@ -327,7 +327,7 @@ impl PostgresMember {
     /// which would be late to find out.
     async fn tried_dump_tool(&self, major: u32) -> Result<DumpTool, Fault> {
         let tool = self.dump_tool(major).await?;
-        schema::try_connection(&tool, &self.dsn.with_fresh_password(&self.env).await?).await?;
+        schema::try_connection(&tool, &tool.prepare_login(&self.env, &self.dsn).await?).await?;
         Ok(tool)
     }
 

@@ -3,13 +3,15 @@
 pub mod connection_string;
 mod fresh_password;
 pub mod keywords;
+mod login_rules;
 
-use holdfast_types::{Fault, Secret};
+use holdfast_types::{Fault, LoginMethod, Secret};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 use connection_string::Settings;
+pub use login_rules::{LoginLog, Registration};
 
 /// The default timeout for opening a session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -87,6 +89,12 @@ pub struct Dsn {
     pub is_database_implied: bool,
     /// The level of TLS protection.
     pub tls: TlsMode,
+    /// Whether the address has no `sslmode`.
+    pub is_tls_implied: bool,
+    /// The methods that the server may ask for. `None`: any.
+    pub login_methods: Option<Vec<LoginMethod>>,
+    /// Set if the address is a source's.
+    pub registration: Option<Registration>,
     /// The root certificates: a PEM file, the PEM text itself, or `system`.
     pub root_certificates: Option<String>,
     /// A file with the client's certificate chain (PEM), or its text.
@@ -158,7 +166,9 @@ impl Dsn {
             )
         })?;
         let root_certificates = take("sslrootcert");
-        let tls = tls_mode(take("sslmode").as_deref(), root_certificates.as_deref())?;
+        let mode = take("sslmode");
+        let tls = tls_mode(mode.as_deref(), root_certificates.as_deref())?;
+        let login_methods = take("require_auth").map(|text| login_rules::read_login_methods(&text));
         let binding = match take("channel_binding").as_deref() {
             None | Some("prefer") => Binding::Prefer,
             Some("disable") => Binding::Disable,
@@ -194,6 +204,9 @@ impl Dsn {
             database: database.unwrap_or_else(|| user.clone()),
             user,
             tls,
+            is_tls_implied: mode.is_none(),
+            login_methods: login_methods.transpose()?,
+            registration: None,
             root_certificates,
             client_certificate: take("sslcert"),
             client_key: take("sslkey").map(Secret::new),

@@ -339,8 +339,8 @@ impl DumpedSchema {
         let info = control.info();
         let asked = meter.now();
         let tool = member.dump_tool_for(info.major(), &now.exclusions).await?;
-        let dsn = server.dsn.with_fresh_password(&member.env).await?;
         let turn = member.dumping.lock().await;
+        let dsn = tool.prepare_login(&member.env, &server.dsn).await?;
         meter.refund(meter.now().saturating_sub(asked));
         let began = meter.cost();
         meter.add_schema_work(now.count_objects());

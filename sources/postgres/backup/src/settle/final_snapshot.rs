@@ -233,7 +233,7 @@ pub(super) async fn schema(
 
     let mut is_last = false;
     loop {
-        let dsn = source.dsn.with_fresh_password(source.env()).await?;
+        let dsn = tool.prepare_login(source.env(), &source.dsn).await?;
         let dumping = dump_yielding(&tool, &dsn, &options, &watcher, LockBackoff::default());
         let fault = match Box::pin(dumping).await {
             Ok(archive) => {

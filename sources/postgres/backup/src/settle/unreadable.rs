@@ -36,7 +36,7 @@ pub(super) async fn leave_out(
     let session = server_session(member, fault.clone()).await?;
     let dsn = member.dsn.with_database(&session.info().database);
     let tool = member.dump_tool(session.info().major()).await?;
-    let tried = try_connection(&tool, &dsn.with_fresh_password(&member.env).await?).await;
+    let tried = try_connection(&tool, &tool.prepare_login(&member.env, &dsn).await?).await;
     tried.map_err(|fault| Fault {
         code: ErrorCode::Unavailable,
         ..fault

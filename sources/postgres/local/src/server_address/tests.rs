@@ -66,7 +66,7 @@ fn no_check_of_psql_is_left_out() {
     for (variables, way_out) in [
         (home, "root.crl"),
         ([("PGSSLCRL", "/crl")], "unset PGSSLCRL"),
-        ([("PGREQUIREAUTH", "scram-sha-256")], "unset PGREQUIREAUTH"),
+        ([("PGREQUIREPEER", "postgres")], "unset PGREQUIREPEER"),
     ] {
         let refusal = read("postgres://u@h/d?sslmode=require", &variables).expect_err(way_out);
         assert!(refusal.hint.is_some_and(|hint| hint.contains(way_out)));

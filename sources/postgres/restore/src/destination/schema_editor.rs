@@ -79,11 +79,8 @@ impl TableRestore {
             as_bytes: facts.locale.encoding == "SQL_ASCII",
             ..DumpOptions::default()
         };
-        let dsn = target
-            .dsn()
-            .with_database(&scratch)
-            .with_fresh_password(target.env())
-            .await?;
+        let dsn = target.dsn().with_database(&scratch);
+        let dsn = tool.prepare_login(target.env(), &dsn).await?;
         let bytes = dump(tool, &dsn, &options).await?;
         self.drop_scratch(&maintenance).await?;
         Ok((bytes, expressions))

@@ -186,6 +186,9 @@ pub fn libpq_environment(dsn: &Dsn) -> Result<Vec<(&'static str, String)>, Fault
     if let Some(password) = &dsn.password {
         list.push(("PGPASSWORD", password.expose().to_owned()));
     }
+    if let Some(methods) = dsn.write_login_methods() {
+        list.push(("PGREQUIREAUTH", methods));
+    }
     if let Some(options) = &dsn.options {
         list.push(("PGOPTIONS", options.clone()));
     }

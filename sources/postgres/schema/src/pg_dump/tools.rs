@@ -2,6 +2,8 @@
 
 use super::process::Program;
 use holdfast_env::Env;
+use holdfast_postgres_server::dsn::Dsn;
+use holdfast_postgres_server::session::enforce_login_methods;
 use holdfast_types::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,7 +44,22 @@ pub struct DumpTool {
     pub major: u32,
 }
 
+/// The first version whose libpq knows `require_auth`.
+const CHECKS_LOGINS_SINCE: u32 = 16;
+
 impl DumpTool {
+    /// Returns the settings with which this program may log in now.
+    ///
+    /// # Errors
+    /// There is no password, or the server asks for it in a way that `dsn` forbids.
+    pub async fn prepare_login(&self, env: &Env, dsn: &Dsn) -> Result<Dsn, Fault> {
+        let dsn = dsn.with_fresh_password(env).await?;
+        if self.major >= CHECKS_LOGINS_SINCE {
+            return Ok(dsn);
+        }
+        Box::pin(enforce_login_methods(env, dsn)).await
+    }
+
     /// Returns the first pg_dump of the server's major version, or else of the next newer one.
     ///
     /// Searches `preferred` (an optional directory from the settings), the distributions'

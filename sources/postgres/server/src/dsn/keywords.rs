@@ -66,6 +66,7 @@ pub static KEYWORDS: &[Keyword] = &[
     session("password_file", "HOLDFAST_PG_PASSWORD_FILE"),
     session("sslkey", "PGSSLKEY"),
     session("channel_binding", "PGCHANNELBINDING"),
+    session("require_auth", "PGREQUIREAUTH"),
     session("connect_timeout", "PGCONNECT_TIMEOUT"),
     session("application_name", "PGAPPNAME"),
     session("options", "PGOPTIONS"),
@@ -91,7 +92,6 @@ pub static KEYWORDS: &[Keyword] = &[
     unused("oauth_issuer", None),
     unused("oauth_scope", None),
     unused("replication", None),
-    unused("require_auth", Some("PGREQUIREAUTH")),
     unused("requirepeer", Some("PGREQUIREPEER")),
     unused("scram_client_key", None),
     unused("scram_server_key", None),
@@ -155,7 +155,6 @@ pub fn loss(name: &str, value: &str) -> Option<&'static str> {
         "gssencmode" if value == "require" => {
             "GSSAPI encryption is not available; use TLS, with sslmode"
         }
-        "require_auth" => "the server's authentication method is not checked",
         "requirepeer" => "the owner of the server's socket is not checked",
         "sslcrl" | "sslcrldir" => "certificate revocation is not checked",
         "sslcertmode" if value == "require" => {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::error::SqlState;
 
 use crate::dsn::Dsn;
-use crate::session::{Channel, ServerError, Stream, open, server_fault};
+use crate::session::{Channel, ServerError, Stream, find_refusal, open, server_fault};
 
 /// The maximum message length, in bytes. The commands used here return one short row.
 const LONGEST_MESSAGE: usize = 1 << 20;
@@ -113,7 +113,7 @@ impl Wire {
         match self.stream.read_buf(&mut self.input).await {
             Ok(0) => Err(Fault::unavailable("the server closed the connection")),
             Ok(_) => Ok(()),
-            Err(error) => Err(connection_error(&error)),
+            Err(error) => Err(find_refusal(&error).unwrap_or_else(|| connection_error(&error))),
         }
     }
 

@@ -3,6 +3,7 @@
 use futures::FutureExt;
 use holdfast_env::Env;
 use holdfast_types::Fault;
+use std::error::Error;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::task::JoinHandle;
@@ -11,7 +12,7 @@ use tokio_postgres::{Client, Config, config};
 use super::block_queue::BlockQueue;
 use super::liveness::{HEARTBEAT, HEARTBEAT_INTERVAL};
 use super::prepared_queries::PreparedQueries;
-use super::{Canceller, describe, fault, transport};
+use super::{Canceller, describe, fault, find_refusal, transport};
 use crate::dsn::{Binding, Dsn};
 
 /// A connection whose settings are still those of the login. Dropping it stops its running statement.
@@ -23,6 +24,8 @@ pub(super) struct Connection {
     /// The number of statements not known to have ended.
     pub(super) running: Arc<AtomicUsize>,
     pub(super) prepared: PreparedQueries,
+    /// Whether the server has offered to bind SCRAM to the channel.
+    pub(super) can_bind: bool,
     driver: JoinHandle<()>,
     heartbeat: JoinHandle<()>,
 }
@@ -31,6 +34,7 @@ impl Connection {
     pub(super) async fn open(env: &Env, dsn: &Dsn) -> Result<Arc<Self>, Fault> {
         let (socket, channel) = transport::open(env, dsn).await?.into_parts();
         let block_queue = socket.block_queue();
+        let can_bind = socket.watch_binding();
         let mut config = Config::new();
         config
             .user(&dsn.user)
@@ -48,10 +52,12 @@ impl Connection {
             config.options(options);
         }
         transport::announce(&mut config, &channel);
-        let (client, driver) = config
-            .connect_raw(socket, channel)
-            .await
-            .map_err(|error| fault(&error).context(dsn))?;
+        let (client, driver) = config.connect_raw(socket, channel).await.map_err(|error| {
+            let refusal = error
+                .source()
+                .and_then(|cause| find_refusal(cause.downcast_ref()?));
+            refusal.unwrap_or_else(|| fault(&error)).context(dsn)
+        })?;
         let driver = tokio::spawn(async move {
             // A broken connection surfaces as an error of the current or the next statement.
             if let Err(error) = driver.await {
@@ -64,6 +70,7 @@ impl Connection {
             block_queue,
             running: Arc::default(),
             prepared: PreparedQueries::default(),
+            can_bind: can_bind.load(Ordering::Relaxed),
             driver,
             heartbeat: tokio::spawn(send_heartbeats(Weak::clone(connection))),
         }))

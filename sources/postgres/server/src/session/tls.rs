@@ -66,8 +66,8 @@ pub(super) async fn load(env: &Env, dsn: &Dsn) -> Result<ClientConfig, Fault> {
                 Some(system_roots()?)
             }
             (_, None) => None,
-            // Like libpq, `prefer` uses a root file only if it exists.
-            (TlsMode::Prefer, Some(place)) if is_absent(place) => None,
+            // Like libpq, these use a root file only if it exists.
+            (TlsMode::Prefer | TlsMode::Require, Some(place)) if is_absent(place) => None,
             (_, Some(place)) => Some(certificates(&read(place)?)?),
         };
         configuration(&dsn, trusted, &read)

@@ -9,7 +9,8 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::pin::Pin;
-use std::sync::LazyLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_postgres::config::{Config, SslMode, SslNegotiation};
@@ -17,6 +18,7 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use super::block_queue::{BlockQueue, RowSplitter};
 use super::error::unreachable;
+use super::login_guard::LoginGuard;
 use super::tls;
 use crate::dsn::{Dsn, Host, TlsMode};
 
@@ -30,6 +32,16 @@ pub(crate) struct ServerTransport {
 }
 
 impl ServerTransport {
+    fn new(socket: Box<dyn Socket>, dsn: &Dsn, channel: Channel) -> Self {
+        let stream = Stream {
+            socket,
+            splitter: RowSplitter::new(),
+            end_point: None,
+            guard: Some(Box::new(LoginGuard::new(dsn, &channel))),
+        };
+        Self { stream, channel }
+    }
+
     /// Returns the stream and its security properties.
     pub(crate) fn into_parts(self) -> (Stream, Channel) {
         (self.stream, self.channel)
@@ -57,7 +69,7 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<ServerTransport, Fault>
             dsn.certificate_name.as_ref().unwrap_or(host)
         }
         // A local socket cannot be eavesdropped on, and servers do not offer TLS there.
-        Host::Tcp(_) | Host::Local(_) => return Ok(plain(socket)),
+        Host::Tcp(_) | Host::Local(_) => return Ok(plain(socket, dsn)),
     };
     // pg_dump reads the same files, even if the server offers this session no TLS.
     tls::check_files(env, dsn).await?;
@@ -72,25 +84,19 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<ServerTransport, Fault>
                 if FALLBACKS.count(env.clock.monotonic()).is_some() {
                     tracing::warn!(%fault, "sslmode=prefer continues without TLS");
                 }
-                return connect(env, dsn).await.map(plain);
+                return Ok(plain(connect(env, dsn).await?, dsn));
             }
             other => other?,
         };
-        Ok(ServerTransport {
-            stream: Stream::new(socket),
-            channel: Channel {
-                encrypted: true,
-                end_point,
-            },
-        })
+        let channel = Channel {
+            encrypted: true,
+            end_point,
+        };
+        Ok(ServerTransport::new(socket, dsn, channel))
     } else if dsn.tls == TlsMode::Prefer {
-        Ok(plain(socket))
+        Ok(plain(socket, dsn))
     } else {
-        Err(Fault::precondition(format!(
-            "{dsn} does not offer TLS, but sslmode={} requires it",
-            dsn.tls.as_str()
-        ))
-        .hint("enable ssl on the server, or connect with sslmode=prefer"))
+        Err(dsn.refuse_plaintext())
     }
 }
 
@@ -104,14 +110,12 @@ async fn connect(env: &Env, dsn: &Dsn) -> Result<Box<dyn Socket>, Fault> {
     Ok(connection.socket)
 }
 
-fn plain(socket: Box<dyn Socket>) -> ServerTransport {
-    ServerTransport {
-        stream: Stream::new(socket),
-        channel: Channel {
-            encrypted: false,
-            end_point: None,
-        },
-    }
+fn plain(socket: Box<dyn Socket>, dsn: &Dsn) -> ServerTransport {
+    let channel = Channel {
+        encrypted: false,
+        end_point: None,
+    };
+    ServerTransport::new(socket, dsn, channel)
 }
 
 async fn ask_for_tls(socket: &mut Box<dyn Socket>) -> io::Result<bool> {
@@ -147,15 +151,15 @@ pub(crate) struct Stream {
     socket: Box<dyn Socket>,
     splitter: RowSplitter,
     end_point: Option<Vec<u8>>,
+    /// `None` after the login.
+    guard: Option<Box<LoginGuard>>,
 }
 
 impl Stream {
-    fn new(socket: Box<dyn Socket>) -> Self {
-        Self {
-            socket,
-            splitter: RowSplitter::new(),
-            end_point: None,
-        }
+    /// Returns a flag that the login sets if SCRAM can be bound to the channel.
+    pub(super) fn watch_binding(&self) -> Arc<AtomicBool> {
+        let guard = self.guard.as_ref();
+        guard.map_or_else(Arc::default, |guard| Arc::clone(&guard.can_bind))
     }
 
     /// Returns the queue that diverts rows from the stream.
@@ -193,7 +197,10 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self {
-            socket, splitter, ..
+            socket,
+            splitter,
+            guard,
+            ..
         } = &mut *self;
         loop {
             if splitter.give(buffer) {
@@ -209,6 +216,11 @@ impl AsyncRead for Stream {
             {
                 splitter.over();
                 return Poll::Ready(Err(error));
+            }
+            if let Some(login) = guard
+                && login.check(read_buffer.filled())?
+            {
+                *guard = None;
             }
             let length = read_buffer.filled().len();
             splitter.came(length);

@@ -140,11 +140,8 @@ impl<'a> ScratchDatabases<'a> {
     pub(super) async fn dump(&self, database: &DatabaseRestore) -> Result<DumpedSchema, Fault> {
         let server = &database.work_db.target;
         let session = database.work_db.open().await?;
-        let dsn = server
-            .dsn()
-            .with_database(database.hidden())
-            .with_fresh_password(server.env())
-            .await?;
+        let dsn = server.dsn().with_database(database.hidden());
+        let dsn = self.tool.prepare_login(server.env(), &dsn).await?;
         let options = DumpOptions {
             as_bytes: session.info().server_encoding == "SQL_ASCII",
             is_direct: session.info().is_direct,

@@ -1,3 +1,4 @@
+use holdfast_postgres::schema::{DumpTool, try_connection};
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::replication::ReplicationSession;
 use holdfast_postgres::server::session::{Purpose, Session};
@@ -208,4 +209,68 @@ async fn tls_that_is_required_and_not_offered_is_an_error() {
     assert!(fault.message.contains("does not offer TLS"), "{fault}");
     let dsn = format!("{}?sslmode=prefer", server.dsn("postgres"));
     assert!(!both(&dsn).await.expect("plain"));
+}
+
+#[tokio::test]
+async fn no_session_and_no_pg_dump_uses_a_method_that_require_auth_forbids() {
+    let (certificate, key) = Authority::new().issue(&["localhost"], "db");
+    let hba = |method: &str| {
+        format!(
+            "local all all trust\nhost all app 127.0.0.1/32 {method}\nhost all postgres 127.0.0.1/32 trust\n"
+        )
+    };
+    let options = Options::default()
+        .set("ssl", "on")
+        .set("log_connections", "on")
+        .hba(&hba("scram-sha-256"))
+        .file("server.crt", certificate)
+        .file("server.key", key);
+    let server = Server::start(options);
+    server.psql(
+        "postgres",
+        "CREATE ROLE app LOGIN REPLICATION PASSWORD 'pw'",
+    );
+    let at = |role: &str, methods: &str| {
+        format!(
+            "{}?password=pw&require_auth={methods}",
+            server.dsn_as(role, "postgres")
+        )
+    };
+    for (role, methods, is_allowed) in [
+        ("app", "md5,scram-sha-256", true),
+        ("app", "!password,!md5", true),
+        ("app", "!scram-sha-256", false),
+        ("app", "!md5,scram-sha-256", false),
+        ("app", "scram", false),
+        ("postgres", "none", true),
+        ("postgres", "scram-sha-256", false),
+    ] {
+        assert_eq!(
+            both(&at(role, methods)).await.is_ok(),
+            is_allowed,
+            "{role} {methods}"
+        );
+    }
+    let dsn: Dsn = at("app", "scram-sha-256").parse().expect("an address");
+    let major = server.psql(
+        "postgres",
+        "SELECT current_setting('server_version_num')::int / 10000",
+    );
+    let tool = DumpTool::find(&env(), major.parse().expect("a number"), None).await;
+    let tool = tool.expect("pg_dump");
+    let prepared = tool.prepare_login(&env(), &dsn).await.expect("a login");
+    try_connection(&tool, &prepared).await.expect("SCRAM");
+
+    server.put_file("pg_hba.conf", hba("password").as_bytes());
+    server.stop();
+    server.launch();
+    try_connection(&tool, &prepared).await.expect_err("pg_dump");
+    let session = Session::connect(&env(), &dsn, Purpose::Control).await.err();
+    let sender = ReplicationSession::connect(&env(), &dsn).await.err();
+    for refusal in [session, sender] {
+        let fault = refusal.expect("a refusal");
+        assert_eq!(fault.code, ErrorCode::FailedPrecondition);
+        assert!(fault.message.contains("in clear"), "{fault}");
+    }
+    assert!(!server.log().contains("method=password"));
 }
