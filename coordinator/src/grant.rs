@@ -82,10 +82,6 @@ pub(crate) fn task_grant(
         spec,
         hold: job.hold().map_or(0, |hold| hold.0),
         cluster_id: cluster.0.to_vec().into(),
-        needs_publication: task.kind == TaskKind::Plan
-            && ledger
-                .workers()
-                .any(|worker| is_before_test_decoding(&worker.version)),
         may_go_on_alone: job.kind() == JobKind::Follow
             && are_lone_followers_allowed(ledger, config),
         access_digest: digest_access(ledger, job).0.to_vec().into(),
@@ -113,8 +109,4 @@ pub(crate) fn digest_access(ledger: &Ledger, job: &Job) -> Digest {
         0 => Digest::of(&to_json(&access)),
         version => Digest::of(&to_json(&(access, version))),
     }
-}
-
-fn is_before_test_decoding(release: &str) -> bool {
-    release.starts_with("0.1.") || release.starts_with("0.2.")
 }

@@ -54,6 +54,8 @@ pub struct ScheduleScope {
     pub databases: Vec<String>,
     /// Whether their log is followed.
     pub is_followed: bool,
+    /// Whether its chains read the log through a publication.
+    pub has_publication: bool,
 }
 
 /// What something that a member lacks is needed for.

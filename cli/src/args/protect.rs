@@ -52,7 +52,8 @@ pub struct ProtectArgs {
     /// Accept a collection whose backups have other keys or contents, or are not encrypted
     #[arg(long)]
     pub ignore_existing_backups: bool,
-    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps
+    /// Go on in spite of a shortfall: unlimited-wal, if the server cannot limit the WAL that a slot keeps;
+    /// publication, to read the log through one, which can make a migration fail
     #[arg(long, value_name = "NAME")]
     pub accept: Vec<String>,
     /// Only check, and show the plan

@@ -34,6 +34,7 @@ pub(super) async fn check_source(
         (Target::Source, Some(scope)) => CheckWhat::Schedule(ScheduleScope {
             databases: scope.databases.clone(),
             is_followed: scope.followed,
+            has_publication: scope.publication,
         }),
         (target, _) => CheckWhat::Missing(target),
     };

@@ -23,6 +23,9 @@ pub const RECOVERY_POINT: &str = "10s";
 pub const KEEP: &str = "14d";
 /// The default cadence of restore tests.
 pub const RESTORE_TEST: &str = "@weekly";
+/// The name that accepts a publication, which can make a migration fail.
+const PUBLICATION: &str = "publication";
+
 /// The name that accepts a server whose slots may keep any amount of WAL.
 pub const UNLIMITED_WAL: &str = "unlimited-wal";
 /// Beyond that age, a full of each of this many months stays.
@@ -137,6 +140,9 @@ impl Protection {
             Some(time) => vec![option("recovery_point", time), option("compact", "true")],
             None => vec![option("no_chain", "true")],
         };
+        if self.accept.iter().any(|name| name == PUBLICATION) {
+            given.push(option(PUBLICATION, "true"));
+        }
         if let Some(limit) = self.restore_test_limit_mib {
             given.push(option("prove_limit_mib", &limit.to_string()));
         }
@@ -221,16 +227,17 @@ impl Protection {
         api: &dyn ControlApi,
         proposed: Option<v1::RegisterSourceRequest>,
     ) -> Result<Review, Fault> {
+        let options = self.request("").options.unwrap_or_default().read()?;
         let request = v1::CheckSourceRequest {
             proposed,
             name: self.source.clone(),
             schedule: Some(v1::ScheduleScope {
                 databases: self.databases.clone(),
                 followed: self.recovery_point.is_some(),
+                publication: options.publication,
             }),
             ..v1::CheckSourceRequest::default()
         };
-        let options = self.request("").options.unwrap_or_default().read()?;
         let mut review = Review::default();
         let mut bills = Vec::new();
         for member in api.check_source(request).await?.members {

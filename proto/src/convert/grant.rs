@@ -126,7 +126,6 @@ impl From<&Grant> for v1::TaskGrant {
             spec: to_json(&grant.spec),
             hold: grant.hold.map_or(0, |hold| hold.0),
             cluster_id: Bytes::copy_from_slice(&grant.cluster.0),
-            needs_publication: false,
             may_go_on_alone: false,
             access_digest: Default::default(),
             work: Some(work),
@@ -171,10 +170,7 @@ impl TryFrom<v1::TaskGrant> for Grant {
             },
             None => return Err(malformed("grant.work", "is missing")),
         };
-        let mut spec = from_json(&wire.spec, "grant.spec")?;
-        if let JobSpec::Backup(backup) = &mut spec {
-            backup.job_options.publication |= wire.needs_publication;
-        }
+        let spec = from_json(&wire.spec, "grant.spec")?;
         Ok(Self {
             lease: Lease::new(wire.job, wire.task, wire.epoch),
             spec,

@@ -86,7 +86,7 @@ impl Story {
         let [clock, into, state] = ["clock.so", "c", "follower"].map(|name| directory.path(name));
         let line = format!(
             "LD_PRELOAD={clock} {} backup postgres://postgres@127.0.0.1:{port} INTO {into} --state-dir {state} \
-             --database shop --database bank --recovery-point 1s",
+             --database shop --database bank --recovery-point 1s --publication",
             holdfast_binary().display()
         );
         let words = line.split(' ').map(String::from).collect();

@@ -18,7 +18,7 @@ const SUBSCRIBER: &str =
 fn a_layer_does_not_take_the_time_of_a_replicated_commit_for_its_own() {
     let shop = ShopServer::new(SUBSCRIBER);
     let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
-    backup("--start-chain").assert_ok();
+    backup("--start-chain --publication").assert_ok();
     let before = shop.now();
     replicate(&shop, "INSERT INTO orders VALUES (1)");
     shop.sql("INSERT INTO orders VALUES (2)");
@@ -125,4 +125,23 @@ fn a_sequence_that_was_restarted_later_continues_after_the_restored_rows() {
     shop.types(&tables).assert_ok();
     let next = "SELECT nextval('orders_id_seq'), nextval('users_id_seq')";
     assert_eq!(shop.server.psql("postgres", next), "10|2");
+}
+
+#[test]
+fn a_subscriber_gets_no_publication_that_would_fail_its_migration() {
+    let shop = ShopServer::new(&format!("{SUBSCRIBER}; INSERT INTO orders VALUES (1)"));
+    let backup = |more: &str| shop.types(&format!("holdfast backup $SERVER/shop INTO ./c {more}"));
+    backup("--start-chain").assert_ok();
+    replicate(&shop, "INSERT INTO orders VALUES (2)");
+    shop.sql(
+        "ALTER TABLE orders DROP CONSTRAINT orders_pkey, ADD key int; UPDATE orders SET key = -id;
+        ALTER TABLE orders ADD PRIMARY KEY (key)",
+    );
+    backup("--append").assert_ok();
+    shop.types("holdfast restore ./c --to $SERVER/copy")
+        .assert_ok();
+    assert_eq!(
+        shop.server.psql("copy", "SELECT sum(key) FROM orders"),
+        "-3"
+    );
 }

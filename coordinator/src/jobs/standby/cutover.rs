@@ -61,10 +61,12 @@ async fn check_new_server(
         .schedules
         .iter()
         .map(|schedule| &schedule.template.job_options);
+    let has_publication = options.clone().any(|options| options.publication);
     let is_followed = options.any(|options| options.recovery_point.is_some());
     let what = CheckWhat::Schedule(ScheduleScope {
         databases: vec![find_name(promotion).to_owned()],
         is_followed,
+        has_publication,
     });
     let (_, outcome) = ask_member(core, &leader.term, promotion.kind, &handover.member, what).await;
     let check: MemberCheck = from_json(&outcome?.report, "the check of the new server")?;

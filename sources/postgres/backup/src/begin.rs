@@ -32,7 +32,7 @@ use crate::{
     rollback, wal_budget,
 };
 
-use crate::preflight::{Mode, PublicationReason, Request};
+use crate::preflight::{Mode, Request};
 
 use hold_placer::HoldPlacer;
 use settling::{database_plan, settling, unreadable};
@@ -45,9 +45,8 @@ pub(crate) async fn begin(
     let session = member
         .pooled(&member.dsn.database, Purpose::Control)
         .await?;
-    let is_requested = backup.job_options.publication;
     let mut request = Request {
-        publication: is_requested.then_some(PublicationReason::Requested),
+        publication: backup.job_options.publication,
         decodes_on_standby: backup.keeps_hold,
         ..Request::default()
     };
@@ -56,10 +55,9 @@ pub(crate) async fn begin(
             Ok(relations) => break relations,
             Err(fault) => fault,
         };
-        let has_refused_text = matches!(request.publication, Some(PublicationReason::Refused(_)));
         match Plugin::refused_by(&fault) {
-            Some(Plugin::TestDecoding) if !has_refused_text => {
-                request.publication = Some(PublicationReason::Refused(fault.message));
+            Some(Plugin::TestDecoding) if request.test_decoding_refusal.is_none() => {
+                request.test_decoding_refusal = Some(fault.message);
             }
             Some(Plugin::Pgoutput) if !request.is_pgoutput_refused => {
                 request.is_pgoutput_refused = true
@@ -74,13 +72,6 @@ pub(crate) async fn begin(
             _ => return Err(fault),
         }
     };
-    if let Some(PublicationReason::Refused(message)) = request.publication
-        && !request.is_pgoutput_refused
-    {
-        backup
-            .notes
-            .add(format!("the log is read through a publication: {message}"));
-    }
     member.idle.give_back(session);
     Ok(relations)
 }

@@ -1,5 +1,6 @@
 //! Converts a server's preflight report to the check format that all sources share.
 
+use holdfast_postgres_log::hold::PREFIX;
 use holdfast_postgres_restore::may_create_databases;
 use holdfast_postgres_server::layout::{Handling, WholeReason};
 use holdfast_postgres_server::plugin::Plugin;
@@ -9,7 +10,7 @@ use holdfast_source::{CheckFinding, CheckLevel, DatabaseSize, MemberCheck};
 use holdfast_types::Fault;
 use holdfast_types::check::ScheduleScope;
 
-use crate::preflight::{Mode, PreflightReport, PublicationReason, Request, Severity};
+use crate::preflight::{Mode, PreflightReport, Request, Severity};
 use crate::{PostgresMember, hold_status, lacks, preflight, schedule_needs};
 
 /// The maximum number of relations without findings that are listed per database. The rest are only
@@ -30,10 +31,15 @@ pub(crate) async fn check(
             .is_some(),
         None => false,
     };
+    let publication = match scope {
+        Some(scope) => scope.has_publication,
+        None => refusal.is_some() && has_published_chain(member).await?,
+    };
     let request = Request {
         connections: throttle::max_member_sessions(member.limits.streams),
         is_pgoutput_refused,
-        publication: refusal.map(PublicationReason::Refused),
+        publication,
+        test_decoding_refusal: refusal,
         finds_owners: scope.is_some(),
         ..Request::default()
     };
@@ -80,6 +86,14 @@ pub(crate) async fn check(
         .await?;
     }
     Ok(check)
+}
+
+/// Whether a chain reads the server's log through a publication, so that its user has chosen one.
+async fn has_published_chain(member: &PostgresMember) -> Result<bool, Fault> {
+    let session = Session::connect(&member.env, &member.dsn, Purpose::Control).await?;
+    let sql = "SELECT FROM pg_catalog.pg_replication_slots
+        WHERE plugin = 'pgoutput' AND pg_catalog.starts_with(slot_name::text, $1)";
+    Ok(!session.query(sql, &[&PREFIX]).await?.is_empty())
 }
 
 fn mode(report: &PreflightReport) -> (&'static str, String) {

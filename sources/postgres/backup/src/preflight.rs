@@ -12,7 +12,6 @@ mod report;
 mod server;
 
 pub(crate) use grantee::Grantee;
-pub use plugin::PublicationReason;
 pub(crate) use plugin::find_refusal;
 pub(crate) use relation::FOR_ALL_TABLES;
 pub use report::{DatabaseReport, Finding, Mode, PreflightReport, RelationReport, Severity};
@@ -47,8 +46,10 @@ pub struct Request {
     /// The databases whose chain continues, each with its plugin. Their keyed tables are not planned
     /// again, so estimated sizes are enough.
     pub continued: BTreeMap<Oid, Plugin>,
-    /// Why new chains need a publication, if all of them do.
-    pub publication: Option<PublicationReason>,
+    /// Whether the user has asked for a publication.
+    pub publication: bool,
+    /// The message with which the server has refused `test_decoding`.
+    pub test_decoding_refusal: Option<String>,
     /// Whether the server has refused `pgoutput`.
     pub is_pgoutput_refused: bool,
     /// Whether to find the owners whose objects the role cannot restore.
@@ -68,7 +69,8 @@ impl Default for Request {
             target: Target::Source,
             has_exclusions: false,
             continued: BTreeMap::new(),
-            publication: None,
+            publication: false,
+            test_decoding_refusal: None,
             is_pgoutput_refused: false,
             finds_owners: false,
             decodes_on_standby: true,

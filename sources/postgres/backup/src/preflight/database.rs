@@ -85,8 +85,7 @@ async fn inside(
     match request.continued.get(&database.oid) {
         Some(plugin) => report.plugin = *plugin,
         None => {
-            let choosing = plugin::choose(&session, request, database.may_create);
-            let (plugin, finding) = choosing.await?;
+            let (plugin, finding) = plugin::choose(&session, request).await?;
             report.plugin = plugin;
             report.findings.extend(finding);
         }

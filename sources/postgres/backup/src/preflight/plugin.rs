@@ -1,5 +1,5 @@
-//! Chooses the plugin of a new chain. It is `test_decoding`, unless there is a reason for a
-//! publication.
+//! Chooses the plugin of a new chain. It is `test_decoding`, unless the user has asked for a publication, which
+//! can make a migration fail.
 
 use holdfast_env::Env;
 use holdfast_postgres_log::changes::has_origins;
@@ -10,7 +10,6 @@ use holdfast_postgres_server::plugin::Plugin;
 use holdfast_postgres_server::replication::ReplicationSession;
 use holdfast_postgres_server::session::Session;
 use holdfast_types::Fault;
-use std::fmt;
 use std::time::Duration;
 
 use super::Request;
@@ -30,29 +29,8 @@ const LARGE_VALUE_BYTES: u32 = 500 << 20;
 /// are searched as long as their heaps add up to 128 MiB.
 const LARGE_COLUMNS: &str = include_str!("plugin/large_columns.sql");
 
-/// The reason that a chain reads its log through a publication.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PublicationReason {
-    /// The user has asked for one, or a worker of an older release needs it.
-    Requested,
-    /// The server does not allow `test_decoding`, with its message.
-    Refused(String),
-    /// Only `pgoutput` shows which commits are replicated, and so have no local time.
-    Replicated,
-    /// This table has a value that `test_decoding` cannot print.
-    LargeValue(String),
-}
-
-impl fmt::Display for PublicationReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Requested => f.write_str("that was requested"),
-            Self::Refused(message) => write!(f, "the server refuses test_decoding ({message})"),
-            Self::Replicated => f.write_str("the database applies replicated transactions"),
-            Self::LargeValue(table) => write!(f, "{table} has a value of 500 MiB or more"),
-        }
-    }
-}
+/// How the user asks for a publication.
+const OPT_IN: &str = "--publication, or protect with --accept publication";
 
 /// Tries a temporary slot of a plugin, and returns the server's message if it refuses that plugin. Any
 /// other failure is left to the other checks.
@@ -72,18 +50,32 @@ pub(crate) async fn find_refusal(env: &Env, dsn: &Dsn, plugin: Plugin) -> Option
     }
 }
 
-/// Returns the finding for a server that allows neither plugin.
+/// Whether new chains get a publication. A new database joins a chain that has one, if nothing else works.
+fn is_publication_chosen(request: &Request) -> bool {
+    let mut continued = request.continued.values();
+    request.publication
+        || request.test_decoding_refusal.is_some()
+            && continued.any(|plugin| plugin.needs_publication())
+}
+
+/// Returns the finding for a server that refuses `test_decoding`.
 pub(super) fn check_allowed(request: &Request) -> Option<Finding> {
-    let Some(PublicationReason::Refused(message)) = &request.publication else {
-        return None;
+    let message = request.test_decoding_refusal.as_ref()?;
+    let about = "output_plugin_libraries";
+    if request.is_pgoutput_refused {
+        let what = format!("the server allows neither test_decoding nor pgoutput: {message}");
+        let remedy = "add test_decoding and pgoutput to output_plugin_libraries, and reload the configuration";
+        return Some(Finding::new(Severity::NoLog, about, what).with_remedy(remedy));
+    }
+    let severity = if is_publication_chosen(request) {
+        Severity::Note
+    } else {
+        Severity::NoLog
     };
-    let what = format!("the server allows neither test_decoding nor pgoutput: {message}");
-    let finding = Finding::new(Severity::NoLog, "output_plugin_libraries", what);
-    let remedy =
-        "add test_decoding and pgoutput to output_plugin_libraries, and reload the configuration";
-    request
-        .is_pgoutput_refused
-        .then(|| finding.with_remedy(remedy))
+    let what =
+        format!("the server refuses test_decoding ({message}), so a chain needs --publication");
+    let remedy = format!("install and allow test_decoding; or back up with {OPT_IN}: {RISK}");
+    Some(Finding::new(severity, about, what).with_remedy(remedy))
 }
 
 /// Returns the plugin for a new chain of the session's database, and what the user should know.
@@ -91,36 +83,30 @@ pub(super) fn check_allowed(request: &Request) -> Option<Finding> {
 pub(super) async fn choose(
     session: &Session,
     request: &Request,
-    may_publish: bool,
 ) -> Result<(Plugin, Option<Finding>), Fault> {
     if request.is_pgoutput_refused {
         let what = "the server does not allow pgoutput, so none is used";
         let finding = Finding::new(Severity::Warning, "publication", what)
             .with_remedy("add pgoutput to output_plugin_libraries");
-        let is_wanted = request.publication == Some(PublicationReason::Requested);
+        let is_wanted = request.publication && request.test_decoding_refusal.is_none();
         return Ok((Plugin::TestDecoding, is_wanted.then_some(finding)));
     }
-    let required = request.publication.as_ref();
-    let reason = match required {
-        Some(reason) => reason.clone(),
-        None if has_origins(session).await? => PublicationReason::Replicated,
-        None => match session.waiting_briefly(find_large_value(session)).await? {
-            Some(table) => PublicationReason::LargeValue(table),
-            None => return Ok((Plugin::TestDecoding, None)),
-        },
-    };
-    if may_publish || required.is_some() {
-        let what = format!("the log is read through one, because {reason}: {RISK}");
+    if is_publication_chosen(request) {
+        let what = format!("the log is read through one: {RISK}");
         let finding = Finding::new(Severity::Note, "publication", what);
         return Ok((Plugin::Pgoutput, Some(finding)));
     }
-    let cost = match reason {
-        PublicationReason::Replicated => "its commits have no times",
-        _ => "a change of it makes the next backup copy all tables",
+    let cost = if has_origins(session).await? {
+        "the database applies replicated transactions, so its commits have no times".to_owned()
+    } else if let Some(table) = session.waiting_briefly(find_large_value(session)).await? {
+        format!(
+            "{table} has a value of 500 MiB or more, whose change makes the next backup copy all tables"
+        )
+    } else {
+        return Ok((Plugin::TestDecoding, None));
     };
-    let what = format!("{reason}, and the role may not create one: {cost}");
-    let finding = Finding::new(Severity::Warning, "publication", what);
-    let remedy = "give the role CREATE on the database, and make it a member of the tables' owners";
+    let finding = Finding::new(Severity::Warning, "test_decoding", cost);
+    let remedy = format!("to avoid that, back up with {OPT_IN}: {RISK}");
     Ok((Plugin::TestDecoding, Some(finding.with_remedy(remedy))))
 }
 

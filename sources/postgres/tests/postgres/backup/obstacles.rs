@@ -291,7 +291,7 @@ async fn a_slot_that_is_being_streamed_is_left_to_its_follower() {
 }
 
 #[tokio::test]
-async fn a_server_without_test_decoding_gets_a_publication() {
+async fn a_server_without_test_decoding_gets_a_publication_only_on_request() {
     let everyone = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     let libraries = tempfile::Builder::new().permissions(everyone).tempdir();
     let libraries = libraries.expect("a directory");
@@ -310,12 +310,20 @@ async fn a_server_without_test_decoding_gets_a_publication() {
 
     let mut job = Job::over(server, &server.dsn(&database), &database, 17, limits());
     let check = job.member.check().await.expect("a check");
-    let says_why =
-        |what: &str| what.contains("the server refuses test_decoding") && what.contains("UNLOGGED");
+    let says_why = |what: &str| {
+        what.contains("the server refuses test_decoding") && what.contains("--publication")
+    };
     assert!(
         check.findings.iter().any(|finding| says_why(&finding.what)),
         "{check:?}"
     );
+    assert!(check.why_no_log.is_some_and(|why| says_why(&why)));
+    job.run(false).await.expect("a full in snapshot mode");
+    let count = "SELECT count(*) FROM pg_publication";
+    assert_eq!(server.psql(&database, count), "0");
+
+    job.chain.0.clear();
+    job.options.publication = true;
     job.run(false).await.expect("a full");
     server.psql(&database, "DELETE FROM t WHERE id = 1");
     job.run(false).await.expect("an incremental");
@@ -324,4 +332,5 @@ async fn a_server_without_test_decoding_gets_a_publication() {
         server.psql(&database, "SELECT plugin FROM pg_replication_slots"),
         "pgoutput"
     );
+    assert_eq!(job.member.check().await.expect("a check").why_no_log, None);
 }

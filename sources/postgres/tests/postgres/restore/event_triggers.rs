@@ -2,7 +2,7 @@
 
 use holdfast_env::Env;
 use holdfast_postgres::backup::Limits;
-use holdfast_postgres::backup::preflight::{Mode, PublicationReason, Request, check};
+use holdfast_postgres::backup::preflight::{Mode, Request, check};
 use holdfast_postgres_testing::{Options, Server, Version, client_tools_18};
 use holdfast_source::LoggedSource;
 use holdfast_types::{HoldId, Target};
@@ -68,7 +68,7 @@ async fn a_trigger_that_cannot_be_stopped_leads_to_snapshot_mode() {
             &dsn,
             Some(&[&database]),
             &Request {
-                publication: Some(PublicationReason::Requested),
+                publication: true,
                 ..Request::default()
             },
         )

@@ -1,5 +1,5 @@
 use holdfast_postgres::backup::preflight::{
-    Finding, Mode, PreflightReport, PublicationReason, Request, Severity, check,
+    Finding, Mode, PreflightReport, Request, Severity, check,
 };
 use holdfast_postgres::server::dsn::Dsn;
 use holdfast_postgres::server::layout::{Handling, WholeReason};
@@ -103,14 +103,10 @@ async fn a_role_without_rights_is_told_what_it_lacks() {
         let open = relations.find(|relation| relation.layout.name == "open");
         open.expect("it is there").layout.handling
     };
-    let requested = || Some(PublicationReason::Requested);
-    assert_eq!(handling(None).await, Handling::Keyed);
-    assert_eq!(
-        handling(requested()).await,
-        Handling::Whole(WholeReason::NotOwner)
-    );
+    assert_eq!(handling(false).await, Handling::Keyed);
+    assert_eq!(handling(true).await, Handling::Whole(WholeReason::NotOwner));
     server.psql(&database, "GRANT owner TO \"poor role\"");
-    assert_eq!(handling(requested()).await, Handling::Keyed);
+    assert_eq!(handling(true).await, Handling::Keyed);
     drop(session);
 }
 
