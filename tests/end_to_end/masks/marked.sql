@@ -9,6 +9,7 @@ ALTER DATABASE shop SET work_mem = '9MB';
 CREATE SERVER warehouse FOREIGN DATA WRAPPER postgres_fdw OPTIONS (dbname 'warehouse');
 CREATE SERVER vault FOREIGN DATA WRAPPER postgres_fdw OPTIONS (dbname 'postgres://app:zqxprivate@vault');
 CREATE USER MAPPING FOR app SERVER warehouse OPTIONS (user 'app', password 'zqxprivate');
+CREATE FUNCTION sign() RETURNS int LANGUAGE sql SET app.signing_key = 'zqxprivate' AS 'SELECT 1';
 CREATE SUBSCRIPTION feed CONNECTION 'password=zqxprivate' PUBLICATION feed WITH (connect = false, slot_name = NONE);
 SELECT lo_from_bytea(0, 'zqxprivate');
 

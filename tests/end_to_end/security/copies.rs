@@ -108,7 +108,10 @@ fn a_copy_of_one_customer_has_no_secret_of_production() {
         "{USERS}; RESET ROLE; ALTER ROLE web PASSWORD 'a password'; ALTER ROLE web SET app.key = 'planted-role';
         ALTER DATABASE shop SET app.key = 'planted-database'; CREATE FOREIGN DATA WRAPPER billing;
         CREATE SERVER billing FOREIGN DATA WRAPPER billing OPTIONS (api_key 'planted-server');
-        CREATE USER MAPPING FOR web SERVER billing OPTIONS (password 'planted-mapping')"
+        CREATE USER MAPPING FOR web SERVER billing OPTIONS (password 'planted-mapping');
+        CREATE FUNCTION sign() RETURNS text LANGUAGE sql SET app.key = E'a\\n    AS planted-function'
+            SET work_mem = '7MB' SET app.salt = 'planted-salt' AS $$SELECT current_setting('work_mem')$$;
+        CREATE PROCEDURE pay() LANGUAGE sql SET app.key = 'planted-procedure' BEGIN ATOMIC SELECT 1; END"
     ));
     shop.sql("CREATE SUBSCRIPTION prices CONNECTION 'password=planted-subscription' PUBLICATION p WITH (connect = false)");
     shop.types("holdfast backup $SERVER/shop INTO ./c && mkdir all one")
@@ -119,7 +122,7 @@ fn a_copy_of_one_customer_has_no_secret_of_production() {
     };
     shop.types("holdfast export ./c -o all/shop.dump")
         .assert_ok();
-    assert_eq!(count_secrets("all/*"), 6);
+    assert_eq!(count_secrets("all/*"), 9);
 
     for file in ["ann.dump", "ann.sql"] {
         let export = shop.types(&format!("holdfast export ./c --for users=1 -o one/{file}"));
@@ -127,6 +130,7 @@ fn a_copy_of_one_customer_has_no_secret_of_production() {
     }
     shop.types("holdfast restore ./c --for users=1 --to $SERVER/ann")
         .assert_ok();
+    assert_eq!(shop.server.psql("ann", "CALL pay(); SELECT sign()"), "7MB");
     let dump = shop.server.binaries().join("pg_dump");
     shop.types(&format!(
         "{} --create $SERVER/ann >one/restored",

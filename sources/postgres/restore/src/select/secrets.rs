@@ -30,7 +30,7 @@ pub(super) fn remove_settings(database: &mut SelectedDatabase) {
     database.findings.extend(list_in_notes(LEFT_OUT, omitted));
 }
 
-/// Removes the definitions that hold passwords, or that would reach other servers.
+/// Removes the definitions that would reach other servers, and the passwords and keys in others.
 pub(crate) fn remove_definitions(archive: &mut Archive) -> Vec<Finding> {
     let mut omitted = Vec::new();
     let mut removed = Vec::new();
@@ -42,6 +42,10 @@ pub(crate) fn remove_definitions(archive: &mut Archive) -> Vec<Finding> {
             removed.push(entry.id);
         } else if entry.remove_secret_options() {
             omitted.push(format!("the options of {}", entry.display_name()));
+        }
+        for name in entry.remove_custom_settings() {
+            let name = name.escape_debug();
+            omitted.push(format!("setting {name} of {}", entry.display_name()));
         }
     }
     let gone = archive.with_dependents(removed.into_iter().collect());

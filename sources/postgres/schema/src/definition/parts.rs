@@ -1,7 +1,12 @@
 //! Takes single parts out of definitions.
 
+use holdfast_postgres_server::sql_tokens::unquote;
+
 use super::parser::split_at_words;
-use crate::Entry;
+use crate::{Entry, Kind};
+
+/// The beginning of a function's setting. pg_dump gives each a line, and quotes its whole name.
+const SET_CLAUSE: &str = "\n    SET ";
 
 impl Entry {
     /// Returns a function's definition without its arguments, its result and its language.
@@ -52,6 +57,30 @@ impl Entry {
             self.definition = format!("{server};\n");
         }
         has_secret
+    }
+
+    /// Removes the settings of applications and extensions from a function's `SET` clauses. Returns their names.
+    pub fn remove_custom_settings(&mut self) -> Vec<String> {
+        let mut names = Vec::new();
+        if self.kind() != Kind::Function {
+            return names;
+        }
+        let mut kept = String::new();
+        let mut rest = self.definition.as_str();
+        while let Some((before, clause)) = split_at_words(rest, SET_CLAUSE) {
+            let (name, _) = split_at_words(clause, " TO ").unwrap_or_default();
+            // A line break in a value is inside its literal.
+            let end = split_at_words(clause, "\n").map_or(clause.len(), |(line, _)| line.len());
+            let (clause, after) = clause.split_at(end);
+            kept.push_str(before);
+            match unquote(name).filter(|name| name.contains('.')) {
+                Some(name) => names.push(name),
+                None => kept.extend([SET_CLAUSE, clause]),
+            }
+            rest = after;
+        }
+        self.definition = kept + rest;
+        names
     }
 
     /// Whether the definition alters only the table with this quoted name.
