@@ -89,6 +89,9 @@ fn compare_restores(first_table: Option<&str>) {
             .flat_map(|table| ["--first-table", table]),
     );
     let restore = run(&line);
+    let activation = "UPDATE cron.job SET active = true WHERE jobid IN (1);";
+    assert!(restore.stderr.contains(activation), "{restore:?}");
+    target.psql(OF_PG_CRON, activation);
     let mut wrong: Vec<String> = Vec::new();
     for database in &databases {
         let ours = differences(&source, &target, &database.name);

@@ -609,6 +609,7 @@ mod tests {
                 segments: Vec::new(),
                 patterns: Vec::new(),
                 is_upper_bound: true,
+                is_growing: true,
             }),
             shortfalls: vec!["a layer".into()],
             point_budget: Some(20),

@@ -135,6 +135,9 @@ pub struct LogPoint {
     /// Whether the segments only limit the restore point. Each database is then restored as of the
     /// last time that its log covers, or else as of the end of the newest layer.
     pub is_upper_bound: bool,
+    /// Whether a follower has added to the log during the request, so that its server is alive.
+    #[serde(default, with = "added", skip_serializing_if = "added::is_default")]
+    pub is_growing: bool,
 }
 
 /// An object that the collected log cannot restore.

@@ -18,8 +18,8 @@ use holdfast_format::{Chain, Manifest, RestorePlan};
 use holdfast_proto::v1;
 use holdfast_types::mask::MaskSecret;
 use holdfast_types::{
-    ChainKey, Fault, JobOptions, JobSpec, Millis, RestoreSpec, SourceRecord, TableName, Target,
-    Timestamp, check_shortfalls,
+    ChainKey, Fault, JobOptions, JobSpec, LogPoint, Millis, RestoreSpec, SourceRecord, TableName,
+    Target, Timestamp, check_shortfalls,
 };
 use std::collections::BTreeSet;
 
@@ -197,9 +197,13 @@ async fn resolve(
         fallback.recovery_point = Millis(0);
     }
     let mut spec = resolve_in(core, parsed, &found.chain, plan, found.encryption)?;
+    let is_growing = commits.has_grown && commits.lost_servers.is_empty();
     let mut notes = [commits.lost_servers, commits.hindrances].concat();
     notes.extend(found.note);
-    spec.job_options.log_point = log_point;
+    spec.job_options.log_point = log_point.map(|point| LogPoint {
+        is_growing,
+        ..point
+    });
     spec.job_options.fallback = fallback;
     let accepted = shortfalls.into_iter().take(MAX_SHORTFALLS);
     spec.job_options.shortfalls = accepted.map(|shortfall| shortfall.what).collect();

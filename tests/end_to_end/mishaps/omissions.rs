@@ -43,7 +43,7 @@ fn what_the_role_cannot_see_is_a_problem_and_a_restored_subscription_is_noted() 
     assert_ends(
         &shop.types("holdfast restore ./c --to $SERVER/copy"),
         0,
-        "slot_name = NONE",
+        "subscription feed has no replication slot",
     );
 }
 

@@ -94,5 +94,6 @@ pub(super) fn log_point(
         segments,
         patterns,
         is_upper_bound,
+        is_growing: false,
     }
 }

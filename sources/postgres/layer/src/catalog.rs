@@ -93,6 +93,10 @@ pub struct DatabaseCatalog {
     /// When the server that gave this layer was started. `None` as for the last commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_started_at: Option<Timestamp>,
+    /// Where the worker reached that server: `host:port`, or the path of a socket. A restore asks there whether the
+    /// original is alive. `None` in complete points, and as for the last commit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_address: Option<String>,
     /// Whether this layer continues an older layer of the chain.
     pub continues: bool,
     /// Whether [`Self::versions`] has every change in the window, so that any commit in it can be

@@ -1,6 +1,7 @@
 //! The end of a restore. It builds the objects that follow the rows, verifies the loaded data, and
 //! publishes.
 
+mod activation;
 mod attachments;
 pub mod comparison;
 pub mod database;

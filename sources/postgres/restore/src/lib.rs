@@ -33,6 +33,8 @@ mod entry_points;
 pub mod finish;
 pub mod for_standby;
 pub mod load;
+mod original;
+mod pg_cron_jobs;
 mod placement;
 pub mod plan;
 mod provider_share;
@@ -51,6 +53,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
 pub use database_destination::DatabaseDestination;
+pub use pg_cron_jobs::IS_LOCAL_JOB;
 pub use reporter::RestoreReporter;
 
 pub use entry_points::Restorer;

@@ -339,7 +339,7 @@ impl<'a> SpanLoader<'a> {
             target,
             forms: Arc::new(forms),
             table,
-            filter: RowFilter::of(self.database, layout)?,
+            filter: RowFilter::of_restore(self.database, layout)?,
             oid: layout.oid,
             is_sampled,
             part_size: self.restore.part_size.0,

@@ -24,7 +24,6 @@ mod watchers;
 
 use holdfast_postgres_layer::name_list::list;
 use holdfast_postgres_schema::{Archive, Clause, Entry, EntryId, Kind, OWN_PUBLICATIONS};
-use holdfast_postgres_server::identifier::quote;
 use holdfast_postgres_server::session::Session;
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
 use holdfast_types::{ErrorCode, Fault, Globals as Scope, Target};
@@ -400,14 +399,7 @@ fn subscriptions(definitions: &DatabaseSchema) -> Vec<Finding> {
     let entries = definitions.subset.entries.iter();
     let restored =
         entries.filter(|entry| entry.label == "SUBSCRIPTION" && definitions.options.subscriptions);
-    let finding = |entry: &Entry| {
-        let how = format!(
-            "it is disabled, and names the original's replication slot: dropping it would drop that slot; \
-             in a copy, first run ALTER SUBSCRIPTION {} SET (slot_name = NONE)",
-            quote(&entry.name)
-        );
-        Finding::changed(entry.display_name(), how)
-    };
+    let finding = |entry: &Entry| Finding::changed(entry.display_name(), "it is disabled");
     restored.map(finding).collect()
 }
 

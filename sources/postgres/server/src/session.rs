@@ -50,6 +50,7 @@ pub use pinned_settings::{Purpose, data_settings};
 pub use pooler_connection::{ConsoleRow, PoolerConnection};
 pub use row_values::hide_row_values;
 pub use server_info::{NEWEST, ServerInfo};
+pub use transport::is_listening;
 pub(crate) use transport::{Channel, Stream, open};
 
 use std::sync::Arc;

@@ -13,7 +13,7 @@ use holdfast_postgres_restore::load::absent_tables::is_present;
 use holdfast_postgres_restore::plan::definitions::{DatabaseSchema, read_definitions};
 use holdfast_postgres_restore::resources::Resources;
 use holdfast_postgres_restore::select::{SelectedDatabase, broken};
-use holdfast_postgres_restore::{TargetFacts, try_in_savepoint, without_values};
+use holdfast_postgres_restore::{IS_LOCAL_JOB, TargetFacts, try_in_savepoint, without_values};
 use holdfast_postgres_schema::{Plan, PlanOptions};
 use holdfast_postgres_server::identifier::{identifier_list, literal, qualified, quote};
 use holdfast_postgres_server::layout::Layout;
@@ -37,9 +37,6 @@ const LAUNCHER: &str = "pg_cron scheduler";
 /// The launcher tries to connect once a second, so a new standby may not have it yet.
 const LAUNCHER_POLLS: u32 = 30;
 const LAUNCHER_POLL_PAUSE: Duration = Duration::from_millis(100);
-
-/// Holds for a job that connects to the server which runs it.
-const IS_LOCAL: &str = "nodename ~ '^(localhost$|127\\.0\\.0\\.1$|::1$|/|$)'";
 
 pub(crate) async fn has_launcher(session: &Session, database: &str) -> Result<bool, Fault> {
     let sql = format!(
@@ -247,7 +244,7 @@ async fn redirect_jobs(
     let old = literal(database.source_name()?);
     let new = literal(&database.name);
     let sql = format!(
-        "UPDATE pg_temp.{STAGED} SET active = false WHERE active AND NOT (database = {old} AND {IS_LOCAL})
+        "UPDATE pg_temp.{STAGED} SET active = false WHERE active AND NOT (database = {old} AND {IS_LOCAL_JOB})
          RETURNING jobid, database, nodename"
     );
     for job in query_rows(session, CONTEXT, &sql).await? {
@@ -262,7 +259,7 @@ async fn redirect_jobs(
         "UPDATE pg_temp.{STAGED} SET nodeport = pg_catalog.current_setting('port')::int,
             database = CASE database WHEN {old} THEN {new} ELSE database END,
             nodename = coalesce((SELECT setting FROM pg_catalog.pg_settings WHERE name = 'cron.host' AND nodename = 'localhost'), nodename)
-         WHERE {IS_LOCAL};
+         WHERE {IS_LOCAL_JOB};
          SELECT jobid, username FROM pg_temp.{STAGED} WHERE active AND username NOT IN (SELECT rolname FROM pg_catalog.pg_roles)"
     );
     for job in query_rows(session, CONTEXT, &sql).await? {

@@ -7,4 +7,6 @@ INSERT INTO maintenance.runs (job, at) SELECT 'job ' || n % 3, timestamptz '2026
 CREATE FUNCTION maintenance.run(name text) RETURNS void LANGUAGE sql AS 'INSERT INTO maintenance.runs (job) VALUES (name)';
 SELECT cron.schedule('yearly', '0 0 1 1 *', $$SELECT maintenance.run('yearly')$$);
 SELECT cron.schedule('leap day', '30 4 29 2 *', 'VACUUM maintenance.runs');
+-- A restore would give local jobs the port of their new server.
+UPDATE cron.job SET nodename = 'elsewhere.invalid';
 UPDATE cron.job SET active = false WHERE jobname = 'leap day';

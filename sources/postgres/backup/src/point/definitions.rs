@@ -277,6 +277,7 @@ async fn read_catalog(
         ended_at: base.ended_at,
         last_commit: None,
         server_started_at: None,
+        server_address: None,
         continues: true,
         history: false,
         relations,

@@ -96,6 +96,7 @@ pub(super) fn draft_catalog(
             .and_then(|changes| changes.rest.last_commit)
             .or_else(|| window.parent.as_ref()?.last_commit),
         server_started_at: None,
+        server_address: Some(source.dsn.address()),
         continues: log.is_some_and(|log| log.continues),
         history: changes.is_some_and(|changes| changes.rest.history.is_some()),
         relations: view.relations.iter().map(entry).collect(),

@@ -109,6 +109,7 @@ fn catalog(version: u32) -> DatabaseCatalog {
         ended_at: Timestamp::from_micros(1_790_000_000_000_000),
         last_commit: None,
         server_started_at: None,
+        server_address: None,
         continues: false,
         history: false,
         relations: relations.into_iter().map(entry).collect(),

@@ -9,9 +9,10 @@ use holdfast_postgres_server::session::{Purpose, Session};
 use holdfast_postgres_server::text_row::run;
 use holdfast_postgres_state::TableCheck;
 use holdfast_source::{LayerReader, LoggedRestore, ShortfallKind};
-use holdfast_types::{Fault, KeyRange, RowSum};
+use holdfast_types::{Fault, KeyRange, RestorePurpose, RowSum};
 use std::collections::BTreeSet;
 
+use super::activation::activate_unless_copy;
 use super::comparison::{compare_tables, sum_kept};
 use super::{keep_existing, remove_provider_sequences};
 use crate::load::absent_tables::{absent, is_of_extension, is_present};
@@ -232,6 +233,18 @@ impl<'a> DatabaseFinisher<'a> {
             .report_recorded_shortfalls(&session, &reporter)
             .await?;
         self.restore.notes.check_shortfalls()?;
+        if self.restore.job_options.purpose() == RestorePurpose::Restore {
+            activate_unless_copy(
+                self.resources,
+                self.restore,
+                self.database,
+                definitions,
+                &session,
+                self.layer_reader,
+            )
+            .boxed()
+            .await?;
+        }
         new.run_own_sql(&self.restore.job_options.run_sql, &reporter)
             .boxed()
             .await?;

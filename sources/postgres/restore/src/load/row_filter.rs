@@ -10,6 +10,7 @@ use holdfast_types::Fault;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+use crate::pg_cron_jobs::JobColumns;
 use crate::select::SelectedDatabase;
 
 /// Chooses the rows of one relation, and masks them.
@@ -17,6 +18,8 @@ use crate::select::SelectedDatabase;
 pub struct RowFilter {
     customer: Option<Arc<CustomerRows>>,
     mask: Option<TableMask>,
+    /// Set if the rows are jobs, which must arrive inactive.
+    jobs: Option<JobColumns>,
     layout: Layout,
 }
 
@@ -43,17 +46,36 @@ impl RowFilter {
     /// # Errors
     /// `Internal` if a masked copy has no plan for the relation.
     pub fn of(database: &SelectedDatabase, layout: &Layout) -> Result<Option<Arc<Self>>, Fault> {
+        Self::with_jobs(database, layout, None)
+    }
+
+    /// Like [`Self::of`], for rows that go to a server.
+    pub(crate) fn of_restore(
+        database: &SelectedDatabase,
+        layout: &Layout,
+    ) -> Result<Option<Arc<Self>>, Fault> {
+        Self::with_jobs(database, layout, JobColumns::of(database, layout))
+    }
+
+    fn with_jobs(
+        database: &SelectedDatabase,
+        layout: &Layout,
+        jobs: Option<JobColumns>,
+    ) -> Result<Option<Arc<Self>>, Fault> {
         let mask = database.mask.as_ref().map(|plan| plan.find_mask(layout));
         let mask = mask.transpose()?.flatten();
         let customer = database.customer.clone();
-        Ok((mask.is_some() || customer.is_some()).then(|| {
-            let layout = layout.clone();
-            Arc::new(Self {
-                customer,
-                mask,
-                layout,
-            })
-        }))
+        Ok(
+            (mask.is_some() || customer.is_some() || jobs.is_some()).then(|| {
+                let layout = layout.clone();
+                Arc::new(Self {
+                    customer,
+                    mask,
+                    jobs,
+                    layout,
+                })
+            }),
+        )
     }
 
     /// Returns the rows to send. Blocking.
@@ -63,6 +85,9 @@ impl RowFilter {
     pub fn apply(&self, mut block: RowBlock) -> Result<RowBlock, Fault> {
         if let Some(customer) = &self.customer {
             block = customer.filter(&self.layout, block)?;
+        }
+        if let Some(jobs) = self.jobs {
+            block = jobs.deactivate(&block)?;
         }
         let Some(mask) = &self.mask else {
             return Ok(block);

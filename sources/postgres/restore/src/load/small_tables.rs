@@ -430,7 +430,7 @@ impl GroupLoader<'_> {
             .tables
             .open(job, self.database, relation, self.layer_reader);
         let table = opening.await?;
-        let filter = RowFilter::of(self.database, &relation.layout)?;
+        let filter = RowFilter::of_restore(self.database, &relation.layout)?;
         let work = move || {
             let (mut blocks, read) = table.read_small(base, &forms)?;
             let mut filtered = None;

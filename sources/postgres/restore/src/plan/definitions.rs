@@ -7,7 +7,7 @@ use holdfast_postgres_schema::{
 };
 use holdfast_postgres_server::layout::Oid;
 use holdfast_source::{LayerReader, LoggedRestore};
-use holdfast_types::{Fault, RestoreOptions};
+use holdfast_types::{Fault, RestoreOptions, RestorePurpose};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::placement::place_database;
@@ -64,6 +64,10 @@ pub async fn read_definitions(
     let placement = place_database(server, restore, database, None, layer_reader).await?;
     let chosen = database.chosen();
     let (mut made, mut differences) = select_definitions(archive.clone(), database, options)?;
+    // The end of the restore gives the slots back, unless the original still uses them.
+    if restore.job_options.purpose() == RestorePurpose::Restore {
+        made.entries.iter_mut().for_each(Entry::remove_slot);
+    }
     if let (Some(chosen), TargetDatabase::Existing(_)) = (&chosen, &database.into) {
         // Tables that exist only temporarily need no owner.
         let own = made.own(chosen);

@@ -1,6 +1,6 @@
 //! Takes single parts out of definitions.
 
-use holdfast_postgres_server::sql_tokens::unquote;
+use holdfast_postgres_server::sql_tokens::{split_tokens, unquote};
 
 use super::parser::split_at_words;
 use crate::{Entry, Kind};
@@ -81,6 +81,29 @@ impl Entry {
         }
         self.definition = kept + rest;
         names
+    }
+
+    /// Splits a subscription's definition before and after the literal that names its replication slot.
+    fn split_at_slot(&self) -> Option<(&str, &str, &str)> {
+        if self.label != "SUBSCRIPTION" {
+            return None;
+        }
+        let (before, rest) = split_at_words(&self.definition, "slot_name = ")?;
+        let slot = split_tokens(rest).next().filter(|token| *token != "NONE")?;
+        Some((before, slot, rest.get(slot.len()..)?))
+    }
+
+    /// Returns the literal that names a subscription's replication slot, if it has one.
+    #[must_use]
+    pub fn find_slot(&self) -> Option<&str> {
+        Some(self.split_at_slot()?.1)
+    }
+
+    /// Takes a subscription's replication slot out of its definition.
+    pub fn remove_slot(&mut self) {
+        if let Some((before, _, after)) = self.split_at_slot() {
+            self.definition = format!("{before}slot_name = NONE{after}");
+        }
     }
 
     /// Whether the definition alters only the table with this quoted name.

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_postgres::config::{Config, SslMode, SslNegotiation};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
@@ -21,6 +22,9 @@ use super::error::unreachable;
 use super::login_guard::LoginGuard;
 use super::tls;
 use crate::dsn::{Dsn, Host, TlsMode};
+
+/// How long a server may take to show that it is there. A recovery waits that long for a lost one.
+const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Limits the warnings about connections that fall back to plaintext.
 static FALLBACKS: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
@@ -98,6 +102,22 @@ pub(crate) async fn open(env: &Env, dsn: &Dsn) -> Result<ServerTransport, Fault>
     } else {
         Err(dsn.refuse_plaintext())
     }
+}
+
+/// Returns whether PostgreSQL or a pooler answers at an address of [`Dsn::address`]. It sends no name and no password.
+pub async fn is_listening(env: &Env, address: &str) -> bool {
+    let asking = async {
+        let mut connection = if address.starts_with('/') {
+            env.net.connect_local(address).await?
+        } else {
+            env.net.connect(address).await?
+        };
+        ask_for_tls(&mut connection.socket).await
+    };
+    matches!(
+        tokio::time::timeout(PROBE_DEADLINE, asking).await,
+        Ok(Ok(_))
+    )
 }
 
 async fn connect(env: &Env, dsn: &Dsn) -> Result<Box<dyn Socket>, Fault> {
