@@ -3,6 +3,7 @@
 //! Cases that share a follower run one after another, each in its own tables. A later case makes a
 //! complete point before its migration, so that no DDL of an earlier case counts as of the same seconds.
 
+mod changed_keys;
 mod ways_out;
 mod whole_transactions;
 

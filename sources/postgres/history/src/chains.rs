@@ -1,6 +1,7 @@
 //! Joins the histories of one database in consecutive chains.
 
 use holdfast_postgres_layer::catalog::DatabaseCatalog;
+use holdfast_postgres_layer::course::have_same_key;
 use holdfast_postgres_log::summary::OtherTransactions;
 use holdfast_postgres_server::layout::{Layout, WalPosition};
 use holdfast_types::changes::TransactionSummary;
@@ -123,6 +124,18 @@ impl<'a> JoinedHistory<'a> {
             }
         }
         found
+    }
+
+    /// Whether a table is known to have lost the key of `layout` in some commits, if only for a while. The log then
+    /// does not show which rows got another key.
+    pub fn has_key_change(&self, layout: &Layout, commits: &Range<WalPosition>) -> bool {
+        self.list_windows(commits).iter().any(|own| {
+            let stored = own.history.layers[own.window.place].relation(layout.oid);
+            let stored = stored.filter(|_| commits.start < own.window.commits.start);
+            let courses = own.window.courses.as_ref();
+            stored.is_some_and(|entry| !have_same_key(layout, &entry.layout))
+                || courses.is_some_and(|all| all.may_change_key(layout, &own.commits))
+        })
     }
 
     /// Lists each layer that a window follows.

@@ -72,6 +72,28 @@ pub struct TableCourse {
     breaks: Vec<Break>,
 }
 
+/// Whether the log knows the rows of both layouts by a key on the same columns.
+pub fn have_same_key(one: &Layout, other: &Layout) -> bool {
+    one.is_tracked() && other.is_tracked() && list_key(one) == list_key(other)
+}
+
+fn list_key(layout: &Layout) -> Vec<i16> {
+    layout.key_columns().map(|column| column.attnum).collect()
+}
+
+/// Whether a revision has kept the constraint of the key that a table had in `then`. A statement that changes the type
+/// of a key column also recreates the constraint, which does not count.
+fn keeps_key_constraint(revision: &Revision, then: &Layout, now: &TableDefinition) -> bool {
+    let list_types = |layout: &Layout| -> Vec<String> {
+        let columns = layout.key_columns();
+        columns.map(|column| column.type_name.clone()).collect()
+    };
+    let former = revision.former_stamp();
+    former.is_none_or(|former| now.stamp.has_key_constraint_of(former))
+        || revision.has_new_file(then)
+        || list_types(then) != list_types(&now.layout)
+}
+
 impl Courses {
     /// Returns `None` unless a description has all revisions since a layer.
     pub fn of(layer: &DatabaseCatalog, description: Description) -> Option<Self> {
@@ -128,6 +150,22 @@ impl Courses {
         tables
             .filter(move |(_, revisions)| revisions.iter().any(has_writer))
             .map(|(table, _)| *table)
+    }
+
+    /// Whether DDL among some commits may have taken the key of `layout` from its table, if only for a while. An
+    /// update of the key then has no old key in the log.
+    pub fn may_change_key(&self, layout: &Layout, commits: &Range<WalPosition>) -> bool {
+        let revisions = self.revisions.tables.get(&layout.oid).into_iter().flatten();
+        revisions
+            .filter(|own| own.commits.start < commits.end && commits.start < own.commits.end)
+            .any(|revision| match &revision.after {
+                RevisedTable::Kept(now) => {
+                    !have_same_key(layout, &now.layout)
+                        || !keeps_key_constraint(revision, layout, now)
+                }
+                RevisedTable::Unkept => true,
+                RevisedTable::Dropped => false,
+            })
     }
 
     /// Returns the stamp of a table's last revision that a snapshot sees.
@@ -272,9 +310,6 @@ impl Courses {
         let Some((old, new)) = then.named.zip(now.stamp.named) else {
             return false;
         };
-        let list_key = |layout: &Layout| -> Vec<i16> {
-            layout.key_columns().map(|column| column.attnum).collect()
-        };
         // A schema is renamed without a lock on its tables, so log lines may show any name that the
         // schema has had.
         let has_schema_name = old.schema_xid == new.schema_xid
@@ -285,22 +320,12 @@ impl Courses {
             || now.is_truncated
             || !now.column_writers.is_empty()
             || new.was_logged_since(&old);
-        // A statement that changes the type of a key column also recreates the key's constraint.
-        let list_types = |layout: &Layout| -> Vec<String> {
-            layout
-                .key_columns()
-                .map(|column| column.type_name.clone())
-                .collect()
-        };
-        let has_kept_key = now.stamp.has_key_constraint_of(then)
-            || revision.has_new_file(&course.last)
-            || list_types(&course.last) != list_types(&now.layout);
         has_schema_name
             && was_logged
             && course.last.handling == now.layout.handling
             && list_key(&course.last) == list_key(&now.layout)
             && now.stamp.has_types_of(then)
-            && has_kept_key
+            && keeps_key_constraint(revision, &course.last, now)
     }
 }
 

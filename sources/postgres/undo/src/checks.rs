@@ -42,6 +42,7 @@ const MAX_LOCKED_SCAN_BYTES: u64 = 64 << 20;
 pub(crate) const KEY_TAKEN: &str = "another row has its key";
 
 const MOVED_SINCE: &str = "it got another key or partition since";
+const MAY_HAVE_MOVED: &str = "it may have got another key while the table had none";
 const STALE: &str = "it was written after the backup that has its value";
 const REPAIRED: &str = "it was changed since, and then got the same value again";
 pub(crate) const OLD_VALUE: &str = "it was written since, and has its old value again";
@@ -85,7 +86,7 @@ pub(crate) fn compare_rows(work: &UndoWork, locks: bool) -> String {
         };
         let applies = match work.on_conflict {
             OnConflict::Overwrite => format!(
-                "holdfast_action IS NOT NULL AND (holdfast_place IS NOT NULL OR holdfast_conflict IS DISTINCT FROM '{MOVED_SINCE}')"
+                "holdfast_action IS NOT NULL AND (holdfast_place IS NOT NULL OR coalesce(holdfast_conflict, '') NOT IN ('{MOVED_SINCE}', '{MAY_HAVE_MOVED}'))"
             ),
             OnConflict::Merge => {
                 format!("holdfast_conflict IS NULL OR holdfast_conflict = '{STALE}'")
@@ -321,12 +322,23 @@ impl UndoTable {
             .stale
             .as_ref()
             .map_or("false".to_owned(), StaleState::is_written_since);
+        // The log cannot tell such a row from another one that has taken its key. A group has its own check.
+        let may_have_moved = if self.has_key_change {
+            format!(
+                "a.holdfast_group = 0 AND NOT {was_deleted}
+  AND (l.ctid IS NULL OR {live} <> {after} AND (b.holdfast_copies IS NULL OR {live} <> {before}))"
+            )
+        } else {
+            "false".to_owned()
+        };
         let [was_moved, was_changed] =
             [OtherChange::MovedSince, OtherChange::ChangedBetween].map(has_other_change);
         format!(
             include_str!("checks/compare_by_key.sql"),
             was_moved = was_moved,
             MOVED_SINCE = MOVED_SINCE,
+            may_have_moved = may_have_moved,
+            MAY_HAVE_MOVED = MAY_HAVE_MOVED,
             was_deleted = was_deleted,
             is_other_row = is_other_row,
             was_changed = was_changed,

@@ -4,6 +4,7 @@
 //! values or gets its default. A changed type must hold every old value unchanged. A column that only
 //! the later state has starts with the value that it was added with.
 
+use bytes::Bytes;
 use holdfast_env::Env;
 use holdfast_postgres_history::labels::LabelChanges;
 use holdfast_postgres_history::same_values::SameValues;
@@ -23,7 +24,7 @@ use crate::difference::{
 };
 
 /// The columns that an undo compares and writes.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ColumnMatch {
     pub(crate) projection: Projection,
     /// The live columns, in the order of the projection.
@@ -221,33 +222,59 @@ impl ColumnMatch {
                 self.dropped.push(new.name.clone());
                 continue;
             };
-            let is_usable = !new.as_text
-                && !now.is_generated
-                && new.type_oid == now.column.type_oid
-                && !before.generated.contains(&new.name);
-            let added = match added {
-                Some(added) if is_usable => added,
-                _ => {
-                    self.unknown.push(now.column.name.clone());
-                    continue;
+            // An added value is binary, so a column that is stored as text can only begin with nulls.
+            let first_value = added
+                .map(|added| find_value(added, new.attnum))
+                .filter(|value| !new.as_text || value.is_none());
+            match first_value {
+                Some(value) if now.is_like(new) && !before.generated.contains(&new.name) => {
+                    self.add_new((later, new), now, value);
                 }
-            };
-            self.projection.columns.push(ProjectedColumn {
-                earlier: EarlierValue::Added(find_value(added, new.attnum)),
-                later,
-                width: 0,
-                labels: None,
-            });
-            self.columns.push(now.column.clone());
+                _ => self.unknown.push(now.column.name.clone()),
+            }
         }
+    }
+
+    /// Adds the columns whose first values are unknown, for changes that have only inserted rows. The rows of the
+    /// earlier state get nulls, which may not be their values.
+    pub(crate) fn add_unknown_columns(&mut self, after: &Layout, live: &LiveTable) {
+        for (later, new) in after.columns.iter().enumerate() {
+            if let Some(now) = live.find_column(new)
+                && now.is_like(new)
+                && self.unknown.contains(&now.column.name)
+            {
+                self.unknown.retain(|name| *name != now.column.name);
+                self.add_new((later, new), now, None);
+            }
+        }
+    }
+
+    /// Adds a column that only the later state has.
+    fn add_new(
+        &mut self,
+        (later, new): (usize, &Column),
+        now: &LiveColumn,
+        first_value: Option<Bytes>,
+    ) {
+        self.projection.columns.push(ProjectedColumn {
+            earlier: EarlierValue::Added(first_value),
+            later,
+            width: 0,
+            labels: None,
+        });
+        self.columns.push(Column {
+            as_text: new.as_text,
+            ..now.column.clone()
+        });
     }
 
     /// Finds the operators of a unique index on exactly the key.
     fn find_operators(&self, live: &LiveTable) -> Option<Vec<Operator>> {
         let key = &self.projection.key;
-        let mut indexes = live.indexes.iter().filter(|index| {
-            index.is_unique && index.predicate.is_none() && index.parts.len() == key.len()
-        });
+        let mut indexes = live
+            .indexes
+            .iter()
+            .filter(|index| index.identifies_rows() && index.parts.len() == key.len());
         let found = indexes.find_map(|index| {
             let part_of = |place: &usize| {
                 index

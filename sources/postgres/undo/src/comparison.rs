@@ -412,7 +412,12 @@ impl UndoComparison<'_> {
             TableChanges::Columns(dropped) if live.is_original => dropped.find_stale_state(),
             _ => None,
         };
+        let since = self.commits.range.start..WalPosition(u64::MAX);
+        let has_key_change = changes.find_last_layout()?.is_some_and(|last| {
+            live.is_original && last.is_tracked() && self.history.has_key_change(last, &since)
+        });
         let mut table = UndoTable {
+            has_key_change,
             number: earlier.len(),
             stored: layout.clone(),
             conversions: Vec::new(),
@@ -658,21 +663,7 @@ impl UndoComparison<'_> {
             )
             .await?;
         columns.follow_labels(self.session, labels).await?;
-        let has_key = !columns.projection.key.is_empty();
-        let states = Box::pin(open_states(pair, has_key)).await?;
-        let mut builder = self
-            .begin_difference(pair.states[1].history, live, &columns)
-            .await?;
-        builder.only_deleted = pair.only_deleted;
-        let marker = self.make_marker(relations[0].layout.oid, &columns, pair.own_keys.clone());
-        let finding = TableDifference::find(
-            &states[0],
-            states.get(1),
-            &columns.projection,
-            marker,
-            builder,
-        );
-        let difference = Box::pin(finding).await?.require()?;
+        let difference = Box::pin(self.find_difference(pair, live, &columns, false)).await?;
         if let Some(why) = pair.check_counts(difference.counts) {
             return Err(why.into());
         }
@@ -693,6 +684,41 @@ impl UndoComparison<'_> {
                 .into());
             }
         }
+        // The later state has all values of an inserted row, which tell it from a row that was written since.
+        let (_, earlier_rows) = difference.rows_of(Side::Before);
+        if earlier_rows == 0 && !columns.unknown.is_empty() {
+            let mut all = columns.clone();
+            all.add_unknown_columns(&relations[1].layout, live);
+            all.follow_labels(self.session, labels).await?;
+            let inserted = Box::pin(self.find_difference(pair, live, &all, true)).await?;
+            if inserted.counts == difference.counts {
+                return Ok(ComparedRows::new(all, inserted));
+            }
+        }
         Ok(ComparedRows::new(columns, difference))
+    }
+
+    async fn find_difference(
+        &self,
+        pair: &TablePair<'_>,
+        live: &LiveTable,
+        columns: &ColumnMatch,
+        ignores_updates: bool,
+    ) -> Result<TableDifference, Obstacle> {
+        let states = Box::pin(open_states(pair, columns.has_key())).await?;
+        let mut builder = self
+            .begin_difference(pair.states[1].history, live, columns)
+            .await?;
+        builder.only_deleted = pair.only_deleted;
+        builder.ignores_updates = ignores_updates;
+        let marker = self.make_marker(pair.oid, columns, pair.own_keys.clone());
+        let finding = TableDifference::find(
+            &states[0],
+            states.get(1),
+            &columns.projection,
+            marker,
+            builder,
+        );
+        Ok(Box::pin(finding).await?.require()?)
     }
 }

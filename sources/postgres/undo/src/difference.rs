@@ -275,6 +275,8 @@ pub(crate) struct DifferenceBuilder {
     count: u64,
     /// Whether the rows that the later state has gained are ignored.
     pub(crate) only_deleted: bool,
+    /// Whether the rows that both states have are ignored.
+    pub(crate) ignores_updates: bool,
     /// Finds the rows that get the mark [`RowMarks::is_added_since`].
     pub(crate) is_added_since: Option<RowTest>,
     /// The indexes of the columns whose later values only the server knows. With any, no row counts as unchanged.
@@ -296,6 +298,7 @@ impl DifferenceBuilder {
                 values,
                 count: 0,
                 only_deleted: false,
+                ignores_updates: false,
                 is_added_since: None,
                 lost_columns: BTreeSet::new(),
                 scratch,
@@ -326,6 +329,7 @@ impl DifferenceBuilder {
         let fold = new_fold(&self.scratch, KeepVersions::Last, "pairs")?;
         let mut pairs = Pairs {
             only_deleted: self.only_deleted,
+            ignores_updates: self.ignores_updates,
             is_added_since: self.is_added_since,
             has_lost_columns: !self.lost_columns.is_empty(),
             updated_columns: self.lost_columns,
@@ -453,6 +457,7 @@ struct Pairs {
     has_key: bool,
     values: SameValues,
     only_deleted: bool,
+    ignores_updates: bool,
     has_lost_columns: bool,
     is_added_since: Option<RowTest>,
     count: u64,
@@ -469,6 +474,7 @@ impl Pairs {
             has_key,
             values,
             only_deleted: false,
+            ignores_updates: false,
             has_lost_columns: false,
             is_added_since: None,
             count: 0,
@@ -537,7 +543,9 @@ impl Pairs {
             group, rewritten, ..
         } = marks;
         let is_equal = sides[0] == sides[1] && rewritten.0 == 0 && !self.has_lost_columns;
-        if is_equal && group == 0 || self.only_deleted && before < after {
+        let is_ignored =
+            self.only_deleted && before < after || self.ignores_updates && before == after;
+        if is_equal && group == 0 || is_ignored {
             return Ok(());
         }
         if let Some(is_added) = &self.is_added_since

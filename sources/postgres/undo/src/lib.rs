@@ -130,6 +130,8 @@ struct UndoTable {
     difference: TableDifference,
     /// Whether the undo has all columns of its rows, and so can put one back.
     has_whole_rows: bool,
+    /// Whether the table was without its key at some time since, so that rows may have moved unseen.
+    has_key_change: bool,
     /// Why the comparison is not exact.
     doubt: Option<Shortfall>,
     /// The columns that a later migration may have converted or moved.

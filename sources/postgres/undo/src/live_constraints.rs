@@ -49,7 +49,9 @@ pub(crate) struct RuleIndex {
     pub(crate) name: String,
     pub(crate) predicate: Option<String>,
     pub(crate) parts: Vec<IndexPart>,
-    pub(crate) is_unique: bool,
+    is_unique: bool,
+    /// A concurrent build that has failed leaves an index that is not valid, perhaps with duplicates.
+    is_valid: bool,
     /// The access method, if it is the index of an exclusion constraint.
     pub(crate) exclusion_method: Option<String>,
     /// A trigger checks a deferrable constraint, so the server ignores the constraint while triggers are
@@ -57,6 +59,13 @@ pub(crate) struct RuleIndex {
     pub(crate) is_deferrable: bool,
     /// `NULLS NOT DISTINCT`.
     pub(crate) nulls_collide: bool,
+}
+
+impl RuleIndex {
+    /// Whether no two rows of the table have the same values in it.
+    pub(crate) fn identifies_rows(&self) -> bool {
+        self.is_unique && self.is_valid && self.predicate.is_none()
+    }
 }
 
 #[derive(Debug)]
@@ -89,6 +98,7 @@ pub(crate) async fn read_indexes(session: &Session, table: u32) -> Result<Vec<Ru
         predicate: rows[0].get("predicate"),
         parts: rows.iter().map(read_part).collect(),
         is_unique: rows[0].get("is_unique"),
+        is_valid: rows[0].get("is_valid"),
         exclusion_method: rows[0]
             .get::<_, bool>("is_exclusion")
             .then(|| rows[0].get("method")),

@@ -73,6 +73,11 @@ impl LiveColumn {
         }
     }
 
+    /// Whether it has the type of a stored column, and can be written.
+    pub(crate) fn is_like(&self, stored: &Column) -> bool {
+        !self.is_generated && self.column.type_oid == stored.type_oid
+    }
+
     /// Returns its expression as a value of its type.
     pub(crate) fn evaluate(&self) -> Option<String> {
         let expression = self.expression.as_ref()?;

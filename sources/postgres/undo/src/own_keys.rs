@@ -1,8 +1,10 @@
 //! Tells the rows of one transaction from those of others, where the log has only their keys.
 
+use holdfast_postgres_history::chains::JoinedHistory;
 use holdfast_postgres_history::lines::{ChangeSink, LineRequest, Reshaped};
 use holdfast_postgres_history::states::WholeState;
 use holdfast_postgres_history::windows::DatabaseHistory;
+use holdfast_postgres_layer::course::have_same_key;
 use holdfast_postgres_log::changes::Event;
 use holdfast_postgres_log::fold::{ChangedKeys, Fold, FoldEntry, KeepVersions, Op, Version};
 use holdfast_postgres_log::key::Key;
@@ -55,16 +57,19 @@ impl ChangeSink for KeySets {
 }
 
 impl OwnKeys {
-    /// Returns `None` unless the log has a key for each change that it has `counted`: those of the
-    /// transaction, and those of the others.
+    /// Returns `None` unless the table has kept its key between the states, and the log has that key for each
+    /// change that it has `counted`: those of the transaction, and those of the others.
     pub(crate) async fn find(
         history: &DatabaseHistory<'_>,
-        layout: &Layout,
+        [layout, later]: [&Layout; 2],
         [before, after]: [&WholeState; 2],
         transaction: &TransactionSummary,
         counted: [RowCounts; 2],
     ) -> Result<Option<Self>, Fault> {
-        if !layout.is_tracked() {
+        let between = before.end..after.end;
+        if !have_same_key(layout, later)
+            || JoinedHistory::of(history).has_key_change(layout, &between)
+        {
             return Ok(None);
         }
         let scratch = history.chain.scratch_dirs.take().await?;
@@ -121,8 +126,12 @@ impl OwnKeys {
         scratch.blocking(comparing).await
     }
 
-    /// Whether the transaction alone has changed a key. Blocking.
+    /// Whether a difference under a key counts for the transaction. Blocking.
+    ///
+    /// That includes a key which no line has named, as long as the log's numbers can check the result. Such a row
+    /// differs only if it has left its key while the table had no replica identity.
     pub(crate) fn has(&self, key: &Key) -> Result<bool, Fault> {
-        Ok(self.own.contains(Oid(0), key)? && !self.others.contains(Oid(0), key)?)
+        let may_be_own = self.shared == 0 || self.own.contains(Oid(0), key)?;
+        Ok(may_be_own && !self.others.contains(Oid(0), key)?)
     }
 }

@@ -11,6 +11,7 @@ use holdfast_postgres_server::layout::{Column, Layout};
 use holdfast_postgres_server::session::Session;
 use holdfast_postgres_server::text_row::{LONG_DEADLINE, ask_within, run};
 use holdfast_types::Fault;
+use tokio_postgres::types::Type;
 
 use super::live_tables::LiveColumn;
 use super::{CONTEXT, UndoTable};
@@ -67,12 +68,17 @@ impl UndoTable {
     }
 
     /// Returns the text of the live row `l` as it would be staged. A value that is stored as text may
-    /// not come back from that exactly.
+    /// not come back from that exactly. A `char(n)` with a zero byte is cut there, and padded again.
     pub(crate) fn text_of_live(&self) -> String {
         let select = |column: &Column| {
             let value = format!("l.{}", quote(&column.name));
             if column.as_text {
                 parse_as(&format!("{value}::text"), &column.type_name)
+            } else if column.type_oid.0 == Type::BPCHAR.oid() {
+                format!(
+                    "pg_catalog.bpcharin(pg_catalog.bpcharout({value}), 0, {})",
+                    column.typmod
+                )
             } else {
                 value
             }

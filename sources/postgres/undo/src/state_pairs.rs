@@ -334,10 +334,9 @@ impl<'a> UndoneChanges<'a> {
             pair.only_deleted = counts.is_only_deletion();
             let mut is_clear = is_known && counts.are_states_enough();
             if is_known && !is_clear {
-                let layout = &pair.relations()?[0].layout;
                 let finding = OwnKeys::find(
                     history,
-                    layout,
+                    pair.relations()?.map(|relation| &relation.layout),
                     [&before, &after],
                     transaction,
                     [own, counts.sum_others()],

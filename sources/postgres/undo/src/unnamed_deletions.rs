@@ -344,7 +344,7 @@ fn find_unique_key(layout: &Layout, live: &LiveTable) -> Option<Vec<usize>> {
     };
     let indexes = live.indexes.iter();
     indexes
-        .filter(|index| index.is_unique && !index.is_deferrable && index.predicate.is_none())
+        .filter(|index| index.identifies_rows() && !index.is_deferrable)
         .find_map(|index| {
             index
                 .parts

@@ -9,6 +9,8 @@ SELECT holdfast_row,
        CASE
            WHEN {was_moved}
                THEN '{MOVED_SINCE}'
+           WHEN {may_have_moved}
+               THEN '{MAY_HAVE_MOVED}'
            WHEN {was_deleted} AND l.ctid IS NOT NULL AND a.holdfast_copies IS NOT NULL AND ({is_other_row})
                THEN 'it was deleted since, and a row with its key was inserted'
            WHEN {was_changed}
@@ -32,7 +34,7 @@ SELECT holdfast_row,
        {final_values}
 FROM {joined_rows}
 WHERE CASE
-    WHEN {was_moved} THEN true
+    WHEN {was_moved} OR {may_have_moved} THEN true
     WHEN b.holdfast_copies IS NULL THEN l.ctid IS NOT NULL
     WHEN a.holdfast_copies IS NULL THEN l.ctid IS NULL OR {live} <> {before}
     ELSE {is_due}
