@@ -146,8 +146,8 @@ impl Peer {
                     && (!self.has_failed(group) || self.has_other_values(object))
                     && !self.is_exact_alone(object)
             }
-            // A view is refreshed from the rows that the peer lacks.
-            Part::ViewRows if self.has_failed(group) && self.inexact.contains(&group) => true,
+            // A view is refreshed from the rows that the peer lacks, or the peer cannot refresh it either.
+            Part::ViewRows => is_same || self.has_failed(group) && self.inexact.contains(&group),
             // The source's own rows violate the constraint, so the peer has lost it altogether.
             Part::Definition if difference.is_only_unvalidated() => {
                 self.has_failed(group) && !self.state.0.contains_key(object)

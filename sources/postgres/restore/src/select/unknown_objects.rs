@@ -176,7 +176,7 @@ impl UnknownObjects {
                 }
                 (Some(_), _) if is_refilled => "filled or emptied between two backups".to_owned(),
                 (Some(_), Handling::Keyed) => {
-                    "altered, rewritten, or truncated in a savepoint".to_owned()
+                    "altered, rewritten, truncated in a savepoint, or given a value that the server cannot read back".to_owned()
                 }
                 (Some(_), handling) => handling.to_string(),
             };
