@@ -165,7 +165,10 @@ fn a_cutover_moves_the_application_with_every_acknowledged_commit() {
     let cutover = format!("holdfast standby cutover shop --into-source shop_standby --to {to}");
     let pooled = format!("{cutover} --old {} --dry-run", application.pooled_dsn());
     machine.expect(&pooled, 4, "a pooler that shares server connections");
-    let unconfirmed = format!("{cutover} --old {}", old.dsn("shop"));
+    remove_slot_limit(&new);
+    let unlimited = format!("{cutover} --old {}", old.dsn("shop"));
+    machine.expect(&format!("{unlimited} --yes"), 4, "--accept unlimited-wal");
+    let unconfirmed = format!("{unlimited} --accept unlimited-wal");
     machine.expect(&unconfirmed, 4, "add --yes");
     application.assert_undisturbed();
 
@@ -202,10 +205,22 @@ fn a_promotion_closes_an_old_database_that_answers_and_loses_no_commit() {
     old.psql("shop", "SELECT pg_drop_replication_slot('warehouse')");
     application.assert_undisturbed();
 
-    machine.expect(promote, 0, "the old database is closed");
+    remove_slot_limit(&new);
+    let promoted = machine.types(promote);
+    for expected in ["the old database is closed", "max_slot_wal_keep_size"] {
+        assert_ends(&promoted, 0, expected);
+    }
     application.assert_closed_out(MAX_PAUSE);
     application.assert_works(&new, "shop", &application.acknowledged());
     assert_backups_have_moved(&machine, &old, &new);
+}
+
+fn remove_slot_limit(server: &Server) {
+    server.psql("postgres", "ALTER SYSTEM SET max_slot_wal_keep_size = -1");
+    server.psql("postgres", "SELECT pg_reload_conf()");
+    wait_until("the server has no limit", || {
+        server.psql("postgres", "SHOW max_slot_wal_keep_size") == "-1"
+    });
 }
 
 /// Checks that the source `shop` goes on with the new server, and has left nothing on the old one.

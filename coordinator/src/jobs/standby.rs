@@ -211,7 +211,9 @@ async fn submit_promotion(
         let old = core.replica.read(|ledger| find_old_server(ledger, &spec));
         let old = old.filter(|old| call::check_promotion_on(&old.source).is_ok());
         spec.job_options.old_server = old.map(Box::new);
-        notes.extend(Box::pin(handover_watch::foretell(core, &spec)).await);
+        if spec.job_options.old_server.is_some() {
+            notes.extend(Box::pin(handover_watch::foretell(core, &spec)).await);
+        }
     }
     let submitted = propose(core, JobSpec::Restore(spec), key, core.env.clock.now()).await?;
     Ok(v1::SubmitJobResponse { notes, ..submitted })

@@ -1,9 +1,10 @@
 //! What a cutover asks of the cluster besides its promotions: that the backups move with the database.
 
+use holdfast_client::setup::UNLIMITED_WAL;
 use holdfast_collection::DatabaseMove;
 use holdfast_ledger::Ledger;
-use holdfast_proto::{CheckWhat, from_json, v1};
-use holdfast_types::check::{MemberCheck, Need, ScheduleScope};
+use holdfast_proto::v1;
+use holdfast_types::check::{MemberCheck, Need};
 use holdfast_types::standby::BACKUPS;
 use holdfast_types::{Fault, JobId, JobSpec, JobState, RestoreSpec, SourceName};
 use std::time::Duration;
@@ -14,8 +15,6 @@ use crate::core::Core;
 use crate::encryption::envelope;
 use crate::jobs::restore::StateUse;
 use crate::submit::catch_up;
-use crate::worker_requests::ask_member;
-use crate::worker_requests::member_checks::no_leader;
 
 /// How long the answer waits for a schedule to start its full. It ends before the call's own time limit.
 const START_DEADLINE: Duration = Duration::from_secs(20);
@@ -29,12 +28,20 @@ pub(crate) async fn check(
 ) -> Result<v1::CheckCutoverResponse, Fault> {
     let (promotion, _) =
         resolve(core, request.restore.unwrap_or_default(), StateUse::DryRun).await?;
+    let mut answer = v1::CheckCutoverResponse::default();
     let planning = async {
         let handover = Handover::plan(core, &promotion, &request.databases).await?;
-        check_new_server(core, &promotion, &handover).await?;
+        let check = handover.check_new_server(core, &promotion).await?;
+        if let Some(lack) = handover.find_unlimited_wal(&check) {
+            answer.shortfalls.push(v1::Shortfall {
+                names: vec![UNLIMITED_WAL.to_owned()],
+                what: format!("on the new server, {}", lack.what),
+                remedy: lack.remedy.clone().unwrap_or_default(),
+            });
+        }
+        refuse_lacks(check, handover.is_followed())?;
         Ok::<_, Fault>(handover.source)
     };
-    let mut answer = v1::CheckCutoverResponse::default();
     match planning.await {
         Ok(source) => answer.source = source.to_string(),
         Err(fault) if fault.is_retryable() => return Err(fault),
@@ -51,25 +58,7 @@ pub(crate) async fn check(
 }
 
 /// Fails if the new server lacks something that the source's schedules need.
-async fn check_new_server(
-    core: &Core,
-    promotion: &RestoreSpec,
-    handover: &Handover,
-) -> Result<(), Fault> {
-    let leader = core.current_term.handle().ok_or_else(no_leader)?;
-    let mut options = handover
-        .schedules
-        .iter()
-        .map(|schedule| &schedule.template.job_options);
-    let has_publication = options.clone().any(|options| options.publication);
-    let is_followed = options.any(|options| options.recovery_point.is_some());
-    let what = CheckWhat::Schedule(ScheduleScope {
-        databases: vec![find_name(promotion).to_owned()],
-        is_followed,
-        has_publication,
-    });
-    let (_, outcome) = ask_member(core, &leader.term, promotion.kind, &handover.member, what).await;
-    let check: MemberCheck = from_json(&outcome?.report, "the check of the new server")?;
+fn refuse_lacks(check: MemberCheck, is_followed: bool) -> Result<(), Fault> {
     // The rights in the database come only with the promotion.
     let mut lacks = check
         .lacks

@@ -5,6 +5,8 @@
 
 use holdfast_collection::Census;
 use holdfast_ledger::{Action, Ledger, ScheduleRecord};
+use holdfast_proto::{CheckWhat, from_json};
+use holdfast_types::check::{Lack, MemberCheck, Need, ScheduleScope};
 use holdfast_types::standby::OldServer;
 use holdfast_types::{
     BackupTemplate, Fault, MemberRecord, RestoreSpec, ScheduleVerb, ScheduledLayer, SourceName,
@@ -17,6 +19,8 @@ use crate::access::call;
 use crate::core::Core;
 use crate::losses::tag_coverage;
 use crate::submit::{identify, is_same_server, with_database_of};
+use crate::worker_requests::ask_member;
+use crate::worker_requests::member_checks::no_leader;
 
 /// The database that every server has. It may stay behind while it has no rows.
 const MAINTENANCE: &str = "postgres";
@@ -126,6 +130,35 @@ impl Handover {
             },
             schedules,
         })
+    }
+
+    /// Returns whether a schedule follows the log, and so keeps a replication slot.
+    pub(super) fn is_followed(&self) -> bool {
+        let mut schedules = self.schedules.iter();
+        schedules.any(|schedule| schedule.template.job_options.recovery_point.is_some())
+    }
+
+    /// Checks the new server as `protect` would.
+    pub(super) async fn check_new_server(
+        &self,
+        core: &Core,
+        promotion: &RestoreSpec,
+    ) -> Result<MemberCheck, Fault> {
+        let leader = core.current_term.handle().ok_or_else(no_leader)?;
+        let what = CheckWhat::Schedule(ScheduleScope {
+            databases: vec![find_name(promotion).to_owned()],
+            is_followed: self.is_followed(),
+            has_publication: (self.schedules.iter())
+                .any(|schedule| schedule.template.job_options.publication),
+        });
+        let (_, outcome) = ask_member(core, &leader.term, promotion.kind, &self.member, what).await;
+        from_json(&outcome?.report, "the check of the new server")
+    }
+
+    /// Returns the lack of a new server on which the schedules' slots could keep any amount of WAL.
+    pub(super) fn find_unlimited_wal<'a>(&self, check: &'a MemberCheck) -> Option<&'a Lack> {
+        let mut lacks = check.lacks.iter();
+        lacks.find(|lack| lack.need == Need::SlotLimit && self.is_followed())
     }
 
     /// Gives the source its new address, and starts a full for each schedule that is not paused. Does nothing if the

@@ -15,6 +15,9 @@ use crate::leader_term::LeaderTerm;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long the check of the new server may delay a promotion.
+const CHECK_DEADLINE: Duration = Duration::from_secs(3);
+
 /// How long after a promotion a new leader still makes up for its handover. Later, the old address may be meant.
 const MAX_DELAY: Millis = Millis(10 * 60_000);
 
@@ -40,18 +43,42 @@ pub(crate) fn start(core: &Arc<Core>, term: &Arc<LeaderTerm>) -> TermLoop {
 }
 
 /// Says what will become of the old database's backups after a promotion.
-pub(super) async fn foretell(core: &Core, promotion: &RestoreSpec) -> Option<String> {
-    promotion.job_options.old_server.as_ref()?;
-    Some(match plan(core, promotion).await {
-        Ok(handover) => format!(
-            "after the promotion, source {} backs up the new server",
-            handover.source
-        ),
-        Err(fault) => format!(
-            "after the promotion, protect the new database with `holdfast protect`: {}",
-            fault.message
-        ),
-    })
+pub(super) async fn foretell(core: &Core, promotion: &RestoreSpec) -> Vec<String> {
+    let handover = match plan(core, promotion).await {
+        Ok(handover) => handover,
+        Err(fault) => {
+            return vec![format!(
+                "after the promotion, protect the new database with `holdfast protect`: {}",
+                fault.message
+            )];
+        }
+    };
+    let mut notes = vec![format!(
+        "after the promotion, source {} backs up the new server",
+        handover.source
+    )];
+    notes.extend(describe_unlimited_wal(core, promotion, &handover).await);
+    notes
+}
+
+/// Says so if the new server does not limit the WAL of its slots. The backups move all the same: the only server that is
+/// left must have some, and the WAL budget bounds a slot while Holdfast runs.
+async fn describe_unlimited_wal(
+    core: &Core,
+    promotion: &RestoreSpec,
+    handover: &Handover,
+) -> Option<String> {
+    if !handover.is_followed() {
+        return None;
+    }
+    let checking = handover.check_new_server(core, promotion);
+    let Ok(Ok(check)) = tokio::time::timeout(CHECK_DEADLINE, checking).await else {
+        let note = "the new server could not be checked: make sure that its max_slot_wal_keep_size sets a limit";
+        return Some(note.to_owned());
+    };
+    let lack = handover.find_unlimited_wal(&check)?;
+    let remedy = lack.remedy.as_deref().unwrap_or_default();
+    Some(format!("on the new server, {}: {remedy}", lack.what))
 }
 
 async fn hand_over(core: &Core, promotion: &RestoreSpec) -> Result<(), Fault> {

@@ -10,7 +10,7 @@ use holdfast_env::Env;
 use holdfast_postgres::server::dsn::{Dsn, Host};
 use holdfast_postgres::server::session::{Purpose, Session};
 use holdfast_postgres::server::text_row::query_rows;
-use holdfast_postgres::standby::cutover::{Findings, MovedNames, PoolUsers};
+use holdfast_postgres::standby::cutover::{DatabasePlan, Findings, MovedNames, PoolUsers};
 use holdfast_types::{Fault, Shortfall};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -224,10 +224,14 @@ impl Traffic {
     }
 
     /// Returns what keeps the application from going on unharmed.
-    pub fn list_findings(&self) -> Findings {
+    pub fn list_findings(&self, plans: &[DatabasePlan]) -> Findings {
         let mut findings = Findings::default();
         for pooler in &self.poolers {
             findings.differences.extend(pooler.list_differences());
+            let databases = self.route.databases.iter().zip(plans);
+            for (names, _) in databases.filter(|(_, plan)| plan.is_read_only) {
+                findings.differences.extend(pooler.check_read_only(names));
+            }
         }
         findings
     }

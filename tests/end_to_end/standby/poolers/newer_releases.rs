@@ -24,3 +24,21 @@ async fn a_database_for_passwords_that_stays_behind_stops_a_cutover() {
         assert_ends(&planned, code, expected);
     }
 }
+
+#[tokio::test]
+#[ignore = "needs PgBouncer 1.20 or later in HOLDFAST_TEST_PGBOUNCER"]
+async fn a_read_only_database_stops_a_cutover_if_the_pooler_remembers_that() {
+    let shop = StandbyPair::new().await;
+    let keeper = shop.keep(&[]);
+    shop.wait_for_present(&keeper).await;
+    let tracking = "track_extra_parameters = default_transaction_read_only";
+    let pooler = shop.start_pooler(("app", PASSWORD), tracking);
+    for (value, code, expected) in [
+        ("on", 4, "--accept read-only"),
+        ("off", 0, "the move can go ahead"),
+    ] {
+        let setting = format!("ALTER DATABASE shop SET default_transaction_read_only = {value}");
+        shop.source.server.psql("postgres", &setting);
+        assert_ends(&shop.cut_over(&[&pooler], "--dry-run"), code, expected);
+    }
+}

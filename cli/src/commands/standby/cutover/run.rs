@@ -162,7 +162,7 @@ impl CutoverRun<'_> {
         let output = self.context.output;
         promotions.check_slots().await?;
         let plans = self.cutover.make_plans(&|line| output.note(line)).await?;
-        let mut findings = self.traffic.list_findings();
+        let mut findings = self.traffic.list_findings(&plans);
         findings
             .differences
             .extend(self.cutover.left_behind.iter().cloned());

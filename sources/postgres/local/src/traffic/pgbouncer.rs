@@ -33,6 +33,11 @@ const CONSOLE_DATABASE: &str = "pgbouncer";
 /// How PgBouncer rejects a needless `RESUME`. All its errors have the same code.
 const NOT_PAUSED: [&str; 2] = ["is not paused", "no such database"];
 
+const READ_ONLY: &str = "default_transaction_read_only";
+
+/// The first release that tracks [`READ_ONLY`] without being asked to.
+const TRACKING_RELEASE: [u32; 2] = [1, 26];
+
 const OTHER_WAY: &str =
     "name the file with --pgbouncer-file, or give a --switch-command that edits it";
 
@@ -64,12 +69,23 @@ pub(super) struct PgBouncer {
     auth_query: String,
     /// The entries in which it asks for them, as far as those stay on the old server.
     left_auth_entries: BTreeSet<String>,
+    /// Whether it remembers [`READ_ONLY`] for each client, and sets it on whichever server the client uses next.
+    tracks_read_only: bool,
     /// The application's roles whose passwords the user has given.
     logins: Vec<Dsn>,
 }
 
 fn read_cell<'a>(row: &'a ConsoleRow, column: &str) -> &'a str {
     row.get(column).map_or("", String::as_str)
+}
+
+/// Decides from an answer such as `PgBouncer 1.26.2`, and from the setting `track_extra_parameters`.
+fn tracks_read_only(version: &str, extra_parameters: &str) -> bool {
+    let numbers = version
+        .split([' ', '.'])
+        .filter_map(|part| part.parse::<u32>().ok());
+    let mut extra = extra_parameters.split(',');
+    numbers.ge(TRACKING_RELEASE) || extra.any(|name| name.trim().eq_ignore_ascii_case(READ_ONLY))
 }
 
 /// Resolves a host. A local address refers to `own_host`, the machine on which the address was
@@ -101,6 +117,7 @@ impl PgBouncer {
             files: BTreeSet::new(),
             auth_query: String::new(),
             left_auth_entries: BTreeSet::new(),
+            tracks_read_only: false,
             logins: options.logins.clone(),
         };
         for console in pooler.find_processes().await? {
@@ -166,6 +183,10 @@ impl PgBouncer {
         if let Some(file) = file {
             self.check_file(&file, &databases)?;
             self.files.insert(file);
+        }
+        for row in self.ask(console, "SHOW VERSION").await? {
+            let extra = find_setting("track_extra_parameters");
+            self.tracks_read_only |= tracks_read_only(read_cell(&row, "version"), extra);
         }
         find_setting("auth_query").clone_into(&mut self.auth_query);
         self.processes += 1;
@@ -420,6 +441,23 @@ impl PgBouncer {
         left.chain(unpausable)
     }
 
+    /// Describes what happens to the clients of an old database that is read-only. Nothing but a new connection makes
+    /// PgBouncer forget a client's setting.
+    pub(super) fn check_read_only(&self, names: &MovedNames) -> Option<Shortfall> {
+        let mut entries = self.list_pausable();
+        let has_clients = entries.any(|entry| entry.new_database == names.new);
+        (self.tracks_read_only && has_clients).then(|| {
+            let what = format!(
+                "database {} has {READ_ONLY}, which {} remembers for each client, so its clients would stay read-only on the new server",
+                names.old.escape_debug(),
+                self.name()
+            );
+            let remedy = "reset that setting, run RECONNECT in PgBouncer, and restart the application, because the cutover \
+                          stops the writes by itself; or restart the application right after the move";
+            Shortfall::new("read-only", what, remedy)
+        })
+    }
+
     pub(super) fn describe_way_out(&self) -> Option<String> {
         let commands: Vec<String> = self
             .list_pausable()
@@ -532,5 +570,27 @@ impl PgBouncer {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn read_only_is_tracked_from_release_1_26_or_on_request() {
+        for (version, extra, expected) in [
+            ("PgBouncer 1.18.0", "", false),
+            ("PgBouncer 1.25.2", "IntervalStyle", false),
+            (
+                "PgBouncer 1.25.2",
+                "IntervalStyle, default_transaction_read_only",
+                true,
+            ),
+            ("PgBouncer 1.26.0", "", true),
+            ("PgBouncer 2.0.0", "", true),
+        ] {
+            assert_eq!(tracks_read_only(version, extra), expected, "{version}");
+        }
     }
 }

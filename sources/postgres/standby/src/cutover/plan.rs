@@ -33,6 +33,8 @@ pub struct DatabasePlan {
     pub sessions: usize,
     pub tables: usize,
     pub compared_tables: usize,
+    /// Whether the old database has `default_transaction_read_only`, which the new one does not get.
+    pub is_read_only: bool,
     pub findings: Findings,
 }
 
@@ -81,7 +83,10 @@ impl DatabaseMove {
         ));
         let mut sessions = self.old.list_sessions().await?;
         sessions.retain(|session| !session.is_holdfast);
-        let mut findings = self.compare_roles(options).await?;
+        let control = self.old.enter(Purpose::Control).await?;
+        let forecast = self.foresee_roles(&control, options).await?;
+        let is_read_only = settings::is_read_only(&forecast);
+        let mut findings = self.compare_roles(control, forecast, options).await?;
         let own_role = &self.old.outside.info().user;
         findings
             .differences
@@ -107,6 +112,7 @@ impl DatabaseMove {
             sessions: sessions.len(),
             tables: comparison.count_all(),
             compared_tables: comparison.count_compared(),
+            is_read_only,
             findings,
         })
     }
@@ -135,9 +141,12 @@ impl DatabaseMove {
     }
 
     /// Compares the rights and the settings.
-    async fn compare_roles(&self, options: &CutoverOptions) -> Result<Findings, Fault> {
-        let old = self.old.enter(Purpose::Control).await?;
-        let forecast = self.foresee_roles(&old, options).await?;
+    async fn compare_roles(
+        &self,
+        old: Session,
+        forecast: RoleForecast,
+        options: &CutoverOptions,
+    ) -> Result<Findings, Fault> {
         let mends_roles = describe_transfer(options).mends_roles();
         let mut findings = settings::compare(&old, &self.session, &forecast, mends_roles).await?;
         findings.remarks.extend(forecast.remarks);

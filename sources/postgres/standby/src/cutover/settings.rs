@@ -170,6 +170,13 @@ fn describe(change: &Change, roles: &[&String], database: &str) -> (String, Stri
     (what, remedy)
 }
 
+/// Returns whether the old database was made read-only for the move.
+pub(super) fn is_read_only(forecast: &RoleForecast) -> bool {
+    forecast.settings.iter().any(|(role, setting)| {
+        stops_writes(role.as_deref(), setting) && normalise(&setting.value) != "off"
+    })
+}
+
 /// `old` is in the old database, and `new` in the standby. `mends_roles` says that the promotion gives a role the
 /// settings that it lacks.
 pub(super) async fn compare(
@@ -231,11 +238,7 @@ pub(super) async fn compare(
             findings.remarks.push(what);
         }
     }
-    if forecast
-        .settings
-        .iter()
-        .any(|(role, setting)| stops_writes(role.as_deref(), setting))
-    {
+    if is_read_only(forecast) {
         findings.remarks.push(format!(
             "the setting default_transaction_read_only of database {} stays behind, so the new one takes writes",
             database.escape_debug()
